@@ -11,7 +11,7 @@ import threading
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from node import Node, Refused, binary, log_of
+from node import Node, Refused, binary, log_of, spelled
 
 PIPELINE = """
 CREATE TABLE events (id bigint NOT NULL, grp integer, amount bigint) WITH (connector = 'http', partitions = 4);
@@ -84,7 +84,7 @@ class Pusher(threading.Thread):
         while True:
             try:
                 answer = self.random.choice(self.members()).append("events", rows, key=key, timeout=10)
-                self.acknowledged.append((rows, answer["token"]))
+                self.acknowledged.append((rows, spelled("events", answer)))
                 return
             except Refused as error:
                 if error.status not in (503, 507, 429, 504):

@@ -38,6 +38,16 @@ def free_port():
     raise RuntimeError(f"no port from {ports.start} to {ports.stop - 1} is left")
 
 
+# With this header, an answer's token spells its offsets out.
+SPELLED = {"Dataprism-Frontier": "offsets"}
+
+
+def spelled(topic: str, pushed: dict) -> str:
+    """A token that names the end of a push in each of its partitions."""
+    ends = {run["partition"]: run["offset"] + run["count"] for run in pushed["offsets"]}
+    return "f1" + "".join(f"~{topic}.{partition}.{end}" for partition, end in sorted(ends.items()))
+
+
 def log_of(folder):
     """The log of nodes that keep their state in a folder; `chaos/kafka.py SCRIPT` runs a script with one in Kafka."""
     return os.environ.get("TEST_LOG") or f"embedded:{folder}/log"

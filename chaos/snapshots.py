@@ -19,7 +19,7 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from cluster import Member, until
-from node import Node, Refused, free_port, watched
+from node import Node, Refused, free_port, spelled, watched
 
 PIPELINE = """
 CREATE TABLE events (id bigint NOT NULL, grp integer, amount bigint) WITH (connector = 'http', partitions = 3);
@@ -60,7 +60,7 @@ class Load:
 
     def send(self, node, topic, key, rows):
         answer = until(f"an append to {topic}", 60, lambda: node.append(topic, rows, key=key))
-        for part in answer["token"].split("~")[1:]:
+        for part in spelled(topic, answer).split("~")[1:]:
             name, partition, offset = part.rsplit(".", 2)
             self.tokens[name, partition] = max(self.tokens.get((name, partition), 0), int(offset))
 

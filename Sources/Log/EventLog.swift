@@ -37,6 +37,10 @@ package protocol EventLog: Sendable {
     /// append.
     func bounds(_ partitions: [TopicPartition]) async throws(LogError) -> [TopicPartition: PartitionBounds]
 
+    /// The ends of the partitions that have got records since `mark` was given out, as one consistent cut, and a new
+    /// mark. If the log cannot tell which these are, the ends are nil: ask for the bounds of all.
+    func ends(since mark: AppendMark) async throws(LogError) -> (ends: [TopicPartition: Int64]?, mark: AppendMark)
+
     /// Makes sure that the partition's next bounds cover all appends that any process has finished. Otherwise they may
     /// come from a server that is behind.
     func confirmEnd(of partition: TopicPartition) async throws(LogError)
@@ -82,6 +86,10 @@ extension EventLog {
     package func release(writers prefix: String, except living: Set<String>) async throws(LogError) {}
 
     package func confirmEnd(of partition: TopicPartition) async throws(LogError) {}
+
+    package func ends(since mark: AppendMark) async throws(LogError) -> (
+        ends: [TopicPartition: Int64]?, mark: AppendMark
+    ) { (nil, mark) }
 
     package func checkRoom() async throws(LogError) {}
 
@@ -292,4 +300,12 @@ package struct PartitionBounds: Sendable, Equatable {
         self.earliest = earliest
         self.end = end
     }
+}
+
+/// A place in the order of all appends to a log. A new one names none.
+package struct AppendMark: Sendable {
+    /// The embedded log's newest batches at that time, the newest first: row, topic, partition and first offset.
+    var batches: [[Int64]] = []
+
+    package init() {}
 }

@@ -48,11 +48,11 @@ extension SQLSession {
 
     private func mayUse(_ ticket: LookUpTicket, generation planned: Int) -> Bool {
         readsNewest && transaction?.work.isEmpty != false && generation(of: ticket.catalog) == planned
-            && ticket.frontier.covers(settings.after) && (seen == ticket.frontier || ticket.frontier.covers(seen))
+            && ticket.covers(settings.after) && ticket.covers(seen)
     }
 
     private func note(_ ticket: LookUpTicket, _ began: ContinuousClock.Instant) {
-        seen = ticket.frontier
+        seen = ticket.point
         transaction?.hasBegunWork = true
         queries.measured(QueryMeasure(time: .now - began, stateBytes: 0))
     }

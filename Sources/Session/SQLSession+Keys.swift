@@ -17,7 +17,7 @@ extension SQLSession {
             [table.id], for: plan, after: settings.after.merging(seen), needsClock: false,
             timeout: min(settings.waitLimit, deadline - .now), watched: nil)
         if let failure: QueryError = read.failure { throw SessionError(failure) }
-        seen = seen.merging(read.frontier)
+        note(read, isNewest: true)
         do throws(QueryError) {
             return (read.rows[table.id] ?? []).map(try wanted.filter(keeps: true)).filter { $0.count > 0 }
         } catch { throw SessionError(error) }

@@ -47,9 +47,11 @@ extension SQLSession {
         (asked.scansLogs, asked.isAnalyzed) = (true, isExplained ? true : nil)
         let changes: [RelationID: OwnRows.Resolved] = OwnRows.resolved(own, for: &asked)
         var read: ViewRead
+        let isNewest: Bool
         do throws(SessionError) {
             let point: ReadPoint? = try await readPoint(
                 for: relations, needsClock: plan.readsClock, timeout: min(settings.waitLimit, deadline - .now))
+            isNewest = point == nil
             read = try await platform.read(
                 relations.filter { own[$0]?.replacesAll != true }, for: asked,
                 after: settings.after.merging(seen),
@@ -66,7 +68,7 @@ extension SQLSession {
         } catch { throw SessionError(error) }
         let answer = try await finish(query, read.query ?? plan.at(clock: read.clock), read)
         try applyConfigured()
-        seen = seen.merging(read.frontier)
+        note(read, isNewest: isNewest)
         var result = StatementResult(.rows(answer.rows, of: .select))
         result.epoch = read.epoch == .min ? nil : read.epoch
         result.frontier = read.frontier
@@ -76,6 +78,12 @@ extension SQLSession {
         }
         result.limit(to: rights, reading: relations)
         return (result, answer.statistics)
+    }
+
+    /// Later queries cover this read. One of the newest epoch has covered all that the session had seen before.
+    func note(_ read: ViewRead, isNewest: Bool) {
+        let point = Frontier(epoch: read.epoch)
+        seen = isNewest && read.hold == nil ? point : seen.merging(point)
     }
 
     /// Runs the rest of a query over what was read.

@@ -31,6 +31,8 @@ package struct StatementResult: Sendable {
     package var epoch: Epoch?
     /// A frontier that covers everything that was read or written.
     package var frontier: Frontier?
+    /// For a commit: one point of the log that stands for all its records.
+    package var point: Frontier?
     /// Stopped tables that the rows depend on. The rows show their last known state.
     package var stoppedTables: [String] = []
 

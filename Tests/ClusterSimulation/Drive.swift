@@ -167,7 +167,7 @@ struct Workers {
             positions[lane] = end
             guard lane == .main else { return nil }
             epoch = plan.epoch
-            frontier = plan.bounds[World.input]?.end ?? 0
+            frontier = plan.bounds[World.input]?.end ?? (plan.isBrief == true ? frontier : 0)
             for (name, first) in views where first == .max { views[name] = epoch }
             if plan.snapshot != nil { saved = (epoch, SavedState(frontier: end, from: from)) }
         case .remove: break

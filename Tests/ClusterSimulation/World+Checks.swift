@@ -139,7 +139,7 @@ extension World {
             return fail("D1", "\(name) serves epoch \(epoch), which is not recorded")
         }
         let frontier = ledger[Int(epoch.rawValue) - 1].frontier
-        if notice.frontier != frontier.token { fail("V1", "\(name) serves epoch \(epoch) with another frontier") }
+        if notice.frontier != frontier { fail("V1", "\(name) serves epoch \(epoch) with another frontier") }
         for node in assignments[Int(generation.rawValue) - 1].assignment.nodes {
             guard let workers = progress[generation]?[node], workers.epoch >= epoch else {
                 return fail("V2", "\(name) serves epoch \(epoch) of \(generation), which \(node) has not done")

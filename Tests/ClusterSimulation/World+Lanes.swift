@@ -39,9 +39,10 @@ extension World {
             return self.command(index, drive, .restore(source), lane)
         }
         guard case .run(let plan) = command else { return self.drive(index, .done(lane, [])) }
+        let reached = lane == .main ? progress[drive.generation]?[drive.own]?.frontier : nil
         let source = SourceReport(
-            table: "t", partition: Self.input, position: plan.bounds[Self.input]?.end ?? 0, counters: SourceCounters(),
-            highestEventTime: nil)
+            table: "t", partition: Self.input, position: plan.bounds[Self.input]?.end ?? reached ?? 0,
+            counters: SourceCounters(), highestEventTime: nil)
         var report = StepReport(worker: 0, sources: [source], bytesRead: [:])
         if let trouble = drive.troubles.removeValue(forKey: lane) {
             if trouble.isSlow { report.slow = [trouble.view] } else { report.overgrown = [trouble.view: 1 << 30] }

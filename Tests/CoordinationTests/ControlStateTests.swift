@@ -140,9 +140,9 @@ import Testing
         #expect(!next.follows(first))
         next.epoch = 2
         #expect(next.follows(first))
-        next.frontier = Frontier([partition: 4])
-        #expect(!next.follows(first))
-        next.frontier = first.frontier
+        // It has forgotten the topic.
+        next.frontier = Frontier()
+        #expect(next.follows(first))
         next.term = 2
         #expect(!next.follows(first))
     }

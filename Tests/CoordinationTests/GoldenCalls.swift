@@ -56,7 +56,7 @@ enum GoldenCalls {
             ], bytesRead: [partition: 100])
     ]
     static let notice = CommitNotice(
-        generation: generation, controlVersion: 5, epoch: 9, frontier: Frontier([partition: 4]).token, clock: 12,
+        generation: generation, controlVersion: 5, epoch: 9, frontier: Frontier([partition: 4]), clock: 12,
         activeSince: ["v": 8], isReady: true, replay: Progress(done: 1, total: 2),
         builds: ["w": Progress(done: 3, total: 4)])
 

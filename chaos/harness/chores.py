@@ -13,7 +13,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from node import Node, Refused, binary
+from node import SPELLED, Node, Refused, binary
 
 from . import model
 from .clients import Clients
@@ -103,7 +103,7 @@ class Chores:
             node.process = subprocess.Popen([binary(), "node", "--data", node.data, "--http", f"{node.host}:{node.port}", "--workers", "1"],
                                             stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=node.environment)
         node.wait_ready(self.system.patience)
-        status, headers, body = node.request("POST", f"/sql?after={floor}", model.READ, timeout=self.system.patience)
+        status, headers, body = node.request("POST", f"/sql?after={floor}", model.READ, SPELLED, timeout=self.system.patience)
         if status != 200:
             raise Refused(status, body)
         return {"frontier": headers["dataprism-frontier"], "rows": [list(json.loads(line).values()) for line in body.splitlines()]}
@@ -151,7 +151,8 @@ class Chores:
         """Notes which records of a partition are left."""
         node, partition = self.anyone(), self.chance.randrange(3)
         status, headers, body = node.request(
-            "POST", "/sql?timeout=1", f"SELECT min(_offset) AS first, count(*) AS count, sum(n)::bigint AS total FROM ticks WHERE _partition = {partition}")
+            "POST", "/sql?timeout=1", f"SELECT min(_offset) AS first, count(*) AS count, sum(n)::bigint AS total FROM ticks WHERE _partition = {partition}",
+            SPELLED)
         if status != 200:
             self.history.add("kept", "fail", node=node.name, status=status, error=body[:400].decode(errors="replace"))
             return

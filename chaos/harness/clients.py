@@ -8,7 +8,7 @@ import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 
-from node import Refused
+from node import SPELLED, Refused, spelled
 
 from . import model
 
@@ -47,6 +47,8 @@ class Clients:
         self.finishing, self.ending, self.lock = threading.Event(), threading.Event(), threading.Lock()
         # `token` covers all acknowledged appends. `shown` is what each node's reader saw last.
         self.token, self.shown, self.appends = "f1", {}, Counter()
+        # The offsets of the last append, and the token that the node gave for it.
+        self.last = ("f1", "f1")
         self.pool, self.writers, self.readers, self.chores = ThreadPoolExecutor(64), [], [], []
 
     def start(self):
@@ -83,21 +85,23 @@ class Clients:
             places = [[run["partition"], run["offset"] + i] for run in answer["offsets"] for i in range(run["count"])]
             self.history.add("append", node=member.name, key=key, topic=topic, rows=rows, places=places)
             with self.lock:
-                self.token = model.merged(self.token, answer["token"])
+                self.last = (spelled(topic, answer), answer["token"])
+                self.token = model.merged(self.token, self.last[0])
             return
 
     def watch(self, member):
         rng = random.Random(f"{self.seed}/reads/{member.name}")
         while not self.ending.wait(rng.uniform(0, 2 * self.pause)):
-            if member.process and (shown := self.read(member, after=rng.choice([self.token, "f1"]))):
+            after, token = rng.choice([(self.token, None), self.last, ("f1", None)])
+            if member.process and (shown := self.read(member, after=after, token=token)):
                 self.shown[member] = shown
 
-    def read(self, member, after="f1", floor="f1"):
-        """Returns the answer's frontier. It must cover `after`, which the node is told, and `floor`, which it is not."""
+    def read(self, member, after="f1", floor="f1", token=None):
+        """Returns the answer's frontier. It must cover `after`, which the node is told as `token`, and `floor`, which it is not."""
         asked = {"node": member.name, "after": after, "floor": floor, "began": len(self.history.events)}
         try:
-            path = "/sql?timeout=1" + (f"&after={after}" if after != "f1" else "")
-            status, headers, body = member.request("POST", path, model.READ, {"Content-Type": "application/sql"})
+            path = "/sql?timeout=1" + (f"&after={token or after}" if after != "f1" else "")
+            status, headers, body = member.request("POST", path, model.READ, {"Content-Type": "application/sql"} | SPELLED)
             if status != 200:
                 raise Refused(status, body)
         except (OSError, Refused) as error:

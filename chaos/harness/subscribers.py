@@ -5,7 +5,7 @@ import random
 import time
 
 from events import Ended, Events, frontier_of
-from node import Refused
+from node import SPELLED, Refused
 
 from . import model
 from .clients import Clients, trouble
@@ -40,9 +40,9 @@ class Subscribers:
                         if (changes := events.read()) is None:
                             continue
                         self.history.add("changes", node=member.name, name=name, is_first=not token, epoch=events.epoch,
-                                         frontier=frontier_of(events.token), rows=changes)
+                                         frontier=frontier_of(events.token, model.SUBSCRIBED[name]), rows=changes)
                         token = events.token
-                        self.reached[name] = frontier_of(token)
+                        self.reached[name] = frontier_of(token, model.SUBSCRIBED[name])
             except (OSError, Refused, Ended) as error:
                 if is_too_old(error):
                     self.history.add("too old", node=member.name, name=name, error=str(error))
@@ -58,7 +58,7 @@ class Subscribers:
                 continue
             read, member = chance.choice(reads), chance.choice(self.system.running() or self.system.members)
             try:
-                status, headers, body = member.request("POST", f"/sql?as_of={read['epoch']}", model.READ)
+                status, headers, body = member.request("POST", f"/sql?as_of={read['epoch']}", model.READ, SPELLED)
                 if status != 200:
                     raise Refused(status, body)
                 self.history.add("past", node=member.name, frontier=headers["dataprism-frontier"], then=read["frontier"],

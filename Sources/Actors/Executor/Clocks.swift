@@ -11,8 +11,8 @@ package enum MonotonicClock {
 }
 
 /// The processor time of the calling thread. It stands still while the thread has no processor.
-enum ThreadClock {
-    static var nanoseconds: Int64 {
+package enum ThreadClock {
+    package static var nanoseconds: Int64 {
         var time = timespec()
         clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time)
         return Int64(time.tv_sec) * 1_000_000_000 + Int64(time.tv_nsec)

@@ -30,8 +30,10 @@ final class Lane {
     /// What a splice has found to differ in the rows of views. The next step makes these changes.
     var corrections: [Correction] = []
     private var running: Running?
+    /// The tables' watermarks, as the plans so far have them.
+    private var planned: [RelationID: Int64] = [:]
     /// Where the last finished step ended, and the feed that is pushing rows now.
-    private var reached: [TopicPartition: SourceBound] = [:]
+    private var reached = Frontier()
     private var pushing: (any SourceFeed)?
     /// The number of the last step that began.
     private(set) var step: Int64 = 0
@@ -102,10 +104,10 @@ final class Lane {
 
     /// What to note if the process ends now.
     var trap: Trap? {
-        guard let plan = running?.plan else { return nil }
+        guard let running else { return nil }
         var trap = Trap(
-            relations: worker.relationsAtWork.sorted(), epoch: plan.epoch, from: Frontier(reached.mapValues(\.end)),
-            to: Frontier(plan.bounds.mapValues(\.end)), time: WallClock.microseconds)
+            relations: worker.relationsAtWork.sorted(), epoch: running.plan.epoch, from: reached,
+            to: reached.merging(Frontier(running.plan.bounds.mapValues(\.end))), time: WallClock.microseconds)
         trap.records = (pushing as? StoredFeed).map { Trap.Records(partition: $0.partition, offsets: $0.decoding) }
         return trap
     }
@@ -152,7 +154,12 @@ final class Lane {
         for rows in lent { rows.epoch = plan.epoch.rawValue }
         if plan.copiesErrors == true { copyErrors() }
         let changed: Set<OperatorID>? = plan.changed?.union(plan.seeds.flatMap(\.consumers))
-        worker.beginEpoch(watermarks: plan.watermarks, clock: plan.clock, changed: changed)
+        if plan.isBrief == true {
+            for (table, time) in plan.watermarks { planned[table] = time == .min ? nil : time }
+        } else {
+            planned = plan.watermarks
+        }
+        worker.beginEpoch(watermarks: planned, clock: plan.clock, changed: changed)
         for seed in plan.seeds { apply(seed) }
         correct()
         var unfinished: [any SourceFeed] = []
@@ -214,6 +221,14 @@ final class Lane {
         for shard in views.values { shard.assumeIsolated { $0.restore(to: part.epoch) } }
         remove(part.names, nodes: part.nodes)
         if part.epoch != nil { lastRows.merge(views) { $1 } }
+    }
+
+    /// Stops reading for these tables.
+    func stopReading(for tables: Set<RelationID>) {
+        for (partition, feed) in feeds where !feed.remove(tables) {
+            feeds[partition] = nil
+            reached[partition] = 0
+        }
     }
 
     /// Removes the operators, shards and sinks of relations. Operators that other relations share stay.
@@ -435,14 +450,18 @@ final class Lane {
             bytesRead[partition] = (feeds[partition]?.bytesRead ?? before) - before
         }
         var failures = running?.failures ?? [:]
-        for (partition, feed) in feeds where failures[partition] == nil {
-            if let failure = feed.failure { failures[partition] = SourceFailure(message: failure, isShort: false) }
+        let isBrief: Bool = plan.isBrief == true && plan.snapshot == nil
+        let reported: [any SourceFeed] = (isBrief ? Array(plan.bounds.keys) : Array(feeds.keys)).sorted()
+            .compactMap { feeds[$0] }
+        for feed in reported where failures[feed.partition] == nil {
+            failures[feed.partition] = feed.failure.map { SourceFailure(message: $0, isShort: false) }
         }
         running = nil
         looksForSlowAt = .max
         finishedEpoch = plan.epoch
-        reached = plan.bounds
-        var sources = feeds.keys.sorted().flatMap { feeds[$0]?.reports ?? [] }
+        if plan.isBrief != true { reached = Frontier() }
+        for (partition, bound) in plan.bounds { reached[partition] = bound.end }
+        var sources = reported.flatMap { $0.reports }
         for (place, source) in sources.enumerated() where plan.snapshot != nil {
             sources[place].map = (feeds[source.partition] as? StoredFeed)?.map(of: source.table)
         }

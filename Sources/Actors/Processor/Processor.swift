@@ -360,7 +360,7 @@ package actor Processor {
         takeMail(isWithinStep: true)
         lane.remove(names, nodes: nodes)
         departed = departed.filter { !names.contains($0.value.sink) }
-        for (partition, feed) in lane.feeds where !feed.remove(names) { lane.feeds[partition] = nil }
+        lane.stopReading(for: names)
     }
 
     /// Moves operators with their state, shards and sinks from another lane to the main lane, and closes the other

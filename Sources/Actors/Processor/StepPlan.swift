@@ -64,6 +64,9 @@ package struct StepPlan: Hashable, Sendable, Codable {
     package var copiesErrors: Bool?
     /// The expectations that hold views. nil for none.
     package var watched: Set<RelationID>?
+    /// Set if ``bounds`` and ``watermarks`` have only what has changed, with `Int64.min` for a watermark that is gone. The
+    /// reports then name only the partitions of ``bounds``, unless there is a ``snapshot``.
+    package var isBrief: Bool?
 
     /// Relations that are no longer kept up to date. Their operators are removed, and their rows stay unchanged.
     package struct SetAside: Hashable, Sendable, Codable {
@@ -129,7 +132,8 @@ package struct SourceBound: Hashable, Sendable, Codable {
 /// A worker's report after a step.
 package struct StepReport: Hashable, Sendable, Codable {
     package var worker: Int
-    /// The totals since the lane began, for each owned partition and each table that reads it.
+    /// The totals since the lane began, for each owned partition and each table that reads it. See
+    /// ``StepPlan/isBrief``.
     package var sources: [SourceReport]
     /// How many payload bytes this step read from each partition. They help to size the next step.
     package var bytesRead: [TopicPartition: Int]

@@ -23,10 +23,10 @@ extension StartCheck {
         let writer = try await log.openWriter(PlatformTopic.prefix + "coordinator")
         record.epoch += time / 100 + 1_000_000
         record.term = Term(writer.epoch)
-        var records = RecordSet()
-        records.append(value: try ControlCodec.encode(record))
+        var epochs = EpochLog()
+        var append: PartitionAppend = try epochs.append(record, isReadByAll: true)
         // It does not follow the earlier ones, so these go.
-        _ = try await writer.append(
-            [PartitionAppend(partition: PlatformTopic.epochs, records: records, neededFrom: .max)], idempotency: nil)
+        append.neededFrom = .max
+        _ = try await writer.append([append], idempotency: nil)
     }
 }

@@ -61,14 +61,13 @@ package struct StartCheck: Sendable {
     }
 
     private static func lastEpoch(_ outline: LogOutline) throws(CoordinationError) -> (EpochRecord, Int64)? {
-        var last: (record: EpochRecord, time: Int64)?
-        for (_, time, value) in outline.values(of: PlatformTopic.epochs).suffix(16) {
-            guard let next = try ControlCodec.decodeEpoch(value), last == nil || next.follows(last?.record) else {
-                continue
-            }
-            last = (next, time)
+        var log = EpochLog()
+        var newest: Int64 = 0
+        for (offset, time, value) in outline.values(of: PlatformTopic.epochs) where try log.read(value, at: offset) {
+            newest = time
         }
-        return last
+        try log.checkNewest()
+        return log.last.map { ($0, newest) }
     }
 
     /// The log's last epoch. 0 before the first.
@@ -131,7 +130,7 @@ package struct StartCheck: Sendable {
         _ manifest: SnapshotManifest, _ content: SnapshotContent, isComplete: Bool
     ) throws(CoordinationError) {
         guard let last = last?.record, manifest.epoch <= last.epoch,
-            Frontier(token: manifest.frontier).map(last.frontier.covers) == true
+            state.frontier(of: manifest).map(last.frontier.covers) == true
         else { throw CoordinationError(.log, "the log does not have its epoch") }
         _ = try SnapshotStart(
             manifest, content, state, owners: content.owners, clock: nil, sinks: sinkRecords, isComplete: isComplete)

@@ -19,6 +19,7 @@ internal import Logging
     private var last: (end: Int64, time: Int64)?
     /// The clock was ahead, but too few ticks have confirmed it so far.
     private var isCorrecting = false
+    private var hasReaders = ByCatalog<Bool>()
 
     /// How many ticks must agree that the clock was ahead.
     private nonisolated static let witnesses: Int64 = 10
@@ -34,10 +35,7 @@ internal import Logging
 
     /// Whether any relation reads the clock. Time passes only then.
     private var isRead: Bool {
-        control.state.nodes.contains { node in
-            if case .temporal = node.kind { return true }
-            return false
-        }
+        hasReaders(control.state) { $0.nodes.contains { if case .temporal = $0.kind { true } else { false } } }
     }
 
     /// Appends one tick a second while any relation reads the clock, until the task is cancelled. The node that drives
@@ -51,7 +49,7 @@ internal import Logging
                 if isReady { quick = max(quick - 1, 0) }
                 try await Task.sleep(for: isReady && (quick > 0 || isCorrecting) ? .milliseconds(100) : .seconds(1))
                 if context.health.trouble != nil { await probe() }
-                if isRead, generation.progress.isCaughtUp, generation.leads { _ = try await tick() }
+                if generation.leads, generation.progress.isCaughtUp, isRead { _ = try await tick() }
             } catch let error as CoordinationError {
                 // The next tick makes up for it.
                 context.logger.debug("the clock could not tick", metadata: ["error": "\(error)"])

@@ -22,7 +22,7 @@ package struct EpochClock: Sendable, Equatable {
     }
 
     package enum Event: Sendable, Equatable {
-        /// The ends of all partitions that epochs read, as one consistent cut. Those in `paced` grow by the clock
+        /// The ends of the partitions that may have input, as one consistent cut. Those in `paced` grow by the clock
         /// alone. With `isForced`, an epoch is wanted even without input, because a view waits to become active.
         case ends([TopicPartition: Int64], paced: Set<TopicPartition>, isForced: Bool)
         /// The running epoch is done. The value holds the payload bytes that it read.
@@ -44,6 +44,8 @@ package struct EpochClock: Sendable, Equatable {
     /// Records of a partition that the next epoch takes at most, so that none takes long.
     private var pace: Int64
     private var begun: Int64 = .min
+    /// The frontier at which the running epoch began.
+    private var before = Frontier()
     private var taken: [TopicPartition: Int64] = [:]
     /// The average payload bytes of a record in each partition, in the last epoch that read any.
     private var recordBytes: [TopicPartition: Int64] = [:]
@@ -92,7 +94,7 @@ package struct EpochClock: Sendable, Equatable {
             taken[partition] = count
         }
         epoch += 1
-        frontier = next
+        (frontier, before) = (next, frontier)
         begun = now
         isRunning = true
         return [.begin(epoch: epoch, frontier: next, limited: limited)]
@@ -101,8 +103,18 @@ package struct EpochClock: Sendable, Equatable {
     /// Moves the limits of the new epoch to where they cut no atomic append.
     package mutating func align(_ aligned: Frontier) {
         precondition(isRunning, "no epoch to align")
+        let aligned: Frontier = aligned.merging(before)
         for partition in taken.keys { taken[partition]? += aligned[partition] - frontier[partition] }
         frontier = aligned
+    }
+
+    /// Between two epochs: the next one covers these ends, however many records that are.
+    mutating func skip(to ends: [TopicPartition: Int64]) { frontier = frontier.merging(Frontier(ends)) }
+
+    /// Between two epochs: the next one does not name these topics.
+    mutating func forget(_ topics: Set<String>) {
+        frontier.remove(topics)
+        recordBytes = recordBytes.filter { !topics.contains($0.key.topic) }
     }
 
     private func recordsMax(_ partition: TopicPartition) -> Int64 {

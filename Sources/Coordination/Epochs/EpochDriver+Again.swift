@@ -33,7 +33,7 @@ extension EpochDriver {
         let usable = fold.snapshots.reversed().filter { snapshot in
             resumesBuilds && snapshot.epoch <= committed.epoch
                 && misfits[id]?.contains { $0.epoch == snapshot.epoch } != true
-                && Frontier(token: snapshot.frontier).map(committed.frontier.covers) == true
+                && fold.frontier(of: snapshot).map(committed.frontier.covers) == true
         }
         let ordered = usable.filter { !passedOver.contains($0.epoch) } + usable.filter { passedOver.contains($0.epoch) }
         return CoursePlanner(fold: fold, snapshots: ordered, time: time)

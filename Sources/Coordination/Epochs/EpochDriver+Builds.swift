@@ -209,6 +209,7 @@ extension EpochDriver {
         guard let build = builds.removeValue(forKey: lane) else { return }
         reports.merge(build.reports, tables: build.tables)
         readTopics.formUnion(build.topics)
+        topics.touched?.formUnion(build.topics)
         seed(build.seeds)
         activate(build.ids, atNextEpoch: true)
         notePartial(build)

@@ -57,6 +57,8 @@ extension EpochDriver {
 
     /// Between two epochs, makes the next possible change, or else looks for input.
     mutating func changeOrLook(_ turn: inout Turn, wait: Wait = .none) {
+        let wasForced: Bool = isForced
+        followTopics(turn.fold)
         if changeSlices(&turn) { return }
         // The copies of a course have all their rows. Relations that have just come get theirs with the next epoch.
         let ending = builds.filter { $0.value.isEnding && ($0.value.course == nil || lastActivation <= clock.epoch) }
@@ -66,7 +68,7 @@ extension EpochDriver {
             phase = .looking
             return turn.effects.append(.look(.none))
         }
-        var wait = wait.ending(at: endPauses(&turn))
+        var wait = (isForced && !wasForced ? .none : wait).ending(at: endPauses(&turn))
         var position = 0
         while position < changes.count {
             let change = changes[position]
@@ -117,8 +119,10 @@ extension EpochDriver {
         case .adopting(let lane):
             keepUp(builds[lane]?.ids ?? [], turn.now)
             adopted(lane)
-        case .givingUp(let lane): builds[lane] = nil
-        case .splicing: break
+        case .givingUp(let lane):
+            builds[lane] = nil
+            topics.mayHaveUnread = true
+        case .splicing: topics.touched = nil
         }
         changeOrLook(&turn)
     }
@@ -187,6 +191,7 @@ extension EpochDriver {
 
     mutating func install(_ setup: LaneSetup, isNew: Bool, _ turn: inout Turn) {
         nodes.formUnion(setup.nodes.map(\.id))
+        topics.touched?.formUnion(setup.sources.map(\.name))
         turn.effects.append(.command(.install(setup, isNew: isNew), .main))
     }
 
@@ -307,7 +312,9 @@ extension EpochDriver {
         forgetPauses(of: ids)
         forgetSeeds(of: ids, removed)
         reports.remove(ids)
-        let gone = readTopics.subtracting(turn.fold.orderedTopics.map(\.frontierName))
+        let hasTables: Bool = activation.removed.contains { if case .source = $0.kind { true } else { false } }
+        if hasTables { topics.mayHaveUnread = true }
+        let gone: Set<String> = hasTables ? readTopics.filter { turn.fold.topic(inFrontiers: $0) == nil } : []
         for name in gone { stoppedSources[name] = nil }
         readTopics.subtract(gone)
         phase = .changing(.dropping(activation))

@@ -106,10 +106,9 @@ extension EpochDriver {
             var hold: ViewHold = ViewHold(
                 expectation: id, since: since, behind: behind, isKept: known?.isKept ?? isLive)
             if hold.isKept, known != nil {
-                let from: Frontier = hold.moment.frontier
                 hold.isKept =
                     since.epoch.distance(to: committed.epoch) <= Self.heldEpochsMax
-                    && committed.frontier.offsets.reduce(0) { $0 &+ $1.value &- from[$1.key] } <= Self.heldRecordsMax
+                    && committed.frontier.total &- hold.moment.frontier.total <= Self.heldRecordsMax
             }
             holds.append(hold)
         }

@@ -31,17 +31,23 @@ extension EpochDriver {
         /// See ``StepPlan/cuts``.
         var cuts: [RelationID: Epoch] { Dictionary(sinks.map { ($0, epoch) }) { $1 } }
 
-        /// The stops in order of their epochs.
-        static func all(_ sinks: [RelationID: SinkRecord]) -> [Stop] {
+        /// The stops in order of their epochs. Each has the offsets of the topics that its sinks read, and maybe others.
+        ///
+        /// - Parameter fold: leaves out the offsets that cannot be of its topics.
+        static func all(_ sinks: [RelationID: SinkRecord], in fold: ControlState? = nil) -> [Stop] {
             var stops: [Epoch: Stop] = [:]
             for (id, record) in sinks.sorted(by: { $0.key < $1.key }) {
                 for point in [record.from, record.to] {
-                    guard let point, let frontier = Frontier(token: point.frontier) else { continue }
-                    stops[
-                        point.epoch,
-                        default: Stop(epoch: point.epoch, frontier: frontier, clock: point.clock, sinks: [])
-                    ]
-                    .sinks.append(id)
+                    guard let point, var frontier = Frontier(token: point.frontier) else { continue }
+                    if let fold, let sink: Relation = fold.catalog[id] {
+                        frontier = fold.part(of: frontier, since: sink.sequence >> 16)
+                    }
+                    var stop: Stop =
+                        stops[point.epoch]
+                        ?? Stop(epoch: point.epoch, frontier: frontier, clock: point.clock, sinks: [])
+                    stop.frontier = stop.frontier.merging(frontier)
+                    stop.sinks.append(id)
+                    stops[point.epoch] = stop
                 }
             }
             return stops.values.sorted { $0.epoch < $1.epoch }
@@ -87,7 +93,7 @@ extension EpochDriver {
         let stop = replay.stops.first
         var isWhole = true
         for (partition, target) in replay.targets {
-            let wanted = stop.map { min(target.end, $0.frontier[partition]) } ?? target.end
+            let wanted = stop.map { min(target.end, max($0.frontier[partition], reached[partition])) } ?? target.end
             let end = min(wanted, reached[partition] + replay.records)
             if end < wanted { isWhole = false }
             replay.bounds[partition] = SourceBound(end: end, readAheadEnd: target.readAheadEnd)

@@ -34,8 +34,8 @@ extension EpochDriver {
     /// How long one view may work on a step.
     ///
     /// nil if some view could not be built again, because records are gone: then all take as long as they need.
-    func viewTime(upTo ends: [TopicPartition: Int64], after before: Frontier, _ fold: ControlState) -> Int64? {
-        guard !fold.hasCutTables else { return nil }
+    mutating func viewTime(upTo ends: [TopicPartition: Int64], after before: Frontier, _ fold: ControlState) -> Int64? {
+        guard !hasCutTables(fold, \.hasCutTables) else { return nil }
         let records = ends.reduce(0) { $0 + max(0, $1.value - before[$1.key]) }
         guard records >= Self.manyRecords else { return settings.viewTime }
         return min(settings.viewTime, max(Self.viewTimeMin, records * Self.viewTimePerRecord))

@@ -53,11 +53,21 @@ extension EpochDriver {
         return bounds
     }
 
-    /// The source nodes of the tables that have records between the committed frontier and this one.
-    func changedSources(upTo frontier: Frontier, _ fold: ControlState) -> Set<OperatorID> {
-        let moved: Set<String> = Set(
-            frontier.offsets.filter { $0.value != committed.frontier[$0.key] }.keys.map(\.topic))
-        return Set(fold.orderedTopics.filter { moved.contains($0.frontierName) }.flatMap(\.tables).map(\.node))
+    /// The same for the partitions that have moved, and for all partitions of some topics.
+    func bounds(
+        _ frontier: Frontier, of moved: some Sequence<TopicPartition>, and whole: Set<String>, _ fold: ControlState
+    ) -> [TopicPartition: SourceBound] {
+        var bounds: [TopicPartition: SourceBound] = [:]
+        for partition in Array(moved) + whole.flatMap({ fold.topic(inFrontiers: $0)?.partitions ?? [] })
+        where readTopics.contains(partition.topic) && stoppedSources[partition.topic] == nil {
+            bounds[partition] = SourceBound(end: frontier[partition], readAheadEnd: ends[partition] ?? 0)
+        }
+        return bounds
+    }
+
+    /// The source nodes of the tables that read these partitions.
+    func sources(of moved: some Sequence<TopicPartition>, _ fold: ControlState) -> Set<OperatorID> {
+        Set(Set(moved.map(\.topic)).flatMap { fold.topic(inFrontiers: $0)?.tables.map(\.node) ?? [] })
     }
 }
 
@@ -126,53 +136,61 @@ extension SourceFaults {
 
 /// The newest report of each partition and table.
 package struct SourceReports: Sendable {
-    private struct Key: Hashable {
-        var table: RelationID
-        var partition: TopicPartition
-    }
+    private var reports: [RelationID: [TopicPartition: SourceReport]] = [:]
+    /// The tables whose reports have changed since watermarks were last taken.
+    private var changed: Set<RelationID> = []
 
-    private var reports: [Key: SourceReport] = [:]
-
-    subscript(table: RelationID, partition: TopicPartition) -> SourceReport? {
-        reports[Key(table: table, partition: partition)]
-    }
+    subscript(table: RelationID, partition: TopicPartition) -> SourceReport? { reports[table]?[partition] }
 
     /// In order of tables and partitions.
     var all: [SourceReport] {
-        reports.values.sorted { ($0.table, $0.partition) < ($1.table, $1.partition) }
+        reports.values.flatMap(\.values).sorted { ($0.table, $0.partition) < ($1.table, $1.partition) }
     }
+
+    /// The frontier names of the topics that have reports.
+    var topics: Set<String> { Set(reports.values.compactMap(\.first?.key.topic)) }
 
     mutating func take(_ stepReports: [StepReport]) {
-        for report in stepReports {
-            for source in report.sources { reports[Key(table: source.table, partition: source.partition)] = source }
-        }
+        for report in stepReports { for source in report.sources { take(source) } }
     }
 
-    mutating func remove(_ tables: Set<RelationID>) { reports = reports.filter { !tables.contains($0.key.table) } }
+    private mutating func take(_ report: SourceReport) {
+        let former: SourceReport? = reports[report.table, default: [:]].updateValue(report, forKey: report.partition)
+        if former?.highestEventTime != report.highestEventTime { changed.insert(report.table) }
+    }
+
+    mutating func remove(_ tables: Set<RelationID>) {
+        for table in tables where reports.removeValue(forKey: table) != nil { changed.insert(table) }
+    }
 
     /// Takes over another lane's reports of `tables`, and of partitions that have none here.
     mutating func merge(_ other: SourceReports, tables: Set<RelationID>) {
-        for (key, report) in other.reports where tables.contains(key.table) || reports[key] == nil {
-            reports[key] = report
+        for report in other.reports.values.flatMap(\.values)
+        where tables.contains(report.table) || self[report.table, report.partition] == nil {
+            take(report)
         }
+    }
+
+    /// The watermarks for the main lane's next step. Among the changed ones, `Int64.min` stands for none.
+    mutating func takeWatermarks(onlyChanged: Bool, _ fold: ControlState) -> [RelationID: Int64] {
+        let tables: Set<RelationID> = exchange(&changed, with: [])
+        guard onlyChanged else { return watermarks(fold) }
+        return Dictionary(uniqueKeysWithValues: tables.map { ($0, watermark(of: $0, fold) ?? .min) })
     }
 
     /// For each table, the lowest of its partitions' watermarks. Missing while a partition has none.
     func watermarks(_ fold: ControlState) -> [RelationID: Int64] {
         var watermarks: [RelationID: Int64] = [:]
-        for topic in fold.orderedTopics {
-            for table in topic.tables where table.schema.eventTime != nil {
-                var lowest: Int64? = .max
-                for partition in topic.partitions {
-                    guard let highest = self[table.schema.id, partition]?.highestEventTime, let known = lowest else {
-                        lowest = nil
-                        break
-                    }
-                    lowest = min(known, highest)
-                }
-                if let lowest { watermarks[table.schema.id] = lowest }
-            }
-        }
+        for table in reports.keys { watermarks[table] = watermark(of: table, fold) }
         return watermarks
+    }
+
+    private func watermark(of id: RelationID, _ fold: ControlState) -> Int64? {
+        guard let own: [TopicPartition: SourceReport] = reports[id], let name: String = own.first?.key.topic,
+            let topic: ControlState.Topic = fold.topic(inFrontiers: name),
+            topic.tables.contains(where: { $0.schema.id == id && $0.schema.eventTime != nil })
+        else { return nil }
+        let times: [Int64] = own.values.compactMap(\.highestEventTime)
+        return times.count == topic.partitionCount ? times.min() : nil
     }
 }

@@ -40,6 +40,8 @@ package struct EpochDriver: Sendable {
         case failed(LaneID, CoordinationError)
         /// The fold has accepted a change of the catalog.
         case accepted(Activation)
+        /// A table is about to be created on a topic that no other reads. These are the ends of its partitions.
+        case found(topic: String, ends: [TopicPartition: Int64])
         /// A file topic can no longer be read.
         case stopped(topic: String, StoppedSource)
         /// The snapshot that was to be written is in the control log, with so many bytes. nil if that failed.
@@ -178,7 +180,7 @@ package struct EpochDriver: Sendable {
 
     /// What is there to read.
     package struct Look: Sendable {
-        /// The ends, as one consistent cut.
+        /// The ends, as one consistent cut. After a generation's first look, partitions without input may be missing.
         package var ends: [TopicPartition: Int64]
         /// Partitions that grow by the clock alone.
         package var paced: Set<TopicPartition>
@@ -268,6 +270,8 @@ package struct EpochDriver: Sendable {
     package private(set) var isCaughtUp = false
     /// The ends when the generation began.
     var startEnds: [TopicPartition: Int64] = [:]
+    /// ``replayTotal`` once it no longer changes.
+    private var caughtUpTotal: Progress?
     /// How far it has read.
     var reached = Frontier()
     /// The ends at the last look.
@@ -298,6 +302,10 @@ package struct EpochDriver: Sendable {
     private(set) var resumesBuilds: Bool = false
     /// Whether all workers can leave operators out of an epoch that nothing reaches.
     private var sparesUnchanged: Bool = false
+    /// Whether all workers take plans that name only what has moved.
+    private var takesBriefPlans: Bool = false
+    /// The same as ``ControlState/hasCutTables``.
+    var hasCutTables = ByCatalog<Bool>()
     var seeds: [StepPlan.Seed] = []
     /// An epoch is wanted even without input.
     var isForced = false
@@ -341,6 +349,7 @@ package struct EpochDriver: Sendable {
     // Sources.
     /// The frontier names of topics with feeds in the main lane.
     var readTopics: Set<String> = []
+    var topics = TopicChanges()
     var reports = SourceReports()
     var deadLetters: DeadLetters = DeadLetters()
     /// By frontier name.
@@ -363,6 +372,7 @@ package struct EpochDriver: Sendable {
         defer { noteRecovery(now) }
         switch event {
         case .accepted(let change): accepted(change, &turn)
+        case .found(let topic, let ends): topics.found[topic] = ends.values.contains { $0 > 0 } ? ends : nil
         case .stopped(let topic, let source): stop(topic, source, &turn)
         case .replay(let splice, let version): want(splice, version: version, &turn)
         case .wanted: wantSnapshot(&turn)
@@ -408,7 +418,7 @@ package struct EpochDriver: Sendable {
         case .saved(let bytes, let grown): saved(bytes, grown: grown, &turn)
         case .sinkOpened(let id, let last): sinkOpened(id, last, &turn)
         case .sinkEnded(let id, let ending): sinkEnded(id, ending, &turn)
-        case .accepted, .replay, .stopped, .wanted, .moving, .damaged: break
+        case .accepted, .found, .replay, .stopped, .wanted, .moving, .damaged: break
         }
     }
 
@@ -481,6 +491,7 @@ package struct EpochDriver: Sendable {
         term = opening.term
         time = opening.clock
         sparesUnchanged = turn.fold.cluster.speaks(WireVersions.changesOnly, in: generation)
+        takesBriefPlans = turn.fold.cluster.speaks(WireVersions.movedOffsets, in: generation)
         resumesBuilds = turn.fold.cluster.speaks(WireVersions.resumedBuilds, in: generation)
         origin = opening.snapshot
         holding.begin(opening, turn.fold)
@@ -493,7 +504,7 @@ package struct EpochDriver: Sendable {
         let missing = Set(turn.fold.nodes(onlyFor: absent).map(\.id))
         start = Start(
             last: opening.last,
-            stops: Stop.all(written.filter { !absent.contains($0.key) }).filter {
+            stops: Stop.all(written.filter { !absent.contains($0.key) }, in: turn.fold).filter {
                 $0.epoch > origin?.manifest.epoch ?? .min
             },
             versions: pending,
@@ -521,6 +532,7 @@ package struct EpochDriver: Sendable {
     mutating func catchUp(_ turn: inout Turn) {
         guard !isCaughtUp else { return }
         isCaughtUp = true
+        caughtUpTotal = replayTotal
         turn.effects.append(.caughtUp)
     }
 
@@ -545,8 +557,14 @@ package struct EpochDriver: Sendable {
     }
 
     /// Makes all workers run the new epoch, while its record becomes durable.
-    private mutating func run(to frontier: Frontier, clock tick: Int64?, _ turn: inout Turn) {
-        clock.align(frontier)
+    private mutating func run(to aligned: Frontier, clock tick: Int64?, _ turn: inout Turn) {
+        clock.align(aligned)
+        let frontier: Frontier = clock.frontier
+        let moved: [TopicPartition: Int64] = frontier.moved(since: committed.frontier)
+        // While a change waits, the lane may still feed a table that the fold no longer has.
+        let isSettled: Bool = changes.isEmpty && switching.isEmpty
+        let touched: Set<String>? = exchange(&topics.touched, with: isSettled ? [] : nil)
+        let named: Set<String>? = takesBriefPlans && isSettled ? touched : nil
         time = tick ?? time
         var record = EpochRecord(
             epoch: clock.epoch, frontier: frontier, controlVersion: turn.fold.version, generation: generation,
@@ -555,18 +573,18 @@ package struct EpochDriver: Sendable {
         (record.building, record.holds) = (unfinished(turn.fold), holding.record)
         step += 1
         var plan = StepPlan(
-            lane: .main, step: step, epoch: clock.epoch, bounds: bounds(frontier, turn.fold),
-            watermarks: reports.watermarks(turn.fold), clock: time, seeds: seeds, forgetBefore: forgetLimit,
+            lane: .main, step: step, epoch: clock.epoch,
+            bounds: named.map { bounds(frontier, of: moved.keys, and: $0, turn.fold) } ?? bounds(frontier, turn.fold),
+            watermarks: reports.takeWatermarks(onlyChanged: named != nil, turn.fold), clock: time, seeds: seeds,
+            forgetBefore: forgetLimit,
             setAside: takeAsides())
-        plan.viewTime = viewTime(upTo: frontier.offsets, after: committed.frontier, turn.fold)
+        plan.isBrief = named == nil ? nil : true
+        plan.viewTime = viewTime(upTo: moved, after: committed.frontier, turn.fold)
         (plan.deadBelow, plan.dismissed) = (takeDeadBelow(), takeDismissed())
         plan.snapshot = beginSnapshot(turn)
         (plan.memoryLimits, plan.watched) = (memoryLimits(turn.fold), holding.watched)
         plan.superseded = takeSuperseded()
-        // While a change waits, the lane may still feed a table that the fold no longer has.
-        if sparesUnchanged, changes.isEmpty, switching.isEmpty {
-            plan.changed = changedSources(upTo: frontier, turn.fold)
-        }
+        if sparesUnchanged, isSettled { plan.changed = sources(of: moved.keys, turn.fold) }
         seeds = []
         isForced = false
         phase = .running(Running(record: record))
@@ -589,7 +607,7 @@ package struct EpochDriver: Sendable {
         _ = clock.handle(.finished(bytesRead: bytesRead), now: turn.now.microseconds)
         save(&turn)
         turn.effects.append(.committed(after: before, isLive: isCaughtUp))
-        if isCovered(startEnds) { catchUp(&turn) }
+        if !isCaughtUp, isCovered(startEnds) { catchUp(&turn) }
         endSwitchesOfVersions(&turn)
         publish(&turn)
         finishChanges(&turn)
@@ -613,8 +631,8 @@ package struct EpochDriver: Sendable {
         }
         var notice: CommitNotice = CommitNotice(
             generation: generation, controlVersion: fold.version, epoch: committed.epoch,
-            frontier: committed.frontier.token, clock: committed.clock, activeSince: activeSince, isReady: isCaughtUp,
-            replay: replayTotal, builds: progress, stale: stale.isEmpty ? nil : stale)
+            frontier: committed.frontier, clock: committed.clock, activeSince: activeSince, isReady: isCaughtUp,
+            replay: caughtUpTotal ?? replayTotal, builds: progress, stale: stale.isEmpty ? nil : stale)
         notice.activeVersion = activeVersion
         notice.holds = holding.holds.isEmpty ? nil : holding.holds
         notice.switching = switching.isEmpty ? nil : Set(switching.keys)

@@ -3,7 +3,8 @@ package import Log
 
 /// A record of `_dataprism.epochs`: epoch *e* covers the records below *F(e)*, for ever.
 ///
-/// It is durable before any answer at *e* is given. For a virtual topic, only this record fixes the end.
+/// It is durable before any answer at *e* is given. For a virtual topic, only this record fixes the end. ``EpochLog`` says
+/// how it is stored.
 package struct EpochRecord: Hashable, Sendable, Codable {
     package var epoch: Epoch
     package var frontier: Frontier
@@ -33,41 +34,6 @@ package struct EpochRecord: Hashable, Sendable, Codable {
     /// Whether the record may follow `previous`.
     package func follows(_ previous: EpochRecord?) -> Bool {
         guard let previous else { return epoch >= 1 }
-        return epoch == previous.epoch + 1 && term >= previous.term && frontier.covers(previous.frontier)
-    }
-}
-
-extension EpochRecord {
-    private enum Keys: String, CodingKey {
-        case epoch, frontier, controlVersion, generation, term, building, clock, holds
-    }
-
-    package init(from decoder: any Decoder) throws {
-        let values = try decoder.container(keyedBy: Keys.self)
-        let token = try values.decode(String.self, forKey: .frontier)
-        guard let frontier = Frontier(token: token) else {
-            throw DecodingError.dataCorruptedError(
-                forKey: .frontier, in: values, debugDescription: "not a frontier: \(token)")
-        }
-        self.init(
-            epoch: try values.decode(Epoch.self, forKey: .epoch), frontier: frontier,
-            controlVersion: try values.decode(Int64.self, forKey: .controlVersion),
-            generation: try values.decode(Generation.self, forKey: .generation),
-            term: try values.decode(Term.self, forKey: .term))
-        building = try values.decodeIfPresent([RelationID].self, forKey: .building)
-        clock = try values.decodeIfPresent(Int64.self, forKey: .clock)
-        holds = try values.decodeIfPresent(RecordedHolds.self, forKey: .holds)
-    }
-
-    package func encode(to encoder: any Encoder) throws {
-        var values = encoder.container(keyedBy: Keys.self)
-        try values.encode(epoch, forKey: .epoch)
-        try values.encode(frontier.token, forKey: .frontier)
-        try values.encode(controlVersion, forKey: .controlVersion)
-        try values.encode(generation, forKey: .generation)
-        try values.encode(term, forKey: .term)
-        try values.encodeIfPresent(building, forKey: .building)
-        try values.encodeIfPresent(clock, forKey: .clock)
-        try values.encodeIfPresent(holds, forKey: .holds)
+        return epoch == previous.epoch + 1 && term >= previous.term
     }
 }

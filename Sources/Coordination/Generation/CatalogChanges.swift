@@ -295,16 +295,28 @@ internal import Log
             existing = Dictionary(topics.map { ($0.name, $0.configuration.partitions) }) { $1 }
         }
         if let count = existing?[name] { return count }
-        // Epochs would take the new topic's first records for ones that they have covered.
-        guard !generation.progress.begun.frontier.offsets.keys.contains(where: { $0.topic == name }) else {
-            throw CoordinationError(
-                .refused, "topic \"\(name)\" was deleted after it was read; choose another name with topic = '…'")
-        }
+        try await awaitForgetting(name)
         try await context.once { () async throws(LogError) in
             try await context.log.createTopic(name, TopicConfiguration(partitions: count))
         }
         existing?[name] = count
         return count
+    }
+
+    /// Waits until no epoch has offsets of a former topic of this name. They would stand for the new one's first records.
+    private func awaitForgetting(_ name: String) async throws(CoordinationError) {
+        let epochs: EpochProgress = generation.progress
+        if !epochs.begun.frontier.has(topic: name), epochs.committed.frontier.has(topic: name) {
+            let next = Frontier(epoch: epochs.committed.epoch + 1)
+            _ = await served.gate.wait(for: next, atMost: context.configuration.changeLimit)
+        }
+        let now: EpochProgress = generation.progress
+        guard now.begun.frontier.has(topic: name) || now.committed.frontier.has(topic: name) else { return }
+        let remedy: String = state.readsMovedOffsets ? "try again once its last table is gone" : "upgrade all nodes"
+        throw CoordinationError(
+            .refused,
+            "topic \"\(name)\" was deleted after it was read, and epochs still cover its records; \(remedy), or choose another name with topic = '…'"
+        )
     }
 
     private func earliest(_ partitions: [TopicPartition], into start: Frontier) async throws(CoordinationError)
@@ -313,6 +325,9 @@ internal import Log
         var start = start
         let bounds = try await context.once { () async throws(LogError) in try await context.log.bounds(partitions) }
         for (partition, bounds) in bounds { start[partition] = bounds.earliest }
+        if let topic: String = partitions.first?.topic, state.topics[topic] == nil {
+            generation.found(topic: topic, ends: bounds.mapValues(\.end))
+        }
         return start
     }
 

@@ -21,6 +21,8 @@ internal import Synchronization
     private(set) var isPaused = false
     /// The writer of the epochs' topic, while this node drives.
     var epochWriter: (any LogWriter)?
+    /// The end of that topic.
+    var epochLog = EpochLog()
     private var driver: EpochDriver
     /// The newest generation that was broken off, and why.
     private nonisolated let broken = Mutex<(generation: Generation, reason: String)>((0, ""))
@@ -72,6 +74,9 @@ internal import Synchronization
 
     /// Whether dead letters were dismissed that queries may still see.
     var hasDismissals: Bool { driver.hasDismissals(control.state) }
+
+    /// A new table is about to read a topic that no other reads. These are the ends of its partitions.
+    func found(topic: String, ends: [TopicPartition: Int64]) { tell(.found(topic: topic, ends: ends)) }
 
     /// The topic is read no further.
     func stop(topic: String, _ source: StoppedSource) { tell(.stopped(topic: topic, source)) }

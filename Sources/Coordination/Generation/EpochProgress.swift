@@ -26,7 +26,7 @@ struct EpochProgress: Sendable, SourceFaults {
 
     /// The frontier names of the topics that epochs read.
     let readTopics: Set<String>
-    /// Their ends at the last look.
+    /// Their ends at the last look. Partitions without input may be missing.
     let ends: [TopicPartition: Int64]
     let reports: SourceReports
     let stoppedSources: [String: StoppedSource]
@@ -68,6 +68,9 @@ struct EpochProgress: Sendable, SourceFaults {
             Progress(done: $0.done + $1.done, total: $0.total + $1.total)
         }
     }
+
+    /// Whether workers have anything to do.
+    var isBusy: Bool { !isCaughtUp || begun.epoch != committed.epoch || !builds.isEmpty }
 
     /// nil if the relation is not being built.
     func progress(ofBuild name: RelationID) -> Progress? {

@@ -17,7 +17,7 @@ extension Generations {
         case .committed(let before, let isLive): noteCommit(after: before, isLive: isLive)
         case .caughtUp:
             recovery = context.now - began
-            context.logger.info("ready", metadata: ["frontier": "\(current.progress.committed.frontier.token)"])
+            context.logger.info("ready", metadata: ["records": "\(current.progress.committed.frontier.total)"])
         case .publish(let notice): publish(notice)
         case .finish, .hurry: current.announce(effect)
         case .sourceStopped:
@@ -214,7 +214,8 @@ extension Generations {
         try await appends.releaseOthers()
         let writer = try await context.openWriter("coordinator")
         current.epochWriter = writer
-        let (last, beforeLast) = try await lastEpochs()
+        current.epochLog = try await readEpochs()
+        let (last, beforeLast): (EpochRecord?, EpochRecord?) = (current.epochLog.last, current.epochLog.beforeLast)
         try await ticks.find()
         let clock: Int64? = if let last { try await ticks.time(at: last.frontier) } else { nil }
         try await control.readOn()
@@ -244,26 +245,21 @@ extension Generations {
         let committed = current.progress.committed
         sources.outside.noteCommit()
         context.configuration.logFields.set(epoch: committed.epoch)
-        if isLive { served.throughput.emitted(state.orderedTopics, from: before, to: committed.frontier) }
-        served.throughput.committed(committed.frontier, after: before, epochs: 1)
-        served.appendTimes.committed(isLive ? state.orderedTopics : [], from: before, to: committed.frontier)
+        let moved: Set<String> = isLive ? Set(committed.frontier.moved(since: before).keys.map(\.topic)) : []
+        let topics: [ControlState.Topic] = moved.compactMap(state.topic(inFrontiers:))
+        served.throughput.emitted(topics, from: before, to: committed.frontier)
+        served.throughput.committed(committed.frontier, after: before, epochs: 1, state)
+        served.appendTimes.committed(topics, from: before, to: committed.frontier)
         sinks.committed()
     }
 
     // MARK: The epochs' topic
 
-    private func lastEpochs() async throws(CoordinationError) -> (last: EpochRecord?, before: EpochRecord?) {
-        var (last, before): (EpochRecord?, EpochRecord?) = (nil, nil)
-        // Reads the last few records. The very last one may repeat a record whose first append seemed to have failed.
-        for batch in try await context.retrying({ () async throws(LogError) in
-            try await context.log.last(Int(Self.epochsKept), of: PlatformTopic.epochs)
-        }) {
-            for record in batch.records.records {
-                guard let next = try ControlCodec.decodeEpoch(record.value ?? []) else { continue }
-                if last == nil || next.follows(last) { (last, before) = (next, last) }
-            }
-        }
-        return (last, before)
+    /// Reads the newest epochs, and waits while the log does not answer.
+    private func readEpochs() async throws(CoordinationError) -> EpochLog {
+        let log: EpochLog = try await EpochLog.read(context, waits: true)
+        try log.checkNewest()
+        return log
     }
 
     private func append(_ record: EpochRecord) async throws(CoordinationError) {
@@ -272,11 +268,7 @@ extension Generations {
         }
         var record: EpochRecord = record
         record.clock = try await ticks.time(at: record.frontier)
-        let value: [UInt8] = try ControlCodec.encode(record)
-        var records = RecordSet()
-        records.append(value: value)
-        let kept: Int64 = max(Self.epochsKept, min(Self.epochsNamed, Self.epochBytesKept / Int64(value.count)))
-        let append = PartitionAppend(partition: PlatformTopic.epochs, records: records, neededFrom: epochsEnd - kept)
+        let append: PartitionAppend = try current.epochLog.append(record, isReadByAll: state.readsMovedOffsets)
         let result = try await context.retrying { () async throws(LogError) in
             do throws(LogError) {
                 return try await epochWriter.append([append], idempotency: nil)
@@ -294,14 +286,8 @@ extension Generations {
                 throw error
             }
         }
-        epochsEnd = (result.firstOffsets.first ?? 0) + 1
+        current.epochLog.stored(at: result.firstOffsets.first ?? 0, count: append.count)
     }
-
-    /// How many epoch records stay in the log at least. A new generation begins from the newest one, and merges those
-    /// before it.
-    private static let epochsKept: Int64 = 16
-    /// So many stay for `as_of`, as far as they fit into so many bytes.
-    private static let (epochsNamed, epochBytesKept): (Int64, Int64) = (10_000, 4 << 20)
 }
 
 extension CoordinatorConfiguration {

@@ -22,8 +22,6 @@ internal import Synchronization
     private var board = NoticeBoard([])
     /// For nodes that have joined since, and get no work.
     private var lateBoard: NoticeBoard?
-    /// The offset after the last epoch record.
-    var epochsEnd: Int64 = 0
     /// The snapshot that this node cannot get at, and why. Then it can take part in no generation.
     private nonisolated let resignation = Mutex<(epoch: Epoch, error: CoordinationError)?>(nil)
     nonisolated let exchangeCounters = ExchangeCounters()
@@ -331,7 +329,7 @@ internal import Synchronization
     func publish(_ notice: CommitNotice) {
         guard let part = current.part else { return }
         if notice.isReady {
-            served.serve(Serving(notice, frontier: current.progress.committed.frontier, in: part.group))
+            served.serve(Serving(notice, in: part.group))
         }
         board.post(notice)
         lateBoard?.post(notice)

@@ -45,7 +45,7 @@ struct Lineage: Sendable {
 
     init(of relations: [RelationID], _ state: ControlState) {
         let read: Set<String> = Set(relations.flatMap { state.tables(under: $0) }.map(\.topic))
-        topics = state.orderedTopics.filter { read.contains($0.plan.name) }
+        topics = read.sorted().compactMap { state.topics[$0] }
         readsClock = !state.clockReaders.isDisjoint(with: relations)
         names = Set(topics.map(\.frontierName) + (readsClock ? [PlatformTopic.clock.topic] : []))
     }
@@ -53,7 +53,7 @@ struct Lineage: Sendable {
     /// The part of a moment that matters to these relations.
     func part(of moment: Moment) -> Moment {
         Moment(
-            epoch: moment.epoch, frontier: Frontier(moment.frontier.offsets.filter { names.contains($0.key.topic) }),
+            epoch: moment.epoch, frontier: moment.frontier.part(of: names),
             clock: readsClock ? moment.clock : nil)
     }
 }

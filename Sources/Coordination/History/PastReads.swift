@@ -113,7 +113,7 @@ extension Coordinator {
             holds: served.serving?.holds ?? [])
         served.pin(moment.epoch)
         if pins.isEmpty { bell.ring() }
-        pins.append(Pin(lease: pinned.lease, epoch: moment.epoch, records: Self.records(below: moment.frontier)))
+        pins.append(Pin(lease: pinned.lease, epoch: moment.epoch, records: moment.frontier.total))
         guard let snapshot: SnapshotManifest = state.snapshots.last(where: { $0.epoch <= moment.epoch }) else {
             return pinned
         }
@@ -130,12 +130,10 @@ extension Coordinator {
         return pinned
     }
 
-    private static func records(below frontier: Frontier) -> Int64 { frontier.offsets.values.reduce(0, &+) }
-
     private func reviewPins() {
         guard !pins.isEmpty else { return }
         let now: Moment? = served.serving?.moment
-        let records: Int64 = Self.records(below: now?.frontier ?? Frontier())
+        let records: Int64 = now?.frontier.total ?? 0
         pins = pins.compactMap { pin in
             var pin: Pin = pin
             let isOver: Bool = pin.lease.isOver.load(ordering: .relaxed) || .now - pin.since > Self.holdLimit

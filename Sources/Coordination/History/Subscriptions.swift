@@ -79,7 +79,7 @@ extension Coordinator {
             recent = RecentChanges(after: moment.epoch, in: memory)
             (self.view, name, tokens) = (view.id, view.name, ResumeTokens(for: view, state))
             (self.moment, told, columns, self.version) = (moment, moment, view.columns, version)
-            gate.commit(moment.frontier, isOpen: true)
+            gate.commit(moment.reach, isOpen: true)
         }
 
         var width: Int { columns.count }
@@ -92,6 +92,8 @@ extension Coordinator {
 
     /// How often subscribers of a quiet view are woken, and get a newer token if there is one.
     private static let beat: Duration = .seconds(5)
+    /// A token that needs its epoch's record is renewed after so many epochs.
+    private static let tokenEpochsMax: Int64 = 100
     /// How long subscribers wait for a node or a view that is not ready. Then they can try another node.
     private static let patience: Duration = .seconds(30)
 
@@ -148,14 +150,14 @@ extension Coordinator {
         defer { feed.joining -= 1 }
         var since: Place?
         if case .after(let token) = start {
-            since = place(of: token, view)
+            since = try await place(of: token, view, timeout: timeout)
             guard since != nil else {
                 throw CoordinationError(.conflict, "\"\(token.prefix(60))\" is not a token of \"\(feed.name)\"")
             }
         }
         // Another version may have read topics that this one does not.
         let wanted: Frontier = since.map { feed.tokens.lineage.part(of: $0.moment).frontier } ?? Frontier()
-        guard await feed.gate.wait(for: serving.frontier.merging(wanted), atMost: timeout) else {
+        guard await feed.gate.wait(for: wanted.merging(Frontier(epoch: serving.epoch)), atMost: timeout) else {
             throw feed.end ?? CoordinationError(.timeout, "this node did not reach that epoch within \(timeout)")
         }
         if let subscriber: Subscriber = try await join(feed, start, since: since, compares: false, budget: budget) {
@@ -175,14 +177,33 @@ extension Coordinator {
     }
 
     /// nil unless it is a token of this view, or of another version of it.
-    private func place(of token: String, _ view: Relation) -> Place? {
+    ///
+    /// - Throws: `refused` if the token is too old.
+    private func place(of token: String, _ view: Relation, timeout: Duration) async throws(CoordinationError) -> Place?
+    {
         for version in [view] + state.otherVersions(of: view.id) {
-            guard let moment: Moment = ResumeTokens(for: version, like: view.id, state).moment(of: token) else {
-                continue
+            let tokens = ResumeTokens(for: version, like: view.id, state)
+            switch tokens.read(token) {
+            case nil: continue
+            case .moment(let moment): return Place(view: version, moment: moment)
+            case .epoch(let epoch, let clock, let hash):
+                guard await served.gate.wait(for: Frontier(epoch: epoch), atMost: timeout),
+                    var frontier: Frontier = served.serving?.frontier
+                else { throw CoordinationError(.timeout, "this node did not reach that epoch within \(timeout)") }
+                // If the view has had no input since, the epoch's record is not needed.
+                if tokens.hash(of: frontier) != hash {
+                    frontier = try await Timeline(context: context, state: state).moment(of: epoch).moment.frontier
+                }
+                guard tokens.hash(of: frontier) == hash else { return nil }
+                let moment = Moment(epoch: epoch, frontier: frontier, clock: clock)
+                return Place(view: version, moment: tokens.lineage.part(of: moment))
             }
-            return Place(view: version, moment: moment)
         }
         return nil
+    }
+
+    private func token(of moment: Moment, _ tokens: ResumeTokens) -> String {
+        tokens.token(of: moment, isShort: state.readsMovedOffsets)
     }
 
     private func rows(at place: Place, for feed: Feed) async throws(CoordinationError) -> [Delta] {
@@ -231,7 +252,7 @@ extension Coordinator {
         if let map, !isShown { rows = map.apply(rows) }
         let epoch: Epoch = max(now.epoch, since?.moment.epoch ?? .min)
         let first: ViewChanges = await ViewChanges.make(
-            rows, without: before, width: feed.width, epoch: epoch, token: tokens.token(of: now), in: memory)
+            rows, without: before, width: feed.width, epoch: epoch, token: token(of: now, tokens), in: memory)
         guard first.fits else { throw CoordinationError(.tooLarge, first.memory.refusal("the subscription's start")) }
         subscriber.begin(with: first)
         hasBegun = true
@@ -342,7 +363,7 @@ extension Coordinator {
         var changes: ViewChanges?
         if !rows.isEmpty || !before.isEmpty {
             changes = await ViewChanges.make(
-                rows, without: before, width: feed.width, epoch: next.epoch, token: feed.tokens.token(of: next),
+                rows, without: before, width: feed.width, epoch: next.epoch, token: token(of: next, feed.tokens),
                 in: memory)
         }
         // From here on, nothing is awaited. So whoever joins has either the old moment and these changes, or neither.
@@ -353,7 +374,7 @@ extension Coordinator {
             tell(changes, feed)
             feed.recent.add(changes, after: former.epoch)
         }
-        feed.gate.commit(next.frontier, isOpen: true)
+        feed.gate.commit(next.reach, isOpen: true)
     }
 
     // MARK: Releases
@@ -381,7 +402,7 @@ extension Coordinator {
         let tokens: ResumeTokens = ResumeTokens(for: view, state)
         let changes: ViewChanges = await ViewChanges.make(
             map.isSame ? rows : map.apply(rows), without: before, width: feed.width, epoch: serving.epoch,
-            token: tokens.token(of: serving.moment), in: memory)
+            token: token(of: serving.moment, tokens), in: memory)
         // From here on, nothing is awaited.
         served.pin(serving.epoch)
         served.release(feed.moment.epoch)
@@ -389,7 +410,7 @@ extension Coordinator {
         (feed.moment, feed.since) = (serving.moment, serving.epoch)
         // Even if no row differs, they need a token that outlives the former version.
         tell(changes, feed)
-        feed.gate.commit(serving.frontier, isOpen: true)
+        feed.gate.commit(serving.moment.reach, isOpen: true)
         feed.bell.ring()
     }
 
@@ -426,8 +447,10 @@ extension Coordinator {
         feed.subscribers.removeAll(where: \.isOver)
         feed.recent.forgetOld()
         let lineage: Lineage = feed.tokens.lineage
-        guard lineage.part(of: feed.told).hasInput(of: lineage.part(of: feed.moment)) else {
-            let token: String = feed.tokens.token(of: feed.moment)
+        let isOld: Bool =
+            feed.told.epoch.distance(to: feed.moment.epoch) > Self.tokenEpochsMax && feed.tokens.needsRecord(feed.told)
+        guard !isOld, lineage.part(of: feed.told).hasInput(of: lineage.part(of: feed.moment)) else {
+            let token: String = token(of: feed.moment, feed.tokens)
             return tell(ViewChanges([], epoch: feed.moment.epoch, token: token, in: memory), feed)
         }
         for subscriber in feed.subscribers { subscriber.wake() }

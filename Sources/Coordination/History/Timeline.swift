@@ -20,18 +20,44 @@ struct Timeline: Sendable {
                 high = middle
                 continue
             }
-            if found.moment.epoch == epoch { return (found.moment, found.time) }
-            if found.moment.epoch < epoch { low = middle + 1 } else { (high, oldest) = (middle, found.moment.epoch) }
+            if found.epoch == epoch {
+                oldest = epoch + 1
+                guard let record: EpochRecord = try await last(below: found.offset + 1), record.epoch == epoch else {
+                    break
+                }
+                let frontier: Frontier = try await valid(record.frontier, of: record.controlVersion, at: found.time)
+                return (Moment(epoch: epoch, frontier: frontier, clock: record.clock), found.time)
+            }
+            if found.epoch < epoch { low = middle + 1 } else { (high, oldest) = (middle, found.epoch) }
         }
         if let snapshot: SnapshotManifest = state.snapshots.first(where: { $0.epoch == epoch }),
-            let frontier: Frontier = Frontier(token: snapshot.frontier)
+            let stored: Frontier = Frontier(token: snapshot.frontier)
         {
+            let frontier: Frontier = try await valid(stored, of: snapshot.controlVersion, at: snapshot.time)
             return (Moment(epoch: epoch, frontier: frontier, clock: snapshot.clock), snapshot.time)
         }
         throw CoordinationError(
             .refused,
             "epoch \(epoch) is no longer known: the log has those from \(oldest ?? epoch + 1) on; name a time, or the epoch of a snapshot"
         )
+    }
+
+    /// A frontier of that control version and time, in today's topics. A topic that has got its first table since may be
+    /// another one of the same name, so only records count that it had then.
+    private func valid(_ frontier: Frontier, of version: Int64, at time: Int64) async throws(CoordinationError)
+        -> Frontier
+    {
+        var valid: Frontier = state.part(of: frontier, since: version)
+        for (partition, offset) in frontier.moved(since: valid) {
+            guard let topic: ControlState.Topic = state.topics[partition.topic], topic.plan.origin.isStored,
+                partition.partition < topic.partitionCount
+            else { continue }
+            let end: Int64 = try await context.once { () async throws(LogError) in
+                try await context.log.offset(partition, atOrAfter: time + 1)
+            }
+            valid[partition] = min(offset, end)
+        }
+        return valid
     }
 
     /// The records of these topics that were appended up to a time.
@@ -74,14 +100,7 @@ struct Timeline: Sendable {
         let end: Int64 = try await context.once { () async throws(LogError) in
             try await context.log.offset(PlatformTopic.epochs, atOrAfter: time + 1)
         }
-        let batches: [RecordBatch] = try await context.once { () async throws(LogError) in
-            try await context.log.last(1, of: PlatformTopic.epochs, below: end)
-        }
-        if let value: [UInt8] = batches.last?.records.records.last?.value,
-            let record: EpochRecord = try ControlCodec.decodeEpoch(value)
-        {
-            return record.frontier
-        }
+        if let record: EpochRecord = try await last(below: end) { return record.frontier }
         if try await bounds().earliest == 0 { return Frontier() }
         throw CoordinationError(
             .refused,
@@ -89,7 +108,19 @@ struct Timeline: Sendable {
         )
     }
 
-    private typealias Found = (moment: Moment, time: Int64)
+    private typealias Found = (epoch: Epoch, offset: Int64, time: Int64)
+
+    /// The last epoch below an offset. nil if its records were deleted, which may happen at any time.
+    private func last(below end: Int64) async throws(CoordinationError) -> EpochRecord? {
+        while true {
+            let earliest: Int64 = try await bounds().earliest
+            do throws(CoordinationError) {
+                return try await EpochLog.read(context, below: end).last
+            } catch {
+                guard try await bounds().earliest > earliest else { throw error }
+            }
+        }
+    }
 
     private func bounds() async throws(CoordinationError) -> PartitionBounds {
         let all: [TopicPartition: PartitionBounds] = try await context.once { () async throws(LogError) in
@@ -109,10 +140,11 @@ struct Timeline: Sendable {
         }
         for batch in batches {
             for (index, stored) in batch.records.records.enumerated() where batch.firstOffset + Int64(index) >= offset {
-                guard let record: EpochRecord = try ControlCodec.decodeEpoch(stored.value ?? []) else { continue }
-                return (Moment(epoch: record.epoch, frontier: record.frontier, clock: record.clock), batch.appendTime)
+                guard let epoch: Epoch = try EpochLog.epoch(of: stored.value ?? []) else { continue }
+                return (epoch, batch.firstOffset + Int64(index), batch.appendTime)
             }
         }
-        return nil
+        guard let end: Int64 = batches.last?.end, end > offset else { return nil }
+        return try await record(from: end)
     }
 }

@@ -25,9 +25,7 @@ internal import Logging
                 return await served.gate.wait(for: end, atMost: .seconds(Int64.max / 1_000_000_000))
             }
             // A connector is still appending. Look again after each commit.
-            var next = epochs.committed.frontier
-            if let partition = epochs.ends.keys.sorted().first { next[partition] += 1 }
-            _ = await served.gate.wait(for: next, atMost: .milliseconds(50))
+            _ = await served.gate.wait(for: Frontier(epoch: epochs.committed.epoch + 1), atMost: .milliseconds(50))
         }
         return false
     }

@@ -79,6 +79,8 @@ private struct QuietPartitions {
     private var known: [RelationID: (clock: IdleClock, appended: Floor?)] = [:]
     private var quiet: [RelationID: QuietPartitions] = [:]
 
+    private var timed = ByCatalog<(Set<RelationID>, [ControlState.Topic])>()
+
     private static let interval: Duration = .seconds(1)
 
     init(_ context: NodeContext, control: ControlLog, generation: CurrentGeneration, appends: Appends) {
@@ -93,11 +95,10 @@ private struct QuietPartitions {
             } catch {
                 return
             }
+            let (watched, topics): (Set<RelationID>, [ControlState.Topic]) = timed(control.state, Self.timed)
             known = known.filter { control.state.catalog[$0.key] != nil }
-            var watched: Set<RelationID> = []
-            for node in control.state.nodes { if case .watermark(let ids) = node.kind { watched.formUnion(ids) } }
             quiet = quiet.filter { watched.contains($0.key) }
-            for topic in control.state.orderedTopics where topic.plan.origin.isStored {
+            for topic in topics {
                 // That can make records late. So it is only done where a view waits for it.
                 for table in topic.tables where watched.contains(table.schema.id) { await level(table.schema, topic) }
                 // Tables with the same column share their floors, so the one that is furthest behind chooses.
@@ -105,6 +106,17 @@ private struct QuietPartitions {
                 for same in Dictionary(grouping: tables, by: RecordMark.column).values { await raise(same, topic) }
             }
         }
+    }
+
+    /// The tables whose watermarks views wait for, and the stored topics that may need floors.
+    private nonisolated static func timed(_ state: ControlState) -> (Set<RelationID>, [ControlState.Topic]) {
+        var watched: Set<RelationID> = []
+        for node in state.nodes { if case .watermark(let ids) = node.kind { watched.formUnion(ids) } }
+        let topics: [ControlState.Topic] = state.orderedTopics.filter { topic in
+            topic.plan.origin.isStored
+                && topic.tables.contains { watched.contains($0.schema.id) || $0.schema.lateTime != nil }
+        }
+        return (watched, topics)
     }
 
     private func raise(_ tables: [TableSchema], _ topic: ControlState.Topic) async {

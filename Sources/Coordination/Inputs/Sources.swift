@@ -10,6 +10,53 @@ internal import Log
     private let generation: CurrentGeneration
     private let ticks: Ticks
     let outside: OutsideTopics
+    private var followed = Followed()
+    /// Where the log was at the last look.
+    private var mark = AppendMark()
+    /// The ends of stored partitions, as far as no committed epoch is known to cover them.
+    private var ahead: [TopicPartition: Int64] = [:]
+
+    /// The topics that epochs read.
+    private struct Followed {
+        /// What they were worked out from.
+        var catalogVersion: Int64?
+        var names: Set<String> = []
+        var hasClock: Bool = false
+        var stored: [String: Stored] = [:]
+        var virtual: [ControlState.Topic] = []
+        /// The stored ones whose ends are not known yet.
+        var new: Set<String> = []
+
+        /// A topic's ends are asked for again when this changes. Deleted records are not among the log's news.
+        struct Stored: Equatable {
+            var partitionCount: Int = 1
+            var createdVersion: Int64 = 0
+            var trimmed: [Int: Int64] = [:]
+        }
+
+        mutating func follow(_ read: Set<String>, hasClock: Bool, _ state: ControlState) {
+            guard catalogVersion != state.catalogVersion || names != read || self.hasClock != hasClock else { return }
+            (catalogVersion, names, self.hasClock) = (state.catalogVersion, read, hasClock)
+            let before: [String: Stored] = exchange(&stored, with: [:])
+            stored.reserveCapacity(read.count + 1)
+            if hasClock { stored[PlatformTopic.clock.topic] = Stored() }
+            virtual = []
+            for topic in state.orderedTopics where read.contains(topic.frontierName) {
+                if topic.plan.origin.isStored {
+                    stored[topic.frontierName] = Stored(
+                        partitionCount: topic.partitionCount, createdVersion: topic.createdVersion,
+                        trimmed: topic.trimmed)
+                } else if state.isRead(topic) {
+                    virtual.append(topic)
+                }
+            }
+            for (name, topic) in stored where before[name] != topic { new.insert(name) }
+        }
+
+        func partitions(of topics: some Sequence<String>) -> [TopicPartition] {
+            topics.flatMap { name in (0..<(stored[name]?.partitionCount ?? 0)).map { TopicPartition(name, $0) } }
+        }
+    }
 
     nonisolated init(_ context: NodeContext, control: ControlLog, generation: CurrentGeneration, ticks: Ticks) {
         self.context = context
@@ -23,7 +70,10 @@ internal import Log
     private var epochs: EpochProgress { generation.progress }
 
     /// A generation begins, and has nothing open.
-    func reset() { outside.reset() }
+    func reset() {
+        outside.reset()
+        (followed, mark, ahead) = (Followed(), AppendMark(), [:])
+    }
 
     /// Opens the topics that the setup reads, unless they are open.
     func open(_ setup: LaneSetup, _ group: WorkerGroup) async throws(CoordinationError) {
@@ -48,28 +98,50 @@ internal import Log
         }
     }
 
-    /// The ends of all partitions that epochs read, as one cut, and the partitions that grow by the clock alone.
+    /// The ends of the partitions that epochs read, as one cut, and the partitions that grow by the clock alone. Stored
+    /// partitions are left out once an epoch has covered them, until they get more records.
     func ends() async throws(CoordinationError) -> ([TopicPartition: Int64], paced: Set<TopicPartition>) {
         var ends: [TopicPartition: Int64] = [:]
         var paced: Set<TopicPartition> = []
-        var stored: [TopicPartition] = ticks.hasTopic ? [PlatformTopic.clock] : []
         let now = WallClock.microseconds
-        let read = epochs.readTopics
-        for topic in state.orderedTopics where read.contains(topic.frontierName) && state.isRead(topic) {
+        followed.follow(epochs.readTopics, hasClock: ticks.hasTopic, state)
+        for topic in followed.virtual {
             if let computed = topic.plan.origin.computed {
                 for partition in topic.partitions {
                     ends[partition] = computed.end(of: partition.partition, after: now - topic.createdTime)
                     if computed.rate > 0 { paced.insert(partition) }
                 }
-            } else if topic.plan.origin.isStored {
-                stored += topic.partitions
             } else {
                 ends.merge(await outside.ends(of: topic)) { $1 }
             }
         }
-        guard !stored.isEmpty else { return (ends, paced) }
-        ends.merge(try await self.ends(stored: stored)) { $1 }
-        return (ends, paced)
+        try await lookAtLog()
+        return (ends.merging(ahead) { $1 }, paced)
+    }
+
+    /// Brings `ahead` up to date.
+    private func lookAtLog() async throws(CoordinationError) {
+        let (covered, stopped): (Frontier, [String: StoppedSource]) = (epochs.committed.frontier, epochs.stoppedSources)
+        let new: Set<String> = exchange(&followed.new, with: [])
+        ahead = ahead.filter { partition, end in
+            end > covered[partition] && followed.stored[partition.topic] != nil && !new.contains(partition.topic)
+                && stopped[partition.topic] == nil
+        }
+        guard !followed.stored.isEmpty else { return }
+        // The news come after the ends of new topics, so that both together are one cut.
+        if !new.isEmpty, new.count < followed.stored.count {
+            ahead.merge(try await ends(stored: followed.partitions(of: new))) { $1 }
+        }
+        let news = try await context.retrying { [mark] () async throws(LogError) in
+            try await context.log.ends(since: mark)
+        }
+        mark = news.mark
+        guard let ends: [TopicPartition: Int64] = news.ends, new.count < followed.stored.count else {
+            return ahead = try await ends(stored: followed.partitions(of: followed.stored.keys))
+        }
+        for (partition, end) in ends where followed.stored[partition.topic] != nil && stopped[partition.topic] == nil {
+            ahead[partition] = end
+        }
     }
 
     /// The ends of partitions of the log, as one cut. In Kafka, others can delete a table's topic or make it anew. Only
@@ -106,15 +178,19 @@ internal import Log
     func aligned(
         _ frontier: Frontier, limited: Set<TopicPartition>
     ) async throws(CoordinationError) -> Frontier {
-        let stored = Set(state.orderedTopics.filter { $0.plan.origin.isStored }.flatMap(\.partitions))
-        let limited = limited.intersection(stored)
+        func isStored(_ partition: TopicPartition) -> Bool {
+            state.topic(inFrontiers: partition.topic)?.plan.origin.isStored == true
+        }
+        let limited = limited.filter(isStored)
         guard !limited.isEmpty else { return frontier }
         do throws(LogError) {
-            let ends = epochs.ends.filter { stored.contains($0.key) }
+            let (ends, before) = (epochs.ends.filter { isStored($0.key) }, epochs.committed.frontier)
             let cut = try await context.log.cut(
-                frontier.offsets.filter { ends[$0.key] != nil }, after: epochs.committed.frontier.offsets, ends: ends,
-                limited: limited)
-            return Frontier(frontier.offsets.merging(cut) { $1 })
+                ends.keys.reduce(into: [:]) { $0[$1] = frontier[$1] },
+                after: ends.keys.reduce(into: [:]) { $0[$1] = before[$1] }, ends: ends, limited: limited)
+            var aligned: Frontier = frontier
+            aligned.apply(cut)
+            return aligned
         } catch {
             throw CoordinationError(.log, error.description)
         }

@@ -23,8 +23,10 @@ struct AgeMemory {
 
 /// Samples the pipeline, and tells how far behind its relations are.
 extension Reports {
-    /// Between two samples lies so many times what the last one took, within these bounds in microseconds.
-    private static let (sampleShare, samplePause): (Int64, ClosedRange<Int64>) = (50, 1_000_000...3_000_000)
+    /// Between two samples lies so many times what the last one has computed, within these bounds in microseconds.
+    private static let (sampleShare, samplePause): (Int64, ClosedRange<Int64>) = (100, 1_000_000...Trend.window / 2)
+    /// The same once nothing has happened for so long that all rates are 0.
+    private static let (idleShare, idlePauseMax): (Int64, Int64) = (4_000, 600_000_000)
     /// An answer must not wait for a log that stands still, and calls must not pile up at it.
     private static let (logPatience, callsMax): (Duration, Int) = (.milliseconds(500), 8)
 
@@ -32,16 +34,25 @@ extension Reports {
 
     /// Runs until the task is cancelled.
     func runGauges() async {
-        var pause: Int64 = Self.samplePause.lowerBound
+        var last: (time: Int64, work: Int64) = (0, 0)
+        var activity: (state: [Int64], time: Int64) = ([], 0)
         while true {
-            do { try await Task.sleep(for: .microseconds(pause)) } catch { return }
+            do { try await Task.sleep(for: .microseconds(Self.samplePause.lowerBound)) } catch { return }
             guard generation.leads, let part: Part = generation.part else {
                 // Between two generations it keeps what it has. Once another node drives, that is out of date.
                 if generation.part != nil, gauges.time != nil { gauges = Gauges() }
                 continue
             }
+            let progress: EpochProgress = epochs
+            let seen: [Int64] = [progress.begun.epoch.rawValue, state.version]
+            if seen != activity.state || progress.isBusy { activity = (seen, now) }
+            let pause: Int64 =
+                last.time - activity.time > Trend.window
+                ? min(last.work * Self.idleShare, Self.idlePauseMax)
+                : min(last.work * Self.sampleShare, Self.samplePause.upperBound)
+            guard now - last.time >= pause else { continue }
             let work: Int64 = await sample(part)
-            pause = min(max(work * Self.sampleShare, Self.samplePause.lowerBound), Self.samplePause.upperBound)
+            last = (now, work)
         }
     }
 
@@ -57,8 +68,9 @@ extension Reports {
             time: began, placement: part.placement, facts: facts, ends: ends, epochs: epochs, connectors: connectors,
             paces: paces, isAlone: context.cluster == nil,
             setAside: Set((served.serving?.stale ?? [:]).keys).subtracting(state.idle))
+        let computed: Int64 = ThreadClock.nanoseconds
         gauges.take(sample, bytesRead: served.appendTimes.bytesRead, state)
-        let work: Int64 = now - began
+        let work: Int64 = (ThreadClock.nanoseconds - computed) / 1_000
         if gauges.isPointDue {
             served.appendTimes.keep(only: Set(state.orderedTopics.map(\.frontierName)))
             let flows: [RelationID: Measures.Flow] = await measures(Measures.Wanted()).flows

@@ -47,7 +47,7 @@ package distributed actor MemberPort {
             let none = Progress(done: 0, total: 0)
             try await $0.commit(
                 CommitNotice(
-                    generation: 0, controlVersion: 0, epoch: 0, frontier: "", clock: nil, activeSince: [:],
+                    generation: 0, controlVersion: 0, epoch: 0, frontier: Frontier(), clock: nil, activeSince: [:],
                     isReady: false, replay: none, builds: [:]))
         }
         await table.method("member.change", of: Self.self) {

@@ -6,10 +6,13 @@ internal import Synchronization
 /// between.
 final class NoticeBoard: Sendable {
     private let latest = Mutex<CommitNotice?>(nil)
-    private let readers: [(member: RemoteMember, bell: Doorbell, readsBrief: Bool)]
+    private let readers: [(member: RemoteMember, bell: Doorbell, wire: Int)]
 
     init(_ members: [RemoteMember], of cluster: ClusterState = ClusterState()) {
-        readers = members.map { ($0, Doorbell(), cluster.speaks(WireVersions.changesOnly, $0.node)) }
+        readers = members.map { member in
+            let versions: [Int] = [WireVersions.movedOffsets, WireVersions.changesOnly]
+            return (member, Doorbell(), versions.first { cluster.speaks($0, member.node) } ?? 1)
+        }
     }
 
     var isEmpty: Bool { readers.isEmpty }
@@ -27,12 +30,12 @@ final class NoticeBoard: Sendable {
     func run() async {
         await withDiscardingTaskGroup { group in
             for reader in readers {
-                group.addTask { await self.run(reader.member, reader.bell, readsBrief: reader.readsBrief) }
+                group.addTask { await self.run(reader.member, reader.bell, wire: reader.wire) }
             }
         }
     }
 
-    private func run(_ member: RemoteMember, _ bell: Doorbell, readsBrief: Bool) async {
+    private func run(_ member: RemoteMember, _ bell: Doorbell, wire: Int) async {
         var sent: CommitNotice?
         var backoff = Backoff(first: .milliseconds(10), most: .milliseconds(500))
         while !Task.isCancelled {
@@ -40,10 +43,7 @@ final class NoticeBoard: Sendable {
                 await bell.wait()
                 continue
             }
-            var told: CommitNotice = notice
-            if readsBrief, sent?.activeVersion == notice.activeVersion {
-                (told.activeSince, told.isBrief) = ([:], true)
-            }
+            let told: CommitNotice = sent.map { notice.brief(after: $0, wire: wire) } ?? notice
             sent = nil
             do throws(CoordinationError) {
                 try await member.tell(told)

@@ -30,6 +30,8 @@ internal import Logging
         var isStopping = false
         /// nil until it has begun.
         var task: SinkTask?
+        /// The frontier names of the topics that its input reads.
+        var topics: [String] = []
         /// Why it has stopped, until an operator gives it orders or changes its connection.
         var failure: String?
         var hasNewOrders: Bool = false
@@ -116,7 +118,10 @@ internal import Logging
     }
 
     /// From now on, ``stop(_:)`` ends the run that is about to begin.
-    func expectRun(of sink: SinkDefinition) { runs[sink.id] = Run() }
+    func expectRun(of sink: SinkDefinition) {
+        runs[sink.id] = Run()
+        runs[sink.id]?.topics = Lineage(of: [sink.relation], state).topics.map(\.frontierName)
+    }
 
     func run(_ sink: SinkDefinition, since: Epoch, nets: Bool, _ part: Part) async -> SinkRoster.Ending {
         defer { runs[sink.id] = nil }
@@ -140,7 +145,8 @@ internal import Logging
             return await waitForRemedy(run, of: sink, "\(error)")
         }
         let feed = CommittedChanges(
-            sink: sink.relation, input: sink.input, since: since, control: control, generation: generation,
+            sink: sink.relation, input: sink.input, topics: run.topics, since: since, control: control,
+            generation: generation,
             served: served,
             group: part.group, bell: run.committed)
         let task = SinkTask(
@@ -322,6 +328,8 @@ internal import Logging
 private struct CommittedChanges: SinkFeed {
     let sink: RelationID
     let input: Int64?
+    /// The frontier names of the topics that it reads. Its points name only these.
+    let topics: [String]
     /// The epoch from which the main lane has the sink.
     let since: Epoch
     let control: ControlLog
@@ -339,8 +347,10 @@ private struct CommittedChanges: SinkFeed {
         // Missing rows must not look like deleted ones.
         if let reason = epochs.lostReason(sink, control.state) { throw ConnectorError(reason) }
         let committed = due ?? EpochDriver.Committed()
+        let frontier: Frontier =
+            control.state.readsMovedOffsets ? committed.frontier.part(of: topics) : committed.frontier
         return SinkPoint(
-            epoch: committed.epoch, frontier: committed.frontier.token, clock: committed.clock, input: input)
+            epoch: committed.epoch, frontier: frontier.token, clock: committed.clock, input: input)
     }
 
     /// How far it may write. nil if an expectation holds it at an epoch that the shards do not have.

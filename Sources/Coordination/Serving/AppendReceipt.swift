@@ -5,8 +5,9 @@ package import Log
 package struct AppendReceipt: Sendable, Equatable {
     /// The place of each record of the request, in order.
     package var locations: [Location]
-    /// A frontier that covers all the records.
-    package var frontier: Frontier
+    private let topic: String
+    /// The topic's ``ControlState/Topic/tag``. nil while a member takes no short tokens.
+    package let tag: String?
     /// Whether an earlier request with the same idempotency key made the append.
     package var isRepeated: Bool
     /// Microseconds since 1970. nil if an earlier request made the append, or if there was nothing to append.
@@ -22,16 +23,29 @@ package struct AppendReceipt: Sendable, Equatable {
         }
     }
 
-    package init(topic: String, locations: [Location], isRepeated: Bool = false, appendTime: Int64? = nil) {
+    package init(
+        topic: String, tag: String? = nil, locations: [Location], isRepeated: Bool = false, appendTime: Int64? = nil
+    ) {
+        (self.topic, self.tag) = (topic, tag)
         self.locations = locations
         self.isRepeated = isRepeated
         self.appendTime = appendTime
-        var ends: [TopicPartition: Int64] = [:]
-        for location in locations {
-            let partition = TopicPartition(topic, location.partition)
-            ends[partition] = max(ends[partition] ?? 0, location.offset + 1)
-        }
-        frontier = Frontier(ends)
+    }
+
+    /// A frontier that covers all the records.
+    package var frontier: Frontier {
+        var frontier = Frontier()
+        var ends: [Int: Int64] = [:]
+        for location in locations { ends[location.partition] = max(ends[location.partition] ?? 0, location.offset + 1) }
+        for (partition, end) in ends { frontier[TopicPartition(topic, partition)] = end }
+        return frontier
+    }
+
+    /// What the client passes with a query, so that the answer covers the records.
+    package var token: String {
+        guard let tag else { return frontier.token }
+        let last: Location = locations.last ?? Location(partition: 0, offset: -1)
+        return Frontier.token(of: TopicPartition(tag, last.partition), end: last.offset + 1)
     }
 }
 

@@ -111,8 +111,8 @@ package struct AppendRequest: Sendable {
                 "the records have \(records.bytes.count) bytes, more than \(context.configuration.appendBytesMax)")
         }
         let target = try await target(name, requests)
-        if let idempotency, let answer = try await storedAnswer(name, idempotency) { return answer }
-        guard records.count > 0 else { return AppendReceipt(topic: name, locations: []) }
+        if let idempotency, let answer = try await storedAnswer(name, idempotency, tag: target.tag) { return answer }
+        guard records.count > 0 else { return AppendReceipt(topic: name, tag: target.tag, locations: []) }
         // This runs on the caller's executor, so that large requests do not hold up the coordinator.
         let placed = target.place(records)
         let stored = idempotency.map { idempotency in
@@ -126,7 +126,7 @@ package struct AppendRequest: Sendable {
         } catch {
             // If two appends use one key at the same time, the second one finds the first one's answer.
             if error.code == .idempotencyConflict, let idempotency,
-                let answer = try await storedAnswer(name, idempotency)
+                let answer = try await storedAnswer(name, idempotency, tag: target.tag)
             {
                 return answer
             }
@@ -134,7 +134,7 @@ package struct AppendRequest: Sendable {
             throw CoordinationError(error)
         }
         let locations: [AppendReceipt.Location] = RecordPlaces(placed, result).locations
-        let receipt = AppendReceipt(topic: name, locations: locations, appendTime: result.appendTime)
+        let receipt = AppendReceipt(topic: name, tag: target.tag, locations: locations, appendTime: result.appendTime)
         await note(receipt.frontier, records.count, of: name, start: start)
         return receipt
     }
@@ -151,6 +151,8 @@ package struct AppendRequest: Sendable {
         var spreads: Bool = false
         /// While a rollback is possible, records keep the names that the former version reads.
         var renaming: FieldRenaming?
+        /// See ``AppendReceipt/tag``.
+        var tag: String?
 
         /// `first` is the place of the first record in its append.
         func place(_ records: RecordSet, from first: Int = 0) -> PlacedRecords {
@@ -179,6 +181,7 @@ package struct AppendRequest: Sendable {
         guard let writer else { preconditionFailure("the node is ready before the writer is open") }
         var target = AppendTarget(
             writer: writer, partitionCount: topic.partitionCount, partition: 0, requests: requests)
+        if control.state.readsMovedOffsets { target.tag = topic.tag }
         if all.count > topic.tables.count {
             let followers = topic.tables.filter { $0.schema.lineage.map { all.contains($0.predecessor) } == true }
             target.renaming = followers.first.flatMap { FieldRenaming($0.schema) }
@@ -214,7 +217,8 @@ package struct AppendRequest: Sendable {
         return topic
     }
 
-    private nonisolated func storedAnswer(_ topic: String, _ key: AppendKey) async throws(CoordinationError)
+    private nonisolated func storedAnswer(_ topic: String, _ key: AppendKey, tag: String?)
+        async throws(CoordinationError)
         -> AppendReceipt?
     {
         let answer = try await context.once { () async throws(LogError) in
@@ -227,7 +231,7 @@ package struct AppendRequest: Sendable {
         guard let locations = AppendAnswer.decode(answer.answer) else {
             throw CoordinationError(.log, "the stored answer of idempotency key \"\(key.key)\" cannot be read")
         }
-        return AppendReceipt(topic: topic, locations: locations, isRepeated: true)
+        return AppendReceipt(topic: topic, tag: tag, locations: locations, isRepeated: true)
     }
 }
 

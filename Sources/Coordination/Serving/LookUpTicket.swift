@@ -8,7 +8,8 @@ internal import Synchronization
 package final class LookUpTicket: Sendable {
     package let catalog: Catalog
     package var epoch: Epoch { serving.epoch }
-    package var frontier: Frontier { serving.frontier }
+    /// What waits for its epoch.
+    package let point: Frontier
     fileprivate let serving: Serving
     private let relation: RelationID
     private let key: [Int]
@@ -24,8 +25,11 @@ package final class LookUpTicket: Sendable {
         _ relation: Relation, _ catalog: Catalog, _ serving: Serving, route: [Int], shards: [Int: ViewShard], end: Int64
     ) {
         (self.relation, key, types) = (relation.id, relation.key, relation.key.map { relation.columns[$0].type })
+        point = Frontier(epoch: serving.epoch)
         (self.catalog, self.serving, self.route, self.shards, self.end) = (catalog, serving, route, shards, end)
     }
+
+    package func covers(_ frontier: Frontier) -> Bool { frontier == point || serving.covers(frontier) }
 
     fileprivate var isValid: Bool { MonotonicClock.nanoseconds < end }
 

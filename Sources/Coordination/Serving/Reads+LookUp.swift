@@ -28,7 +28,7 @@ extension Reads {
         let name: RelationID = relation.id
         guard served.phase != .stopped, let serving = served.serving, serving.isActive(name),
             serving.stale[name] == nil, serving.holds.oldest(over: [name]) == nil,
-            serving.frontier.covers(after), connectors.staleTables(under: name).isEmpty,
+            serving.covers(served.relevant(after)), connectors.staleTables(under: name).isEmpty,
             let output = relation.node,
             let (key, shown) = lookUp.resolve(relation)
         else { return nil }

@@ -75,12 +75,14 @@ package struct ViewRead: Sendable {
         let deadline = ContinuousClock.now + timeout
         let all = relations
         await awaitBuilds(of: all, before: min(deadline, .now + Self.buildGapMax))
-        if let rows = try await staleRows(all, for: query, after: relevant(after), before: deadline) { return rows }
+        if let rows = try await staleRows(all, for: query, after: served.relevant(after), before: deadline) {
+            return rows
+        }
         let tables = relations.filter { isTable($0) }
         let relations = relations.filter { !isTable($0) }
         for table in tables { try checkActive(table) }
         for relation in relations { _ = try parts(of: relation) }
-        var needed = relevant(after)
+        var needed = served.relevant(after)
         // If no view reads the clock, it moves only when a query needs it.
         if needsClock { needed[PlatformTopic.clock] = try await ticks.tick() }
         guard await served.gate.wait(for: needed, atMost: timeout) else {
@@ -109,7 +111,7 @@ package struct ViewRead: Sendable {
                         progress: progress.done < progress.total ? progress : nil)
                 }
                 // A view may have been set aside meanwhile.
-                if let rows = try await staleRows(all, for: query, after: relevant(after), before: deadline) {
+                if let rows = try await staleRows(all, for: query, after: served.relevant(after), before: deadline) {
                     return rows
                 }
             }
@@ -129,7 +131,11 @@ package struct ViewRead: Sendable {
                 throw CoordinationError(
                     .notReady, "old rows of one relation cannot be combined with new rows of others: \(reason)")
             }
-            guard frontier.covers(after) else {
+            // A later epoch may have brought no records.
+            let isLater: Bool = after[PlatformTopic.epochs] > last.epoch.rawValue
+            var wanted: Frontier = isLater ? after.merging(serving.frontier) : after
+            wanted[PlatformTopic.epochs] = 0
+            guard frontier.covers(wanted) else {
                 throw CoordinationError(.notReady, "there are no newer rows: \(reason)")
             }
             let split = query?.at(clock: last.clock).split { _ in true }
@@ -269,17 +275,6 @@ package struct ViewRead: Sendable {
     /// Whether it is a table that is read from the log.
     private func isTable(_ name: RelationID) -> Bool {
         state.catalog[name].map { $0.schema != nil && !isInShards($0) } ?? false
-    }
-
-    /// The part of a client's frontier that can be waited for: offsets of partitions that epochs read.
-    private func relevant(_ after: Frontier) -> Frontier {
-        if after.offsets.isEmpty { return after }
-        var known: Set<TopicPartition> = []
-        for topic in state.orderedTopics where state.isRead(topic) {
-            known.formUnion(topic.partitions)
-        }
-        known.insert(PlatformTopic.clock)
-        return Frontier(after.offsets.filter { known.contains($0.key) })
     }
 
     /// A place where rows are kept.

@@ -2,11 +2,12 @@ internal import Actors
 internal import Cluster
 internal import Dataflow
 internal import Log
+internal import Synchronization
 
 /// What queries see on this node: the newest committed epoch that they may read, and which nodes keep its rows.
 @NodeActor final class Served {
     private let context: NodeContext
-    private let control: ControlLog
+    let control: ControlLog
     private let seat: NodeSeat
     private let generation: CurrentGeneration
     /// nil before the first commit that queries may see.
@@ -23,7 +24,12 @@ internal import Log
     private var stage = PipelineStatus.Phase.idle
     var throughput = Throughput()
     var appendTimes: AppendTimes = AppendTimes()
+    /// It has the ``Moment/reach`` of `serving`.
     nonisolated let gate = CommitGate()
+    /// Whether all members take short tokens.
+    nonisolated let givesShortTokens = Atomic<Bool>(true)
+    /// The names of topics by their ``ControlState/Topic/tag``, and the version of the catalog that they are of.
+    var tagged: (version: Int64?, names: [String: String]) = (nil, [:])
     nonisolated let tickets: LookUpTickets = LookUpTickets()
     /// Queries see other relations than before.
     nonisolated let relationsChanged = Events<Void>()
@@ -38,7 +44,10 @@ internal import Log
         self.control = control
         self.seat = seat
         self.generation = generation
-        control.accepted.listen(self) { served, _ in served.tickets.revoke() }
+        control.accepted.listen(self) { served, _ in
+            served.tickets.revoke()
+            served.givesShortTokens.store(served.control.state.readsMovedOffsets, ordering: .relaxed)
+        }
         seat.events.listen(self) { served, event in
             served.tickets.revoke()
             if case .ended = event { served.isOutlived = served.serving != nil }
@@ -65,7 +74,7 @@ internal import Log
         isOutlived = false
         let oldest = context.now + -Self.keptTime
         retained = retained.filter { $0.value.since >= oldest }
-        gate.commit(next.frontier, isOpen: true)
+        gate.commit(next.moment.reach, isOpen: true)
         if isChanged { relationsChanged.send(()) }
         committed.send(())
     }
@@ -89,19 +98,20 @@ internal import Log
             return
         }
         var notice: CommitNotice = notice
-        if notice.isBrief == true {
-            guard let known: CommitNotice = self.notice, known.generation == notice.generation,
-                known.activeVersion == notice.activeVersion
-            else { throw CoordinationError(.superseded, "the notice needs one that this node does not have") }
-            (notice.activeSince, notice.isBrief) = (known.activeSince, nil)
+        if notice.isBrief == true || notice.changes != nil {
+            guard let known: CommitNotice = self.notice, let whole: CommitNotice = notice.whole(after: known) else {
+                throw CoordinationError(.superseded, "the notice needs one that this node does not have")
+            }
+            notice = whole
         }
         self.notice = notice
-        guard notice.isReady, let frontier = Frontier(token: notice.frontier) else { return }
+        guard notice.isReady else { return }
         if let before = serving, notice.epoch > before.epoch {
-            throughput.committed(frontier, after: before.frontier, epochs: before.epoch.distance(to: notice.epoch))
+            throughput.committed(
+                notice.frontier, after: before.frontier, epochs: before.epoch.distance(to: notice.epoch), control.state)
         }
         context.configuration.logFields.set(epoch: notice.epoch)
-        serve(Serving(notice, frontier: frontier, in: group))
+        serve(Serving(notice, in: group))
     }
 
     /// The nodes that keep the rows of a generation that another node drives. nil unless it is the generation that was

@@ -19,6 +19,8 @@ internal import Logging
     private let tableReads: TableReads
     /// When this node last looked at each topic, and what kept it from deleting records then.
     private var looked: [String: (time: Instant, problem: String?)] = [:]
+    /// The topics with a retention.
+    private var limited = ByCatalog<[ControlState.Topic]>()
 
     nonisolated init(
         _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served,
@@ -50,7 +52,7 @@ internal import Logging
         while true {
             do { try await Task.sleep(for: .seconds(1)) } catch { return }
             looked = looked.filter { state.topics[$0.key] != nil }
-            for topic in state.orderedTopics {
+            for topic in limited(state, { $0.orderedTopics.filter { $0.retention != nil } }) {
                 guard let retention = topic.retention, generation.progress.isCaughtUp else { continue }
                 let last = looked[topic.plan.name]
                 let interval = min(Self.interval(retention), last?.problem == nil ? .max : Self.retryInterval)

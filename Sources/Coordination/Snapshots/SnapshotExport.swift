@@ -78,7 +78,7 @@ extension Snapshots {
     /// ``SnapshotLabel/times``, as far as the log still has these records.
     func lastTimes(of manifest: SnapshotManifest) async throws(CoordinationError) -> [String: Int64] {
         let stored = Set(control.state.orderedTopics.filter(\.plan.origin.isStored).flatMap(\.partitions))
-        var ends = (Frontier(token: manifest.frontier) ?? Frontier()).offsets.filter { stored.contains($0.key) }
+        var ends = (control.state.frontier(of: manifest) ?? Frontier()).offsets.filter { stored.contains($0.key) }
         ends[PlatformTopic.control] = manifest.controlVersion + 1
         var times: [String: Int64] = [:]
         for (partition, end) in ends {

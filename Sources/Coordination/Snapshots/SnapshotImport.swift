@@ -94,10 +94,7 @@ package import Log
         if served.phase == .idle { try await control.open(as: "import") }
         try await control.readOn()
         let remedy = "if the log was restored from a backup, import a snapshot from before that backup"
-        let batches = try await context.once { () async throws(LogError) in
-            try await context.log.last(1, of: PlatformTopic.epochs)
-        }
-        let last = try ControlCodec.decodeEpoch(batches.flatMap(\.records.records).last?.value ?? [])
+        let last: EpochRecord? = try await EpochLog.read(context).last
         guard let last, manifest.epoch <= last.epoch, manifest.term <= last.term,
             manifest.controlVersion <= control.state.version
         else {

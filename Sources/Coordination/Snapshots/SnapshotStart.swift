@@ -22,7 +22,7 @@ package struct SnapshotStart: Sendable {
         _ manifest: SnapshotManifest, _ content: SnapshotContent, _ fold: ControlState, owners: [Int32], clock: Int64?,
         sinks: [RelationID: SinkRecord] = [:], isComplete: Bool = true
     ) throws(CoordinationError) {
-        guard let frontier = Frontier(token: manifest.frontier), content.owners.count == owners.count else {
+        guard let frontier = fold.frontier(of: manifest), content.owners.count == owners.count else {
             throw CoordinationError(.log, "it names no frontier, or no owners")
         }
         let idle = fold.idle

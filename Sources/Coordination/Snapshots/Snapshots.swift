@@ -126,7 +126,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
     ) async throws(CoordinationError) -> SnapshotStart {
         let store = try ownStore()
         // A log that was restored from a backup may have lost its end.
-        guard let last, manifest.epoch <= last.epoch, let frontier = Frontier(token: manifest.frontier),
+        guard let last, manifest.epoch <= last.epoch, let frontier = state.frontier(of: manifest),
             last.frontier.covers(frontier)
         else { throw CoordinationError(.log, "the log does not have its epoch") }
         guard state.readsSnapshots else {

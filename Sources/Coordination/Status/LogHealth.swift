@@ -167,6 +167,10 @@ struct WatchedLog: EventLog {
         try await watching(.reading) { () async throws(LogError) in try await log.bounds(partitions) }
     }
 
+    func ends(since mark: AppendMark) async throws(LogError) -> (ends: [TopicPartition: Int64]?, mark: AppendMark) {
+        try await watching(.reading) { () async throws(LogError) in try await log.ends(since: mark) }
+    }
+
     func confirmEnd(of partition: TopicPartition) async throws(LogError) {
         try await watching(.reading) { () async throws(LogError) in try await log.confirmEnd(of: partition) }
     }

@@ -31,12 +31,16 @@ struct Throughput {
         }
     }
 
-    mutating func committed(_ frontier: Frontier, after before: Frontier, epochs: Int64) {
+    mutating func committed(_ frontier: Frontier, after before: Frontier, epochs: Int64, _ state: ControlState) {
         let now = MonotonicClock.nanoseconds
-        let records = frontier.partitions.reduce(Int64(0)) { $0 + max(0, frontier[$1] - before[$1]) }
+        let records: Int64 = frontier.moved(since: before).reduce(0) { $0 + max(0, $1.value - before[$1.key]) }
         meter.record(epochs: epochs, records: records, at: now)
-        while let first = open.first, frontier.covers(first.frontier) {
-            latency.record((now - first.start) / 1_000)
+        while let first = open.first {
+            if frontier.covers(first.frontier) {
+                latency.record((now - first.start) / 1_000)
+            } else if first.frontier.topics.allSatisfy({ state.topics[$0] != nil }) {
+                return
+            }
             open.removeFirst()
         }
     }

@@ -118,9 +118,7 @@ package final class TableTurn: Sendable {
         if control.state.version < version { try await control.readOn() }
         // It catches up before it answers any query, or answers none any more.
         guard served.isServing, served.phase != .stopped else { return true }
-        // No epoch reads the topic of a table that was dropped.
-        let read: Frontier = Frontier(frontier.offsets.filter { control.state.topics[$0.key.topic] != nil })
-        guard await served.gate.wait(for: read, atMost: Self.reachTime) else { return false }
+        guard await served.gate.wait(for: served.relevant(frontier), atMost: Self.reachTime) else { return false }
         return relations.allSatisfy { id in
             guard let relation: Relation = control.state.catalog[id] else { return true }
             // A release's version has its rows before queries know it by its name.

@@ -1,3 +1,4 @@
+internal import Coordination
 internal import Foundation
 internal import Log
 internal import SQL
@@ -90,7 +91,7 @@ final class SQLClient {
             return nil
         }
         if answer.headers["dataprism-epoch"] == nil, let token = answer.headers["dataprism-frontier"],
-            let frontier = Frontier(token: token)
+            let frontier = Frontier(clientToken: token)
         {
             written = written.merging(frontier)
         }

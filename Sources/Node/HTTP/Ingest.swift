@@ -126,7 +126,7 @@ struct Ingest {
         }
         let counts = verdict.counts
         let answer: JSON = [
-            "token": JSON(receipt.frontier.token), "records": JSON(records.count),
+            "token": JSON(receipt.token), "records": JSON(records.count),
             "offsets": .array(
                 runs.map { ["partition": JSON($0.partition), "offset": JSON($0.offset), "count": JSON($0.count)] }),
             "errors": .array(

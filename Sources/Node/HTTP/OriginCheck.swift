@@ -97,7 +97,8 @@ struct OriginCheck: Sendable {
         status: .noContent,
         headers: [
             .accessControlAllowMethods: "GET, POST",
-            .accessControlAllowHeaders: "Authorization, Content-Type, Content-Encoding, Idempotency-Key, Last-Event-ID",
+            .accessControlAllowHeaders:
+                "Authorization, Content-Type, Content-Encoding, Dataprism-Frontier, Idempotency-Key, Last-Event-ID",
             .accessControlMaxAge: "600",
         ])
 

@@ -1,3 +1,4 @@
+internal import Coordination
 internal import Dataflow
 internal import Foundation
 internal import HTTPTypes
@@ -13,7 +14,10 @@ struct RowsAnswer: Sendable {
     private var style: TextStyle = TextStyle.standard
     private var lines: [String] = []
     private var epoch: Epoch?
+    /// What was read or written, and the same as the points that its token stands for.
     private var frontier: Frontier?
+    private var points = Frontier()
+    private var token: String?
     private var stoppedTables: Set<String> = []
 
     private static let frontierHeader = HTTPField.Name("Dataprism-Frontier")
@@ -41,17 +45,29 @@ struct RowsAnswer: Sendable {
         if let epoch = result.epoch {
             self.epoch = epoch
             frontier = result.frontier
+            points = Frontier(epoch: epoch)
         } else if let written = result.frontier {
             frontier = (frontier ?? Frontier()).merging(written)
+            points = points.merging(result.point ?? written)
         }
         stoppedTables.formUnion(result.stoppedTables)
+    }
+
+    /// Makes the token, after the last result. With the header `Dataprism-Frontier: offsets`, it spells the offsets out.
+    mutating func makeToken(for request: Request, _ coordinator: Coordinator, timeout: Duration) async {
+        guard let frontier else { return }
+        if coordinator.givesShortTokens, Self.frontierHeader.flatMap({ request.headers[$0] }) != "offsets" {
+            token = await coordinator.token(covering: points, timeout: timeout)
+        } else {
+            token = frontier.token
+        }
     }
 
     /// Sends rows as fast as the client takes them, until `deadline`.
     func response(until deadline: ContinuousClock.Instant?, _ channel: any Channel) -> Response {
         var headers: HTTPFields = [.contentType: "application/x-ndjson"]
         if let epoch, let name = Self.epochHeader { headers[name] = epoch.description }
-        if let frontier, let name = Self.frontierHeader { headers[name] = frontier.token }
+        if let token, let name = Self.frontierHeader { headers[name] = token }
         if !stoppedTables.isEmpty, let name = Self.staleHeader {
             headers[name] = stoppedTables.sorted().map(Self.headerText).joined(separator: ",")
         }

@@ -114,8 +114,8 @@ final class SmallPushes: Sendable {
         send(
             group.map { push, ingest in
                 let count: Int = ingest.records.count
-                let own: AppendReceipt = AppendReceipt(
-                    topic: topic, locations: Array(rest.prefix(count)), appendTime: time)
+                let own = AppendReceipt(
+                    topic: topic, tag: receipt.tag, locations: Array(rest.prefix(count)), appendTime: time)
                 defer { rest = rest.dropFirst(count) }
                 var verdict: Verdict =
                     all.ofAccepted(count: count) ?? Verdict(ingest.records, tables: tables, appendTime: time)

@@ -27,7 +27,7 @@ extension SQLSession {
             do throws(SessionError) {
                 (frontier, late) = try await append(work, in: ended.turn)
             } catch { throw await undoCatalog(work, after: error) }
-            (seen, result.frontier, ended.lateCount) = (seen.merging(frontier), frontier, late.count)
+            (result.frontier, ended.lateCount) = (frontier, late.count)
             notices.append(late.warning)
         }
         await ended.turn?.release()
@@ -37,6 +37,11 @@ extension SQLSession {
                 result.frontier ?? Frontier(), created: Array(work.created.keys), until: deadline)
         {
             notices.append("The transaction is committed, but other sessions may not see it yet.")
+        }
+        if let written: Frontier = result.frontier, !written.isEmpty {
+            let point: Frontier = await platform.coordinator.lasting(written, isOneAppend: true)
+            seen = seen.merging(point)
+            result.point = point
         }
         let told: [String] = notices.compactMap { $0 }
         result.notice = told.isEmpty ? nil : told.joined(separator: " ")

@@ -69,7 +69,8 @@ extension SQLSession {
         // Nobody else knows it yet.
         guard open.work.created[table.id] == nil else { return }
         let frontier: Frontier = try await takeTurn(ofTopic: table.topic, named: table.name, in: open, waits: waits)
-        seen = seen.merging(frontier)
+        let lasting: Frontier = await platform.coordinator.lasting(frontier, isOneAppend: false)
+        seen = seen.merging(lasting)
         if readsRows { try await requireUnchanged(table: table.id, upTo: frontier) }
     }
 

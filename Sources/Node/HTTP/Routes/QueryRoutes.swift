@@ -29,11 +29,11 @@ struct QueryRoutes {
             throw Failure(.badRequest(SQLState.characterNotInRepertoire.text), "the body is not valid UTF-8")
         }
         if let lookUp = LookUpText.read(Array(text.utf8), arguments: parameters.getAll("arg")),
-            let response = try await answer(lookUp, parameters, context)
+            let response = try await answer(lookUp, request, parameters, context)
         {
             return response
         }
-        return try await answer(parameters, context) { session, answer in
+        return try await answer(request, parameters, context) { session, answer in
             var results = try await session.statements(text, parameters.getAll("arg"))
             guard !results.isEmpty else {
                 throw Failure(.statement(SQLState.syntaxError.text, 400), "the text has no statement")
@@ -61,7 +61,7 @@ struct QueryRoutes {
         let keys = parameters.getAll("key")
         if !keys.isEmpty, parameters.all.allSatisfy({ $0.name == "key" || $0.name == "after" }),
             let response = try await answer(
-                LookUp(view: name, values: keys.map { LookUp.Value($0) }), parameters, context)
+                LookUp(view: name, values: keys.map { LookUp.Value($0) }), request, parameters, context)
         {
             return response
         }
@@ -80,7 +80,7 @@ struct QueryRoutes {
         let key = relation.map { relation in relation.key.map { relation.columns[$0].type } } ?? []
         let isLookUp =
             !query.values.isEmpty && query.condition == nil && !key.contains(where: \.hasSeveralEncodings)
-        return try await answer(parameters, context, isLookUp: isLookUp) { [query] session, answer in
+        return try await answer(request, parameters, context, isLookUp: isLookUp) { [query] session, answer in
             answer.add(try await session.execute(query).result)
         }
     }
@@ -122,7 +122,9 @@ struct QueryRoutes {
     }
 
     /// nil if the row must be found by a query.
-    private func answer(_ lookUp: LookUp, _ parameters: QueryParameters, _ context: NodeRequestContext) async throws
+    private func answer(
+        _ lookUp: LookUp, _ request: Request, _ parameters: QueryParameters, _ context: NodeRequestContext
+    ) async throws
         -> Response?
     {
         let settings = try Self.settings(parameters)
@@ -133,12 +135,13 @@ struct QueryRoutes {
         }
         var answer = RowsAnswer()
         answer.add(result)
+        await answer.makeToken(for: request, coordinator, timeout: settings.waitLimit)
         return answer.response(until: nil, context.channel)
     }
 
     /// Runs `body` in a new session. It ends if the client goes away.
     private func answer(
-        _ parameters: QueryParameters, _ context: NodeRequestContext, isLookUp: Bool = false,
+        _ request: Request, _ parameters: QueryParameters, _ context: NodeRequestContext, isLookUp: Bool = false,
         _ body: @escaping @Sendable (SQLSession, inout RowsAnswer) async throws -> Void
     ) async throws -> Response {
         let settings = try Self.settings(parameters)
@@ -149,8 +152,9 @@ struct QueryRoutes {
             return answer
         }
         // A look-up is over before its client could leave.
-        let isWatched = !isLookUp || !settings.after.offsets.isEmpty || settings.asOf != nil
-        let answer = isWatched ? try await context.whileConnected(run) : try await run()
+        let isWatched = !isLookUp || !settings.after.isEmpty || settings.asOf != nil
+        var answer = isWatched ? try await context.whileConnected(run) : try await run()
+        await answer.makeToken(for: request, coordinator, timeout: settings.waitLimit)
         return answer.response(until: settings.deadline, context.channel)
     }
 
@@ -158,9 +162,9 @@ struct QueryRoutes {
     static func settings(_ parameters: QueryParameters) throws(Failure) -> SessionSettings {
         var settings = SessionSettings()
         for token in parameters.getAll("after") {
-            guard let frontier = Frontier(token: token) else {
+            guard let frontier = Frontier(clientToken: token) else {
                 throw Failure(
-                    .badRequest("after"), "after=\(token.prefix(60)) is not a frontier token",
+                    .badRequest("after"), "after=\(token.prefix(60)) is not a token",
                     hint: "Pass the token exactly as the node returned it.")
             }
             settings.after = settings.after.merging(frontier)

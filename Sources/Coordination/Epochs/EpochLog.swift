@@ -1,0 +1,190 @@
+internal import Cluster
+package import Log
+
+/// The records of `_dataprism.epochs` as they are stored, folded up to the newest. It is a value without I/O.
+///
+/// A record has the offsets that have moved since the epoch before, and 0 for those that are forgotten. Once such records
+/// have cost as much as the frontier, a *whole* one follows. So an epoch costs what it changes, and a reader needs about
+/// twice the frontier. Offsets that one record has no room for go into pieces before it, in the same append.
+///
+/// Records of version 1 are always whole. They are written while a member reads no others.
+package struct EpochLog: Sendable {
+    /// The newest valid epoch, and the one before it.
+    package private(set) var last: EpochRecord?
+    package private(set) var beforeLast: EpochRecord?
+    /// Whether records were passed over, because the whole one before them was not read.
+    private var lacksStart: Bool = false
+    /// Where the last whole record begins, and the cost of those since, in offsets.
+    private var wholeOffset: Int64 = 0
+    private var cost: Int = 0
+    /// The offset after the newest record.
+    private var end: Int64 = 0
+    /// Of the last epochs, for their average size.
+    private var recent: (bytes: Double, epochs: Double) = (0, 0)
+    /// The pieces that were read since the last record.
+    private var pieces: [(offset: Int64, text: String, bytes: Int)] = []
+
+    /// A record costs as much as so many offsets.
+    private static let recordCost: Int = 16
+    private static let offsetsPerRecord: Int = 2_048
+    /// So many records stay at least. The newest may repeat one whose first append seemed to have failed.
+    private static let keptMin: Int = 16
+    /// So many stay for `as_of` and for subscribers, as far as they fit into so many bytes.
+    private static let (keptMax, keptBytes): (Double, Double) = (10_000, 4 * 1_048_576)
+    private static let pieceKind: String = "offsets"
+
+    private struct Header: Decodable {
+        var version: Int
+        var kind: String
+    }
+
+    private struct Stored: Codable {
+        var version: Int = WireVersions.movedOffsets
+        var kind: String
+        var offsets: String
+        /// Without its frontier. nil in a piece.
+        var epoch: EpochRecord?
+        var isWhole: Bool?
+        /// How many pieces come before it. nil for none.
+        var pieces: Int?
+    }
+
+    package init() {}
+
+    // MARK: Reading
+
+    /// nil for a record of another kind.
+    ///
+    /// - Throws: if only a later release can read it.
+    private static func decode(_ bytes: [UInt8]) throws(CoordinationError) -> Stored? {
+        let header: Header
+        do throws(CoordinationError) { header = try ControlCodec.decodeValue(bytes) } catch { return nil }
+        if header.version == WireVersions.movedOffsets { return try ControlCodec.decodeValue(bytes) as Stored }
+        return try ControlCodec.decodeEpoch(bytes).map {
+            Stored(version: 1, kind: header.kind, offsets: "f1", epoch: $0, isWhole: true)
+        }
+    }
+
+    /// The number of the epoch that a record ends. nil if it ends none.
+    static func epoch(of bytes: [UInt8]) throws(CoordinationError) -> Epoch? { try decode(bytes)?.epoch?.epoch }
+
+    /// Folds the next record. Returns whether it is the newest epoch now.
+    @discardableResult
+    package mutating func read(_ bytes: [UInt8], at offset: Int64) throws(CoordinationError) -> Bool {
+        end = offset + 1
+        guard let stored: Stored = try Self.decode(bytes) else { return false }
+        pieces.append((offset, stored.offsets, bytes.count))
+        guard var record: EpochRecord = stored.epoch else { return false }
+        let own = Array(pieces.suffix((stored.pieces ?? 0) + 1))
+        pieces = []
+        let isWhole: Bool = stored.isWhole == true
+        guard own.count > stored.pieces ?? 0, isWhole || last != nil else {
+            lacksStart = true
+            return false
+        }
+        guard last == nil || record.follows(last) else { return false }
+        if !isWhole, let last { record.frontier = last.frontier }
+        var count: Int = 0
+        for piece in own {
+            guard let moved: [TopicPartition: Int64] = Frontier.offsets(in: piece.text) else {
+                throw CoordinationError(.log, "the record of epoch \(record.epoch) has offsets that cannot be read")
+            }
+            record.frontier.apply(moved)
+            count += moved.count
+        }
+        note(record, moved: isWhole ? nil : count, bytes: own.reduce(0) { $0 + $1.bytes })
+        if isWhole { wholeOffset = own[0].offset }
+        return true
+    }
+
+    /// `moved` is nil for a whole record.
+    private mutating func note(_ record: EpochRecord, moved: Int?, bytes: Int) {
+        (last, beforeLast) = (record, last)
+        cost = moved.map { cost + $0 + Self.recordCost } ?? 0
+        if moved == nil { recent = (recent.bytes / 2, recent.epochs / 2) }
+        recent = (recent.bytes + Double(bytes), recent.epochs + 1)
+    }
+
+    /// Reads as far back as the two newest epochs below `end` need. ``last`` is nil if there are none, or if the whole
+    /// record before them was deleted.
+    ///
+    /// - Parameter waits: whether it tries again while the log does not answer.
+    static func read(_ context: NodeContext, below end: Int64? = nil, waits: Bool = false)
+        async throws(CoordinationError) -> EpochLog
+    {
+        var wanted: Int = keptMin
+        while true {
+            let newest = { [wanted] () async throws(LogError) -> [RecordBatch] in
+                try await context.log.last(wanted, of: PlatformTopic.epochs, below: end)
+            }
+            let batches: [RecordBatch] = waits ? try await context.retrying(newest) : try await context.once(newest)
+            var log = EpochLog()
+            for batch in batches {
+                for (offset, record) in zip(batch.firstOffset..., batch.records.records) {
+                    try log.read(record.value ?? [], at: offset)
+                }
+            }
+            let count: Int = batches.reduce(0) { $0 + $1.records.count }
+            if log.beforeLast != nil || count < wanted { return log }
+            wanted = count * 4
+        }
+    }
+
+    /// - Throws: if the newest epochs cannot be known. Others would get their numbers.
+    func checkNewest() throws(CoordinationError) {
+        guard last == nil, lacksStart else { return }
+        throw CoordinationError(
+            .log,
+            "\(PlatformTopic.epochs.topic) has lost the records that its newest epochs add to; restore a backup")
+    }
+
+    // MARK: Writing
+
+    /// Makes the append of the next epoch. Tell ``stored(at:count:)`` where it went.
+    ///
+    /// - Parameter isReadByAll: whether all members read ``WireVersions/movedOffsets``.
+    package mutating func append(_ record: EpochRecord, isReadByAll: Bool) throws(CoordinationError)
+        -> PartitionAppend
+    {
+        let moved: [TopicPartition: Int64] = record.frontier.moved(since: last?.frontier ?? Frontier())
+        // An earlier build would pass over a record that forgets offsets. It stops at one that it cannot read.
+        let isEarlierForm: Bool = !isReadByAll && !moved.values.contains(0)
+        let isWhole: Bool =
+            isEarlierForm || last == nil || cost + moved.count + Self.recordCost >= record.frontier.count
+        var records = RecordSet()
+        if isEarlierForm {
+            records.append(value: try ControlCodec.encode(record))
+        } else {
+            records = try Self.encode(record, isWhole ? record.frontier.offsets : moved, isWhole: isWhole)
+        }
+        // The oldest ones are of no use without the whole record before them.
+        let named: Double = min(Self.keptMax, Self.keptBytes * recent.epochs / max(recent.bytes, 1))
+        let kept: Int = max(Self.keptMin, Int(named)) + record.frontier.count / Self.recordCost
+        let neededFrom: Int64 = min(end - Int64(kept), wholeOffset)
+        note(record, moved: isWhole ? nil : moved.count, bytes: records.bytes.count)
+        return PartitionAppend(partition: PlatformTopic.epochs, records: records, neededFrom: neededFrom)
+    }
+
+    package mutating func stored(at offset: Int64, count: Int) {
+        if cost == 0 { wholeOffset = offset }
+        end = offset + Int64(count)
+    }
+
+    private static func encode(_ record: EpochRecord, _ offsets: [TopicPartition: Int64], isWhole: Bool)
+        throws(CoordinationError) -> RecordSet
+    {
+        var records = RecordSet()
+        var rest: ArraySlice<(key: TopicPartition, value: Int64)> = Array(offsets)[...]
+        while rest.count > offsetsPerRecord {
+            let piece = Stored(kind: pieceKind, offsets: Frontier.text(of: rest.prefix(offsetsPerRecord)))
+            records.append(value: try ControlCodec.encodeValue(piece))
+            rest = rest.dropFirst(offsetsPerRecord)
+        }
+        var stored = Stored(
+            kind: ControlCodec.Kind.epoch.rawValue, offsets: Frontier.text(of: rest), epoch: record,
+            isWhole: isWhole ? true : nil, pieces: records.count > 0 ? records.count : nil)
+        stored.epoch?.frontier = Frontier()
+        records.append(value: try ControlCodec.encodeValue(stored))
+        return records
+    }
+}

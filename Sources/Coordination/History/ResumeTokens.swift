@@ -1,0 +1,85 @@
+internal import Actors
+internal import Dataflow
+internal import Log
+
+/// Writes and reads the tokens of one view's subscriptions: `s2.EPOCH.CLOCK.OFFSETS.SUM`. They need nothing that a node keeps.
+///
+/// The offsets are those of the clock and of the view's partitions, in order and without names. If they do not fit, `_`
+/// and a hash take their place, and the epoch's record has them. `s1` has the text of a frontier there.
+struct ResumeTokens: Sendable {
+    let lineage: Lineage
+    /// Tells the view from all others, also from those of other logs.
+    private let identity: UInt64
+    private let partitions: [TopicPartition]
+
+    /// What a token says.
+    enum Reading {
+        case moment(Moment)
+        /// The hash is that of the moment's input.
+        case epoch(Epoch, clock: Int64?, hash: Substring)
+    }
+
+    /// The most bytes of a token's offsets.
+    private static let offsetBytesMax: Int = 160
+
+    /// - Parameter heir: for a version that was dropped, a later one that reads the same topics.
+    init(for view: Relation, like heir: RelationID? = nil, _ state: ControlState) {
+        lineage = Lineage(of: [state.catalog[view.id] == nil ? heir ?? view.id : view.id], state)
+        let created: [String] = lineage.topics.map { "\($0.createdTime)" }.sorted()
+        identity = "\(view.id.rawValue) \(view.sequence) \(created)".fnv1a(from: String.fnvBasis)
+        partitions = [PlatformTopic.clock] + lineage.topics.flatMap(\.partitions)
+    }
+
+    /// - Parameter isShort: false while a member reads only `s1`.
+    func token(of moment: Moment, isShort: Bool) -> String {
+        let part: Moment = lineage.part(of: moment)
+        let offsets: String = isShort ? offsets(of: part.frontier) ?? hash(of: part.frontier) : part.frontier.token
+        return signed("s\(isShort ? 2 : 1).\(part.epoch).\(part.clock.map { String($0) } ?? "").\(offsets)")
+    }
+
+    /// Whether the token of a moment needs its epoch's record.
+    func needsRecord(_ moment: Moment) -> Bool { offsets(of: lineage.part(of: moment).frontier) == nil }
+
+    /// nil if they do not fit.
+    private func offsets(of frontier: Frontier) -> String? {
+        guard partitions.count * 2 <= Self.offsetBytesMax else { return nil }
+        let text: String = partitions.map { String(frontier[$0], radix: 36) }.joined(separator: "-")
+        return text.utf8.count <= Self.offsetBytesMax ? text : nil
+    }
+
+    /// Of the offsets that matter to the view.
+    func hash(of frontier: Frontier) -> String {
+        let own: Frontier = lineage.part(of: Moment(epoch: 0, frontier: frontier)).frontier
+        // The sum does not depend on the order.
+        let sum: UInt64 = own.offsets.reduce(0) { $0 &+ "\($1.value) \($1.key)".fnv1a(from: identity) }
+        return "_" + String(sum, radix: 36)
+    }
+
+    /// nil unless it is a token of this view.
+    func read(_ token: String) -> Reading? {
+        guard let end: String.Index = token.lastIndex(of: "."), signed(String(token[..<end])) == token else {
+            return nil
+        }
+        let fields: [Substring] = token[..<end].split(separator: ".", maxSplits: 3, omittingEmptySubsequences: false)
+        let sane: Range<Int64> = 0..<(1 << 60)
+        guard fields.count == 4, let number = Int64(fields[1]), sane.contains(number),
+            fields[2].isEmpty || sane.contains(Int64(fields[2]) ?? -1)
+        else { return nil }
+        var frontier: Frontier?
+        if fields[0] == "s1" {
+            frontier = Frontier(token: String(fields[3]))
+        } else if fields[0] == "s2", fields[3].hasPrefix("_") {
+            return .epoch(Epoch(number), clock: Int64(fields[2]), hash: fields[3])
+        } else if fields[0] == "s2" {
+            let offsets: [Int64] = fields[3].split(separator: "-").compactMap { Int64($0, radix: 36) }
+            guard offsets.count == partitions.count else { return nil }
+            frontier = Frontier(Dictionary(uniqueKeysWithValues: zip(partitions, offsets)))
+        }
+        return frontier.map {
+            .moment(lineage.part(of: Moment(epoch: Epoch(number), frontier: $0, clock: Int64(fields[2]))))
+        }
+    }
+
+    /// With a sum that shows a token that is cut, or of another view. It is no secret.
+    private func signed(_ text: String) -> String { text + "." + String(text.fnv1a(from: identity), radix: 36) }
+}

@@ -1,0 +1,151 @@
+internal import Actors
+package import Log
+internal import Synchronization
+
+/// The tokens that clients get with answers and pushes. A token names one point of the log, so it has a fixed size:
+///
+/// | token | names | as a frontier |
+/// | --- | --- | --- |
+/// | `e` and 16 digits | an epoch | its number, for the epochs' topic |
+/// | `a` and 36 digits | an append | the end of one of its records, for its topic's tag. No epoch cuts an append |
+///
+/// The text that spells a frontier out is taken too. Earlier releases gave it, and it is given while one of them is a
+/// member.
+extension Frontier {
+    /// What waits for an epoch.
+    package init(epoch: Epoch) {
+        self.init()
+        self[PlatformTopic.epochs] = epoch.rawValue
+    }
+
+    /// nil if the text is no token.
+    package init?(clientToken text: String) {
+        let digits = Array(text.utf8.dropFirst())
+        func number(_ range: Range<Int>) -> Int64? {
+            Int64(String(decoding: digits[range], as: UTF8.self), radix: 16).flatMap { $0 >= 0 ? $0 : nil }
+        }
+        if text.hasPrefix("e"), digits.count == 16, let epoch: Int64 = number(0..<16) {
+            self.init(epoch: Epoch(epoch))
+        } else if text.hasPrefix("a"), digits.count == 36, number(0..<16) != nil, let partition = number(16..<20),
+            let end: Int64 = number(20..<36)
+        {
+            self.init([TopicPartition("#" + String(decoding: digits[..<16], as: UTF8.self), Int(partition)): end])
+        } else {
+            self.init(token: text)
+        }
+    }
+
+    /// The token of a frontier that names one point, or nothing.
+    fileprivate var shortToken: String? {
+        guard count <= 1 else { return nil }
+        guard let (partition, end) = offsets.first else { return Self.token(of: 0) }
+        if partition == PlatformTopic.epochs { return Self.token(of: Epoch(end)) }
+        return partition.topic.hasPrefix("#") ? Self.token(of: partition, end: end) : nil
+    }
+
+    fileprivate static func token(of epoch: Epoch) -> String { "e" + hex(epoch.rawValue, digits: 16) }
+
+    /// `partition` has its topic's tag.
+    static func token(of partition: TopicPartition, end: Int64) -> String {
+        "a" + partition.topic.dropFirst() + hex(Int64(partition.partition), digits: 4) + hex(end, digits: 16)
+    }
+
+    fileprivate static func hex(_ number: Int64, digits: Int) -> String {
+        let text = String(number, radix: 16)
+        return String(repeating: "0", count: max(0, digits - text.utf8.count)) + text
+    }
+}
+
+extension Moment {
+    /// The frontier together with the epoch. It covers what a token of this moment, or of an earlier one, asks for.
+    var reach: Frontier { frontier.merging(Frontier(epoch: epoch)) }
+}
+
+extension Serving {
+    /// The same as `moment.reach.covers`.
+    func covers(_ wanted: Frontier) -> Bool {
+        if wanted.isEmpty { return true }
+        var offsets: Frontier = wanted
+        offsets[PlatformTopic.epochs] = 0
+        return wanted[PlatformTopic.epochs] <= epoch.rawValue && frontier.covers(offsets)
+    }
+}
+
+extension ControlState.Topic {
+    /// Stands for the topic in tokens. A later topic of the same name has another one.
+    var tag: String {
+        let hash: UInt64 = frontierName.fnv1a(from: String.fnvBasis ^ UInt64(truncatingIfNeeded: createdVersion) << 8)
+        return "#" + Frontier.hex(Int64(hash >> 1), digits: 16)
+    }
+}
+
+extension String {
+    static let fnvBasis: UInt64 = 0xcbf2_9ce4_8422_2325
+
+    func fnv1a(from start: UInt64) -> UInt64 { utf8.reduce(start) { ($0 ^ UInt64($1)) &* 0x100_0000_01b3 } }
+}
+
+extension Served {
+    /// The part of a client's frontier that can be waited for: an epoch, and offsets of partitions that epochs read.
+    func relevant(_ after: Frontier) -> Frontier {
+        if after.isEmpty { return after }
+        var known = Frontier()
+        for (partition, end) in after.offsets {
+            if partition == PlatformTopic.epochs || partition == PlatformTopic.clock {
+                known[partition] = end
+            } else if let topic: ControlState.Topic = topic(partition.topic),
+                partition.partition < topic.partitionCount, control.state.isRead(topic)
+            {
+                let own = TopicPartition(topic.frontierName, partition.partition)
+                known[own] = max(known[own], end)
+            }
+        }
+        return known
+    }
+
+    /// By its tag, or by its name in frontiers.
+    private func topic(_ name: String) -> ControlState.Topic? {
+        let state: ControlState = control.state
+        guard name.hasPrefix("#") else { return state.topic(inFrontiers: name) }
+        if tagged.names[name] == nil, tagged.version != state.catalogVersion {
+            tagged = (state.catalogVersion, Dictionary(state.orderedTopics.map { ($0.tag, $0.plan.name) }) { $1 })
+        }
+        return tagged.names[name].flatMap { state.topics[$0] }.flatMap { $0.tag == name ? $0 : nil }
+    }
+
+    /// The same offsets for the topics' tags, or else the epoch that covers them.
+    fileprivate func lasting(_ frontier: Frontier, isOneAppend: Bool) -> Frontier {
+        let known: Frontier = relevant(frontier)
+        if let serving, serving.frontier.covers(known) { return Frontier(epoch: serving.epoch) }
+        var lasting = Frontier()
+        for partition in known.partitions.prefix(isOneAppend ? 1 : .max) {
+            guard let tag: String = topic(partition.topic)?.tag else { continue }
+            lasting[TopicPartition(tag, partition.partition)] = known[partition]
+        }
+        return lasting
+    }
+
+    fileprivate func token(covering frontier: Frontier, timeout: Duration) async -> String {
+        let known: Frontier = relevant(frontier)
+        if known.isEmpty { return Frontier.token(of: serving?.epoch ?? 0) }
+        guard await gate.wait(for: known, atMost: timeout), let serving else { return known.token }
+        return Frontier.token(of: serving.epoch)
+    }
+}
+
+extension Coordinator {
+    /// What a session keeps of records that its queries must see. It asks for nothing once their topic is gone, even if
+    /// another one gets its name.
+    package func lasting(_ frontier: Frontier, isOneAppend: Bool) -> Frontier {
+        served.lasting(frontier, isOneAppend: isOneAppend)
+    }
+
+    /// Whether all members take short tokens.
+    package nonisolated var givesShortTokens: Bool { served.givesShortTokens.load(ordering: .relaxed) }
+
+    /// The token of an answer. If `points` has more than one, this waits for an epoch that covers them all.
+    package nonisolated func token(covering points: Frontier, timeout: Duration) async -> String {
+        if let token: String = points.shortToken { return token }
+        return await served.token(covering: points, timeout: timeout)
+    }
+}
