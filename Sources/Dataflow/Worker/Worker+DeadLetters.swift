@@ -24,10 +24,8 @@ extension Worker {
         }
     }
 
-    /// The outlets of the sinks that take row errors.
-    var sinksOfErrors: [RelationID: any Outlet] {
-        nodes.values.reduce(into: [:]) { found, node in
-            if case .sink(let sink) = node.spec.kind { found[sink.id] = node.outlet(for: .ofView) }
-        }
+    /// The outlet of a relation, if it is a sink that takes row errors.
+    func sinkOfErrors(_ id: RelationID) -> (any Outlet)? {
+        owned[id]?.lazy.compactMap { $0.outlet(for: .ofView) }.first
     }
 }

@@ -13,17 +13,32 @@ extension Worker {
             }
         }
         for node in unrouted { node.readers = [] }
-        for node in unrouted.reversed() where node.readers.isEmpty {
-            node.readers = [node.spec.owner]
+        for node in unrouted.sorted(by: { $0.rank > $1.rank }) {
+            for (consumer, _) in consumers[node.spec.id] ?? [] where !answersAlone(node) {
+                node.readers.formUnion(consumer.readers)
+            }
+            if node.readers.isEmpty { node.readers = [node.spec.owner] }
             touched[node.spec.id] = node
             add(node.readers, behind: node)
         }
         unrouted = []
-        let sinks: [RelationID: any Outlet] = sinksOfErrors
         for node in touched.values {
-            let outlets = node.readers.sorted().compactMap { sinks[$0] ?? outlet($0) }
+            let outlets = node.readers.sorted().compactMap { sinkOfErrors($0) ?? outlet($0) }
             node.operation.errors = outlets.count == 1 ? outlets[0] : ManyOutlet(outlets)
         }
+    }
+
+    /// These nodes, and all whose readers follow from theirs.
+    func withFeeders(_ first: [Node]) -> [Node] {
+        var seen: Set<OperatorID> = Set(first.map(\.spec.id))
+        var (found, open): ([Node], [Node]) = ([], first)
+        while let node: Node = open.popLast() {
+            found.append(node)
+            open += node.spec.inputs.compactMap { nodes[$0] }.filter {
+                !answersAlone($0) && seen.insert($0.spec.id).inserted
+            }
+        }
+        return found
     }
 
     /// Whether the node's owner is its only reader, whoever reads its rows.
@@ -69,18 +84,15 @@ extension Worker {
     /// These relations and all that read their views, directly or not.
     package func dependents(of names: Set<RelationID>) -> Set<RelationID> {
         var found = names
-        var count = 0
-        repeat {
-            count = found.count
-            for id in order {
-                guard let node = nodes[id] else { continue }
-                let readsThem = node.spec.inputs.contains { input in
-                    guard let source = nodes[input], case .view = source.spec.kind else { return false }
-                    return found.contains(source.spec.owner)
+        var open: [RelationID] = Array(names)
+        while let name: RelationID = open.popLast() {
+            for node in owned[name] ?? [] {
+                guard case .view = node.spec.kind else { continue }
+                for (consumer, _) in consumers[node.spec.id] ?? [] {
+                    open += consumer.readers.filter { found.insert($0).inserted }
                 }
-                if readsThem { found.formUnion(node.readers) }
             }
-        } while found.count > count
+        }
         return found
     }
 
@@ -91,9 +103,10 @@ extension Worker {
     @discardableResult
     package func giveUp(_ names: Set<RelationID>, only ids: Set<OperatorID>? = nil) -> Set<RelationID> {
         let gone = dependents(of: names)
-        for node in nodes.values
+        for node in withFeeders(gone.flatMap { owned[$0] ?? [] })
         where !node.readers.isEmpty && node.readers.isSubset(of: gone) && ids?.contains(node.spec.id) != false {
             node.stop.isSet = true
+            givenUp.append(node)
         }
         return gone
     }
@@ -103,7 +116,7 @@ extension Worker {
 
     /// Releases the state of relations that were given up. Do not call it while an operator works.
     package func releaseGivenUp() {
-        for node in nodes.values where node.stop.isSet && node.operation.stateBytes > 0 {
+        for node in exchange(&givenUp, with: []) where node.operation.stateBytes > 0 {
             let pass = PassOperator()
             pass.stop = node.stop
             node.operation = pass

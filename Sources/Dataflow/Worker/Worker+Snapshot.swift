@@ -113,7 +113,8 @@ extension Worker {
 
     /// These nodes, and the exchanges that spread their rows.
     package func withExchanges(_ nodes: Set<OperatorID>) -> Set<OperatorID> {
-        nodes.union(installed.map(\.spec.id).filter { Self.node(behind: $0).map(nodes.contains) == true })
+        let exchanges: [OperatorID] = nodes.flatMap { id in [0, 1].map { Self.exchange(before: id, $0) } }
+        return nodes.union(exchanges.filter { $0.rawValue < 0 && self.nodes[$0] != nil })
     }
 
     var places: RowPlaces {

@@ -21,8 +21,12 @@ package final class Worker {
     var consumers: [OperatorID: [(node: Node, port: Int)]] = [:]
     /// The source node of each table.
     private(set) var sources: [RelationID: OperatorID] = [:]
-    /// Nodes whose readers ``route(errors:)`` has still to find, in topological order.
+    /// The nodes of each relation.
+    private(set) var owned: [RelationID: [Node]] = [:]
+    /// Nodes whose readers ``route(errors:)`` has still to find.
     var unrouted: [Node] = []
+    /// Nodes that were given up, and may still keep state.
+    var givenUp: [Node] = []
     /// What is read of the rows of sources and upserts. It is found when it is first needed after a change of the graph.
     var demands: [OperatorID: Demand] = [:]
     /// The nodes that take part in the epoch, in topological order.
@@ -167,6 +171,7 @@ package final class Worker {
         precondition(nodes[node.spec.id] == nil, "operator \(node.spec.id.rawValue) is installed twice")
         nodes[node.spec.id] = node
         order.append(node.spec.id)
+        owned[node.spec.owner, default: []].append(node)
         addedCount += 1
         node.rank = addedCount
         if clock != nil, node.meter == nil { node.meter = Meter(node.spec) }
@@ -257,30 +262,45 @@ package final class Worker {
     package func remove(_ ids: Set<OperatorID>) {
         precondition(isEpochComplete, "nodes are removed between epochs")
         let ids = withExchanges(ids)
-        order.removeAll { ids.contains($0) }
-        for id in ids { nodes[id] = nil }
-        consumers = consumers.filter { !ids.contains($0.key) }.mapValues {
-            $0.filter { !ids.contains($0.node.spec.id) }
+        let gone: [Node] = ids.compactMap { nodes[$0] }.sorted { $0.rank > $1.rank }
+        unrouted = (unrouted + withFeeders(gone)).filter { !ids.contains($0.spec.id) }
+        for node in gone {
+            order.remove(at: place(of: node))
+            nodes[node.spec.id] = nil
+            if case .source(let table) = node.spec.kind, sources[table] == node.spec.id { sources[table] = nil }
         }
-        sources = sources.filter { !ids.contains($0.value) }
+        for id in ids { consumers[id] = nil }
+        for input in Set(gone.flatMap(\.spec.inputs)) { consumers[input]?.removeAll { ids.contains($0.node.spec.id) } }
+        for owner in Set(gone.map(\.spec.owner)) {
+            let left: [Node] = owned[owner, default: []].filter { !ids.contains($0.spec.id) }
+            owned[owner] = left.isEmpty ? nil : left
+        }
+        givenUp.removeAll { ids.contains($0.spec.id) }
         active.removeAll { ids.contains($0.spec.id) }
         due.removeAll { ids.contains($0.spec.id) }
         temporals.removeAll { ids.contains($0.spec.id) }
         watchers.removeAll { ids.contains($0.spec.id) }
-        unrouted = order.compactMap { nodes[$0] }
         demands = [:]
+    }
+
+    /// Where a node is in ``order``.
+    private func place(of node: Node) -> Int {
+        var (low, high): (Int, Int) = (0, order.count - 1)
+        while low < high {
+            let middle: Int = (low + high) / 2
+            if nodes[order[middle]]?.rank ?? 0 < node.rank { low = middle + 1 } else { high = middle }
+        }
+        return low
     }
 
     /// Gives shared operators of dropped relations to the first relation that still reads them.
     package func reown(_ names: Set<RelationID>) {
-        var heirs: [OperatorID: RelationID] = [:]
-        for id in order.reversed() {
-            guard let node = nodes[id] else { continue }
-            if names.contains(node.spec.owner), let heir = heirs[id] {
-                node.spec.owner = heir
-            }
-            for input in node.spec.inputs { heirs[input] = node.spec.owner }
+        let left: [Node] = names.flatMap { owned.removeValue(forKey: $0) ?? [] }.sorted { $0.rank > $1.rank }
+        for node in left {
+            if let heir: RelationID = consumers[node.spec.id]?.first?.node.spec.owner { node.spec.owner = heir }
+            owned[node.spec.owner, default: []].append(node)
         }
+        unrouted += withFeeders(left)
     }
 
     /// Takes nodes with their state from another instance of the same worker; call it when both are between epochs.
