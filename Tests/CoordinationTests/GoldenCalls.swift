@@ -171,6 +171,9 @@ enum GoldenCalls {
             plain("install", [argument(setup, isStruct: true), argument(lane, isStruct: true)]) {
                 try await $0.install(number, setup, into: lane)
             },
+            plain("stage", [argument(setup, isStruct: true), argument(lane, isStruct: true)]) {
+                try await $0.stage(number, setup, for: lane)
+            },
             plain("remove", [argument(Set(["v"])), argument(Set([OperatorID(4)]))]) {
                 try await $0.remove(number, ["v"], nodes: [OperatorID(4)])
             },

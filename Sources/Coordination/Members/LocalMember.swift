@@ -14,6 +14,8 @@ package actor LocalMember: Member {
     var shards: [ShardSet]
     /// Of lanes that build aside.
     var aside: [LaneID: [ShardSet]] = [:]
+    /// See ``StageNodes``.
+    var staged: [LaneID: LaneSetup] = [:]
     nonisolated let sinks: SinkHost
     /// The shards of versions that no longer serve, and since when. Subscribers read them even if they are dropped at once.
     private var superseded: [RelationID: (shards: [ViewShard], since: ContinuousClock.Instant)] = [:]

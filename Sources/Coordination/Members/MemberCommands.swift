@@ -36,6 +36,9 @@ extension MemberPort {
         await table.method("member.install", of: Self.self) {
             try await $0.install(0, LaneSetup(nodes: [], sources: []), into: .main)
         }
+        await table.method("member.stage", of: Self.self) {
+            try await $0.stage(0, LaneSetup(nodes: [], sources: []), for: .main)
+        }
         await table.method("member.remove", of: Self.self) { try await $0.remove(0, [], nodes: []) }
         await table.method("member.adopt", of: Self.self) { try await $0.adopt(0, [], tables: [], from: .main) }
         await table.method("member.splice", of: Self.self) { _ = try await $0.splice(0, Splice(), from: .main) }
@@ -74,6 +77,7 @@ struct CloseLane: MemberCommand {
         await member.pool.closeLane(lane)
         await member.pool.connectors.close(lane: lane)
         member.aside[lane] = nil
+        member.staged[lane] = nil
     }
 
     func call(_ port: MemberPort, _ generation: Generation) async throws { try await port.closeLane(generation, lane) }
@@ -204,6 +208,11 @@ struct InstallNodes: MemberCommand {
     let lane: LaneID
 
     func perform(by member: isolated LocalMember) async throws(CoordinationError) {
+        var setup: LaneSetup = self.setup
+        if let staged: LaneSetup = member.staged.removeValue(forKey: lane) {
+            setup.nodes = staged.nodes
+            setup.sources = staged.sources
+        }
         let made: [ShardSet]
         // Late calls for the former sink must not cut the changes of the next one.
         if let former: RelationID = setup.handover?.former.sink {
@@ -218,11 +227,50 @@ struct InstallNodes: MemberCommand {
     }
 
     func call(_ port: MemberPort, _ generation: Generation) async throws {
-        try await port.install(generation, setup, into: lane)
+        do {
+            try await port.install(generation, setup, into: lane)
+        } catch let error as CallError where error.status == .tooLarge {
+            try await StageNodes(part: setup, lane: lane).callInHalves(port, generation)
+            var rest: LaneSetup = setup
+            rest.nodes = []
+            rest.sources = []
+            try await port.install(generation, rest, into: lane)
+        }
+    }
+}
+
+/// Sends some nodes and sources ahead of an ``InstallNodes`` that is too large for one call.
+struct StageNodes: MemberCommand {
+    let part: LaneSetup
+    let lane: LaneID
+
+    func perform(by member: isolated LocalMember) async {
+        member.staged[lane, default: LaneSetup(nodes: [], sources: [])].nodes += part.nodes
+        member.staged[lane]?.sources += part.sources
+    }
+
+    func call(_ port: MemberPort, _ generation: Generation) async throws {
+        do {
+            try await port.stage(generation, part, for: lane)
+        } catch let error as CallError where error.status == .tooLarge && part.nodes.count + part.sources.count > 1 {
+            try await callInHalves(port, generation)
+        }
+    }
+
+    fileprivate func callInHalves(_ port: MemberPort, _ generation: Generation) async throws {
+        // One node and one source go to different halves.
+        let (nodes, sources): (Int, Int) = ((part.nodes.count + 1) / 2, part.sources.count / 2)
+        let first: LaneSetup = LaneSetup(nodes: Array(part.nodes[..<nodes]), sources: Array(part.sources[..<sources]))
+        let last: LaneSetup = LaneSetup(nodes: Array(part.nodes[nodes...]), sources: Array(part.sources[sources...]))
+        for half in [first, last] { try await StageNodes(part: half, lane: lane).call(port, generation) }
     }
 }
 
 extension MemberPort {
+    package distributed func stage(_ generation: Generation, _ part: LaneSetup, for lane: LaneID) async throws {
+        try await perform(StageNodes(part: part, lane: lane), generation)
+    }
+
     package distributed func install(_ generation: Generation, _ setup: LaneSetup, into lane: LaneID) async throws {
         try await perform(InstallNodes(setup: setup, lane: lane), generation)
     }
