@@ -117,6 +117,7 @@ package import Logging
                     group.addTask { await loop.run() }
                     group.addTask(priority: .high) { await self.seat.runClock() }
                 }
+                group.addTask { await self.keepControlLogShort() }
                 try await generations.run()
                 if let failure = seat.failure { throw failure }
             } catch {
@@ -134,6 +135,10 @@ package import Logging
     private func open() async throws(CoordinationError) {
         try await control.open()
         try await appends.open()
+    }
+
+    private func keepControlLogShort() async {
+        await control.keepShort { context.cluster == nil || seat.own != nil && control.state.cluster.lead == seat.own }
     }
 
     private func watchLog() async {

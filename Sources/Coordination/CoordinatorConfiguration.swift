@@ -18,6 +18,10 @@ package struct CoordinatorConfiguration: Sendable {
     package var virtualTick: Duration = .milliseconds(20)
     /// The settings for decisions about the cluster.
     package var node = ClusterNode.Settings()
+    /// How many bytes a folded state must spare the control log before it is written. Fewer cost a start little.
+    package var foldBytes: Int = 256 << 10
+    /// How long the records before a folded state stay in a cluster. A node that is further behind must start again.
+    package var foldGrace: Duration = .seconds(60)
     /// The connectors and formats that tables and sinks can use.
     package var connectors: ConnectorRegistry
     /// The most bytes of one append's records.

@@ -55,7 +55,7 @@ struct TransactionWork {
             // The rows stay if another table shows them.
             guard let topic: String = before[id]?.schema?.topic else { continue }
             topics[topic]?.tables.remove(id)
-            if !after.ordered.contains(where: { before[$0.id]?.schema?.topic == topic }) { topics[topic] = nil }
+            if !before.relations(with: .topic(topic)).contains(where: { after[$0.id] != nil }) { topics[topic] = nil }
         }
     }
 

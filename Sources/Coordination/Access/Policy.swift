@@ -41,7 +41,7 @@ package final class Policy: Sendable {
     package let catalog: Catalog
     /// See ``Access/hasUsers``.
     package let hasUsers: Bool
-    let topics: [String: ControlState.Topic]
+    let topics: SortedMap<String, ControlState.Topic>
 
     package init(_ state: ControlState) {
         (access, catalog, topics, hasUsers) = (state.access, state.catalog, state.topics, state.access.hasUsers)

@@ -44,7 +44,12 @@ package struct StartCheck: Sendable {
     {
         var state = ControlState(connectors)
         let topic = PlatformTopic.control.topic
-        for (offset, time, value) in outline.values(of: PlatformTopic.control) where offset >= state.nextOffset {
+        let records = outline.values(of: PlatformTopic.control)
+        var search: StatePieces.Search = StatePieces.Search()
+        for (offset, time, value) in records { search.add(value, offset: offset, time: time) }
+        // Its pieces follow, so what is wrong with it shows below.
+        if let found: StatePieces.Found = search.found() { _ = state.begin(with: found) }
+        for (offset, time, value) in records where offset >= state.nextOffset {
             let isFirstLeft = state.nextOffset == 0 && offset > 0
             _ = state.apply(ControlCodec.decode(value), offset: offset, appendTime: time)
             if let gap = state.gap {

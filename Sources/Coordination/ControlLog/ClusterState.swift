@@ -46,6 +46,8 @@ package struct ClusterState: Hashable, Sendable, Codable {
 
     /// The most names that the log keeps apart, current and past.
     package static let namesMax = 1_024
+    /// How many past lives stay when a node joins. They keep late copies of their `Join` records from counting.
+    package static let pastMax: Int = 64
 
     package init() {}
 
@@ -203,6 +205,13 @@ package struct ClusterState: Hashable, Sendable, Codable {
         let node = lives.remove(at: index).node
         past.insert(node, at: past.firstIndex { $0.name > node.name } ?? past.count)
         if leadTarget == node { leadTarget = nil }
+    }
+
+    /// Forgets the past lives that began first. Their names are free for new nodes.
+    mutating func forgetOldNames() {
+        guard past.count > Self.pastMax else { return }
+        let kept: Set<Incarnation> = Set(past.map(\.incarnation).sorted().suffix(Self.pastMax))
+        past.removeAll { !kept.contains($0.incarnation) }
     }
 
     // MARK: Leadership

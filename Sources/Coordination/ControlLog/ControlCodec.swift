@@ -87,6 +87,7 @@ package enum ControlCodec {
     /// A later release may add only fields to a ``ClusterRecord`` that decide nothing. So the record is folded without
     /// them. In a change of the catalog, every field affects the rows of views.
     package static func decode(_ bytes: [UInt8]) -> ControlEntry {
+        if let entry: ControlEntry = StatePieces.entry(bytes) { return entry }
         let data = Data(bytes)
         let header: Header
         do {
@@ -214,6 +215,9 @@ package enum ControlCodec {
             positiveInfinity: "Infinity", negativeInfinity: "-Infinity", nan: "NaN")
         do {
             return Array(try encoder.encode(value))
+        } catch EncodingError.invalidValue(_, let context) where context.codingPath.isEmpty {
+            // Each value has its JSON, but the encoder does not write so many levels.
+            throw tooDeep
         } catch {
             throw CoordinationError(.refused, "the record cannot be encoded: \(error)")
         }

@@ -26,6 +26,15 @@ package struct ControlHistory: Sendable {
 
     package init(_ connectors: ConnectorRegistry) { state = ControlState(connectors) }
 
+    /// Starts from a state that was put together, and describes its mark.
+    package mutating func begin(with found: StatePieces.Found) -> Entry {
+        let verdict: ControlState.Verdict = state.begin(with: found)
+        return Entry(
+            offset: found.offset, time: found.time, kind: "state", who: "",
+            what: "the fold at version \(found.state.version)", why: "",
+            refusal: verdict == .accepted ? nil : state.rejections.last?.reason)
+    }
+
     /// Folds the next record and describes it.
     package mutating func add(_ entry: ControlEntry, offset: Int64, appendTime: Int64) -> Entry {
         let (before, catalog): (ClusterState, Catalog) = (state.cluster, state.catalog)
@@ -38,6 +47,12 @@ package struct ControlHistory: Sendable {
         case .malformed(let message):
             line.kind = "malformed"
             line.what = message
+        case .mark(let mark):
+            line.kind = "state"
+            line.what = "the fold at version \(mark.version)"
+        case .piece(let piece):
+            line.kind = StatePieces.pieceKind
+            line.what = "\(piece.header.number + 1) of \(piece.header.count)"
         case .record(let record):
             describe(record, before: before, catalog, offset: offset, into: &line)
         case .extended(let record):

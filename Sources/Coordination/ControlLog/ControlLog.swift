@@ -5,13 +5,15 @@ internal import Logging
 
 /// The control log as far as this node has read it. It holds the folded state and appends new records.
 @NodeActor final class ControlLog {
-    private let context: NodeContext
+    let context: NodeContext
     private(set) var state: ControlState
     private var writer: (any LogWriter)?
     /// Whether the log was folded up to its end at the start. Later records are news.
     private(set) var isFollowing = false
     /// Rings when there may be more to read.
     nonisolated let bell = Doorbell()
+    /// Rings with each record, since a folded state may be due.
+    nonisolated let foldBell: Doorbell = Doorbell()
     /// Each record that counts, as it is folded. ``state`` is the state after it.
     nonisolated let accepted = Events<Accepted>()
 
@@ -95,7 +97,7 @@ internal import Logging
     /// Checks whether the record would be accepted now. Returns the state that it would make.
     @discardableResult
     func trial(_ record: ControlRecord, at time: Int64 = 0) throws(CoordinationError) -> ControlState {
-        var trial = state.forTrial
+        var trial = state
         switch trial.apply(.record(record), offset: max(state.nextOffset, 0), appendTime: time) {
         case .accepted: return trial
         case .stale(let expected):
@@ -109,7 +111,12 @@ internal import Logging
     ///
     /// - Throws: `conflict` with the reason, if the record was not accepted.
     func decide(_ record: ControlRecord) async throws(CoordinationError) -> Int64 {
-        let offset = try await append(try ControlCodec.encode(record), to: PlatformTopic.control)
+        try await decide(bytes: try ControlCodec.encode(checking: record))
+    }
+
+    /// The same for a record that is encoded.
+    func decide(bytes: [UInt8]) async throws(CoordinationError) -> Int64 {
+        let offset = try await append(bytes, to: PlatformTopic.control)
         try await readOn()
         bell.ring()
         if let rejection = state.rejections.first(where: { $0.offset == offset }) {
@@ -136,6 +143,7 @@ internal import Logging
         while true {
             try checkCatalog()
             let began: ContinuousClock.Instant = .now
+            if state.nextOffset == 0 { try await beginWithNewestState() }
             let from = state.nextOffset == 0 ? try await beginning() : state.nextOffset
             guard let batches = try await records(from: from) else {
                 try await checkContinuation()
@@ -153,6 +161,15 @@ internal import Logging
             }
             if state.nextOffset <= from { return reachedEnd.send(began) }
         }
+    }
+
+    /// Skips the history before the newest folded state in pieces.
+    private func beginWithNewestState() async throws(CoordinationError) {
+        // Another call may have begun meanwhile.
+        guard let found: StatePieces.Found = try await findState(), state.nextOffset == 0 else { return }
+        let before: ControlState = state
+        guard state.begin(with: found) == .accepted else { return try checkCatalog() }
+        accepted.send(Accepted(record: .state(found.state), offset: found.offset, before: before))
     }
 
     /// Checks that this build knows the whole catalog. Otherwise some relations would be missing in its answers and in
@@ -175,7 +192,7 @@ internal import Logging
     }
 
     /// The records from `offset` on. nil if they were trimmed, which may happen at any time.
-    private func records(from offset: Int64) async throws(CoordinationError) -> [RecordBatch]? {
+    func records(from offset: Int64) async throws(CoordinationError) -> [RecordBatch]? {
         try await context.retrying { () async throws(LogError) -> [RecordBatch]? in
             do throws(LogError) {
                 return try await context.log.read(PlatformTopic.control, from: offset, bytesMax: 1 << 20)
@@ -187,7 +204,7 @@ internal import Logging
     }
 
     /// The offset at which the log begins. After the first trim, a folded state is there.
-    private func beginning() async throws(CoordinationError) -> Int64 {
+    func beginning() async throws(CoordinationError) -> Int64 {
         try await context.bounds([PlatformTopic.control])[PlatformTopic.control]?.earliest ?? 0
     }
 
@@ -202,7 +219,12 @@ internal import Logging
                 .log,
                 "\(topic) begins with a record that this build cannot read (\(kind), version \(version)): "
                     + "run the release that wrote it, or a later one")
-        case .record, .extended, .malformed: break
+        case .mark:
+            throw CoordinationError(
+                .log,
+                "\(topic) begins with a folded state that this build cannot read: run the release that wrote it, or a later one"
+            )
+        case .record, .extended, .piece, .malformed: break
         }
         throw CoordinationError(
             .log,
@@ -235,7 +257,8 @@ internal import Logging
     private func fold(_ bytes: [UInt8], at offset: Int64, time: Int64) {
         let entry = ControlCodec.decode(bytes)
         let before = state
-        guard state.apply(entry, offset: offset, appendTime: time) == .accepted else {
+        foldBell.ring()
+        guard state.apply(entry, offset: offset, appendTime: time, size: bytes.count) == .accepted else {
             return tellRefusal(of: entry, at: offset)
         }
         guard let record = entry.record else { return }
@@ -262,7 +285,7 @@ internal import Logging
         let level: Logger.Level =
             switch entry {
             case .unknown, .malformed: .warning
-            case .record, .extended: isFollowing ? .info : .debug
+            case .record, .extended, .mark, .piece: isFollowing ? .info : .debug
             }
         context.logger.log(
             level: level, "control record skipped",
@@ -289,6 +312,12 @@ internal import Logging
                 "the control log's newest offset is \((bounds?.end ?? 0) - 1): it has nothing at \(asOf)")
         }
         var next = begin
+        if begin > 0, let found: StatePieces.Found = try await findState(at: begin) {
+            entries.append(history.begin(with: found))
+            next += 1
+        } else if begin > 0, try await beginning() != begin {
+            return try await self.history(asOf: asOf)
+        }
         let end = min(bounds?.end ?? 0, asOf.map { $0 < .max ? $0 + 1 : .max } ?? .max)
         while next < end {
             let from = next
@@ -307,6 +336,6 @@ internal import Logging
             }
             if next == from { break }
         }
-        return (entries, history.state)
+        return (entries.filter { $0.kind != StatePieces.pieceKind }, history.state)
     }
 }

@@ -42,6 +42,9 @@ package enum ControlRecord: Hashable, Sendable {
         /// member.
         package var wire: Int = 1
 
+        /// A relation's place in the order of creation has 16 bits for its operation.
+        package static let operationsMax: Int = 1 << 16
+
         private enum CodingKeys: String, CodingKey {
             case after, author, askedOf, operations, start, partitions, files
         }
@@ -118,6 +121,9 @@ package enum ControlEntry: Hashable, Sendable {
     case record(ControlRecord)
     /// A later release has added fields that decide nothing. The record counts, but this build's fold lacks them.
     case extended(ClusterRecord)
+    /// The state before this record follows in pieces.
+    case mark(StatePieces.Mark)
+    case piece(StatePieces.Piece)
     /// A kind or version that this build does not know.
     case unknown(kind: String, version: Int)
     case malformed(String)
@@ -127,7 +133,7 @@ package enum ControlEntry: Hashable, Sendable {
         switch self {
         case .record(let record): record
         case .extended(let record): .cluster(record)
-        case .unknown, .malformed: nil
+        case .mark, .piece, .unknown, .malformed: nil
         }
     }
 }

@@ -1,5 +1,6 @@
 internal import Actors
 internal import Cluster
+internal import Dataflow
 internal import Log
 
 /// Which topics the offsets of a frontier belong to.

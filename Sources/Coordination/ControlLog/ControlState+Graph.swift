@@ -5,28 +5,50 @@ internal import Log
 /// Who reads what.
 extension ControlState {
     /// Nodes of a relation.
-    package func nodes(of id: RelationID) -> [GraphNode] { nodes.filter { $0.owner == id } }
+    package func nodes(of id: RelationID) -> [GraphNode] { catalog.nodes(ownedBy: [id]) }
 
     /// Relations without operators: suspended views and everything that reads them.
     package var idle: Set<RelationID> { suspended.isEmpty ? [] : dependents(of: Set(suspended.keys)) }
 
     /// These relations and everything that reads them, directly or indirectly.
-    func dependents(of ids: Set<RelationID>) -> Set<RelationID> {
-        var found = ids
-        // A relation's readers were created after it.
-        for relation in catalog.ordered where relation.dependencies.contains(where: found.contains) {
-            found.insert(relation.id)
-        }
-        return found
-    }
+    func dependents(of ids: Set<RelationID>) -> Set<RelationID> { catalog.dependents(of: ids) }
 
     /// The operators that only these relations need, in order.
-    func nodes(onlyFor ids: Set<RelationID>) -> [GraphNode] {
-        guard !ids.isEmpty else { return [] }
-        var rest = catalog
-        rest.remove(ids)
-        let kept = Set(rest.nodes.map(\.id))
-        return nodes.filter { !kept.contains($0.id) }
+    func nodes(onlyFor ids: Set<RelationID>) -> [GraphNode] { catalog.nodes(onlyFor: ids) }
+
+    /// The topics that these tables read, in order of name.
+    func topics(of tables: some Sequence<RelationID>) -> [Topic] {
+        Set(tables.compactMap { catalog[$0]?.schema?.topic }).sorted().compactMap { topics[$0] }
+    }
+
+    /// Why the deployment's nodes do not fit the deployed graph. nil if they do.
+    func unfit(_ deployment: Deployment) -> String? {
+        let name = deployment.relation.name
+        var own: Set<OperatorID> = []
+        let known: KnownNodes =
+            deployment.relation.sharesState == true
+            ? KnownNodes(withState: catalog.nodes(upTo: Set(deployment.graph.nodes.flatMap(\.inputs)))) : catalog.known
+        func isOffered(_ id: OperatorID) -> Bool {
+            guard let owner: Relation = catalog.node(id).flatMap({ catalog[$0.owner] }) else { return false }
+            let tables: [Topic.Table] = owner.schema.flatMap { topics[$0.topic]?.tables } ?? []
+            return known.isShareable(id) || owner.node == id
+                || deployment.readsSources && tables.contains { $0.node == id }
+        }
+        for node in deployment.graph.nodes {
+            guard node.id.rawValue >= catalog.nextOperator, own.insert(node.id).inserted else {
+                return "operator \(node.id.rawValue) of \"\(name)\" was used before"
+            }
+            guard node.owner == deployment.relation.id else {
+                return "operator \(node.id.rawValue) of \"\(name)\" is owned by \(node.owner.label)"
+            }
+            for input in node.inputs where !own.contains(input) && !isOffered(input) {
+                return "operator \(node.id.rawValue) of \"\(name)\" reads \(input.rawValue), which no relation offers"
+            }
+        }
+        if let node = deployment.relation.node, !own.contains(node) {
+            return "\"\(name)\" has no operator \(node.rawValue)"
+        }
+        return nil
     }
 
     /// Such operators and all that feed them, in order.
@@ -85,11 +107,7 @@ extension ControlState {
     }
 
     /// Whether any relation reads a table of this topic. A generator's virtual topic is read only then.
-    package func hasConsumers(_ topic: Topic) -> Bool {
-        let ids = Set(topic.tables.map(\.schema.id))
-        let own = Set(nodes.filter { ids.contains($0.owner) }.map(\.id))
-        return nodes.contains { !ids.contains($0.owner) && $0.inputs.contains { own.contains($0) } }
-    }
+    package func hasConsumers(_ topic: Topic) -> Bool { catalog.hasConsumers(Set(topic.tables.map(\.schema.id))) }
 
     /// Whether epochs cover the topic.
     package func isRead(_ topic: Topic) -> Bool {
@@ -99,14 +117,8 @@ extension ControlState {
 
     /// The maintained views and sinks that read a table of the topic, directly or indirectly, in order of creation.
     package func readers(ofTopic name: String) -> [RelationID] {
-        var reached = Set((topics[name]?.tables ?? []).map(\.schema.id))
-        var readers: [RelationID] = []
-        let owners = Set(nodes.map(\.owner))
-        for relation in catalog.ordered where relation.dependencies.contains(where: { reached.contains($0) }) {
-            reached.insert(relation.id)
-            if owners.contains(relation.id) { readers.append(relation.id) }
-        }
-        return readers
+        let direct: [RelationID] = (topics[name]?.tables ?? []).flatMap { catalog.readers(of: $0.schema.id) }
+        return catalog.relations(among: dependents(of: Set(direct))).map(\.id).filter { !nodes(of: $0).isEmpty }
     }
 }
 

@@ -5,9 +5,10 @@ internal import Dataflow
 extension ControlState {
     /// The keys of those that running operators call.
     var calledPlugins: Set<String> {
-        guard catalog.ordered.contains(where: { $0.plugins != nil }) else { return [] }
+        let callers: Set<RelationID> = dependents(of: Set(catalog.relations(with: .plugins).map(\.id)))
+        guard !callers.isEmpty else { return [] }
         let resting: Set<OperatorID> = Set(nodes(onlyFor: idle).map(\.id))
-        return Set(nodes.filter { !resting.contains($0.id) }.flatMap(\.pluginKeys))
+        return Set(catalog.nodes(ownedBy: callers).filter { !resting.contains($0.id) }.flatMap(\.pluginKeys))
     }
 
     /// What a node would need in order to get work.

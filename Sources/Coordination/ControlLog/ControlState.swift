@@ -2,7 +2,7 @@ package import Actors
 internal import Cluster
 package import Dataflow
 package import Log
-package import Reading
+internal import Reading
 
 /// The cluster's state according to the control log. It is a pure fold of the log's records, so it is the same on every
 /// node.
@@ -22,18 +22,12 @@ package struct ControlState: Sendable {
     package private(set) var nextOffset: Int64 = 0
     package private(set) var catalog = Catalog()
     package private(set) var access: Access = Access()
-    /// A copy to try a record on.
-    var forTrial: ControlState {
-        var copy: ControlState = self
-        copy.catalog.keepsIndex = false
-        return copy
-    }
     /// All nodes deployed, in order of deployment, which is a topological one.
     package var nodes: [GraphNode] { catalog.nodes }
     /// Topics that tables read, by name.
-    package private(set) var topics: [String: Topic] = [:]
-    /// The same in order of name.
-    package private(set) var orderedTopics: [Topic] = []
+    package private(set) var topics: SortedMap<String, Topic> = SortedMap()
+    /// The same in order of name. The first call after a change copies them.
+    package var orderedTopics: [Topic] { topics.values }
     /// Views that outgrew the memory of a node. Neither they nor their readers have operators: see ``idle``.
     package private(set) var suspended: [RelationID: Suspension] = [:]
     /// The value of ``calledPlugins``.
@@ -49,6 +43,8 @@ package struct ControlState: Sendable {
     /// Records below this offset are no longer needed: an accepted folded state replaces them, and a second one follows
     /// it. So a reader that is between the two can go on.
     package private(set) var trimmable: Int64?
+    /// The folded states in pieces, and what has followed them.
+    package private(set) var pieces: StatePieces.Tally = StatePieces.Tally()
     /// The version that a node must speak to read all relations (``ControlRecord/Change/wire``).
     package private(set) var wire = 1
     /// Whether this build has understood every record in full. If not, this fold may lack decisions of a later release.
@@ -59,37 +55,6 @@ package struct ControlState: Sendable {
     package private(set) var gap: String?
     /// Records that were skipped or rejected, newest last, at most ``rejectionsMax``.
     package private(set) var rejections: [Rejection] = []
-
-    /// A topic that at least one table reads.
-    package struct Topic: Sendable, Hashable {
-        package var plan: TopicPlan
-        /// The name in frontiers. A virtual topic gets one that no later topic of the same name will have.
-        package var frontierName: String
-        package var partitionCount: Int
-        /// The partitions of a virtual topic (``VirtualTopic/findPartitions()``), such as its files.
-        package var files: [String] = []
-        /// The offset and append time (microseconds since 1970) of the record that made its first table.
-        package var createdVersion: Int64
-        package var createdTime: Int64
-        /// The tables that read the topic, in order of deployment, and where each begins.
-        package var tables: [Table]
-        /// For each partition, the offset below which records may be deleted. Missing for those that are whole.
-        package var trimmed: [Int: Int64] = [:]
-
-        package struct Table: Sendable, Hashable {
-            package var schema: TableSchema
-            package var node: OperatorID
-            package var start: [Int: Int64]
-            /// For each partition, the highest event time among the deleted records. It decides which others are late.
-            package var highest: [Int: Int64]?
-            /// The same for partitions whose deleted records had marks.
-            package var origins: [Int: Origins]?
-        }
-
-        package var partitions: [TopicPartition] {
-            (0..<partitionCount).map { TopicPartition(frontierName, $0) }
-        }
-    }
 
     /// Why a view is no longer kept up to date.
     package struct Suspension: Hashable, Sendable, Codable {
@@ -118,10 +83,11 @@ package struct ControlState: Sendable {
 
     package init(_ connectors: ConnectorRegistry) { self.connectors = connectors }
 
-    /// Folds the record at `offset`. Offsets may have gaps, because records are trimmed.
-    package mutating func apply(_ entry: ControlEntry, offset: Int64, appendTime: Int64) -> Verdict {
+    /// Folds the record at `offset`. Offsets may have gaps, because records are trimmed. `size` is its bytes.
+    package mutating func apply(_ entry: ControlEntry, offset: Int64, appendTime: Int64, size: Int = 0) -> Verdict {
         precondition(offset >= nextOffset, "control record \(offset) is folded twice")
         nextOffset = offset + 1
+        pieces.count(entry, size: size)
         if case .extended = entry { isComplete = false }
         let verdict: Verdict =
             switch entry {
@@ -135,6 +101,8 @@ package struct ControlState: Sendable {
             case .record(.cluster(let record)), .extended(let record):
                 tooOld(record) ?? cluster.apply(record, offset: offset)
             case .record(.state(let state)): self.adopt(state, offset: offset)
+            case .mark(let mark): self.mark(mark, offset: offset, time: appendTime)
+            case .piece: .accepted
             case .unknown(let kind, let version): skip(kind, version)
             case .malformed(let message): .rejected("malformed: \(message)")
             }
@@ -185,19 +153,23 @@ package struct ControlState: Sendable {
     }
 
     private mutating func accept(_ entry: ControlEntry, offset: Int64) {
+        // A piece decides nothing.
+        if case .piece = entry { return }
         version = offset
         var hash = StateHash(self.hash)
         hash.mix(offset)
         if let record = entry.record {
             switch record {
-            case .change:
+            case .change(let change):
                 catalogVersion = offset
-                orderTopics()
                 hash.mix(Int64(catalog.nextOperator))
-                for relation in catalog.ordered {
+                // Earlier builds hash the whole catalog.
+                let isShort: Bool = change.wire >= WireVersions.statePieces
+                for relation in isShort ? change.operations.named(in: catalog) : catalog.ordered {
                     hash.mix(relation.name)
                     hash.mix(relation.sequence)
                 }
+                if isShort { hash.mix(Int64(catalog.relations.count)) }
             case .suspend, .resume: for id in suspended.keys.sorted() { hash.mix(id.rawValue) }
             case .trap(let trap): hash.mix(trap.time)
             case .access: break
@@ -206,8 +178,9 @@ package struct ControlState: Sendable {
                 // A view that was decided before would begin with what is left.
                 catalogVersion = offset
                 hash.mix(trim.below)
-                orderTopics()
             case .cluster(let record):
+                // Earlier builds remember all names, so they must be shut out by now.
+                if case .join = record, wire >= WireVersions.statePieces { cluster.forgetOldNames() }
                 cluster.mix(into: &hash)
                 switch record {
                 case .assign, .place: cluster.mixAssignment(into: &hash)
@@ -216,7 +189,6 @@ package struct ControlState: Sendable {
             case .state:
                 trimmable = foldedAt
                 foldedAt = offset
-                orderTopics()
             }
         }
         self.hash = hash.value
@@ -225,8 +197,6 @@ package struct ControlState: Sendable {
         default: break
         }
     }
-
-    private mutating func orderTopics() { orderedTopics = topics.values.sorted { $0.plan.name < $1.plan.name } }
 
     /// Why a change of the catalog by `author` does not count. nil if it does. In logs that no node has joined, records
     /// have no authors.
@@ -255,15 +225,11 @@ package struct ControlState: Sendable {
 
     /// Starts from a folded state if nothing was folded yet. Otherwise, checks that it equals this state.
     private mutating func adopt(_ state: FoldedState, offset: Int64) -> Verdict {
-        guard version == -1, rejections.isEmpty else {
-            guard state.version == version else { return .stale(expected: state.version) }
-            guard state.hash == hash else { return .rejected("its hash differs from this node's at that version") }
-            return .accepted
-        }
+        guard version == -1, rejections.isEmpty else { return compare(version: state.version, hash: state.hash) }
         // Whatever is wrong with it, there is nothing else to begin from.
         guard state.version < offset else { return miss("it holds a later version than its offset") }
         if let reason = unknown(state.catalog.ordered, state.nodes) { return miss(reason) }
-        var topics: [String: Topic] = [:]
+        var topics: SortedMap<String, Topic> = SortedMap()
         for folded in state.topics {
             guard let topic = folded.topic(connectors) else {
                 return miss("topic \"\(folded.name)\" has no valid table")
@@ -283,6 +249,30 @@ package struct ControlState: Sendable {
         traps = state.traps ?? [:]
         access = state.access ?? Access()
         return .accepted
+    }
+
+    private func compare(version: Int64, hash: UInt64) -> Verdict {
+        guard version == self.version else { return .stale(expected: version) }
+        return hash == self.hash ? .accepted : .rejected("its hash differs from this node's at that version")
+    }
+
+    /// A mark counts like a folded state, which follows it in pieces.
+    private mutating func mark(_ mark: StatePieces.Mark, offset: Int64, time: Int64) -> Verdict {
+        if let member: NodeID = member(below: WireVersions.statePieces) {
+            return .rejected("\(member) runs a build that cannot read a folded state in pieces")
+        }
+        let verdict: Verdict = compare(version: mark.version, hash: mark.hash)
+        guard verdict == .accepted else { return verdict }
+        wire = max(wire, WireVersions.statePieces)
+        pieces.begin(at: offset, time: time, relations: catalog.relations.count)
+        return .accepted
+    }
+
+    /// Starts from a state that was put together. The next record to fold is the one behind its mark.
+    package mutating func begin(with found: StatePieces.Found) -> Verdict {
+        let verdict: Verdict = apply(.record(.state(found.state)), offset: found.offset, appendTime: found.time)
+        pieces.begin(at: found.offset, time: found.time, relations: catalog.relations.count)
+        return verdict
     }
 
     // MARK: Roles and rights
@@ -393,32 +383,6 @@ package struct ControlState: Sendable {
         return nil
     }
 
-    /// Why the deployment's nodes do not fit the deployed graph. nil if they do.
-    private func unfit(_ deployment: Deployment) -> String? {
-        let name = deployment.relation.name
-        var own: Set<OperatorID> = []
-        let known = deployment.relation.sharesState == true ? KnownNodes(withState: nodes) : catalog.known
-        func isOffered(_ id: OperatorID) -> Bool {
-            known.isShareable(id) || catalog.relations.values.contains { $0.node == id }
-                || deployment.readsSources && topics.values.contains { $0.tables.contains { $0.node == id } }
-        }
-        for node in deployment.graph.nodes {
-            guard node.id.rawValue >= catalog.nextOperator, own.insert(node.id).inserted else {
-                return "operator \(node.id.rawValue) of \"\(name)\" was used before"
-            }
-            guard node.owner == deployment.relation.id else {
-                return "operator \(node.id.rawValue) of \"\(name)\" is owned by \(node.owner.label)"
-            }
-            for input in node.inputs where !own.contains(input) && !isOffered(input) {
-                return "operator \(node.id.rawValue) of \"\(name)\" reads \(input.rawValue), which no relation offers"
-            }
-        }
-        if let node = deployment.relation.node, !own.contains(node) {
-            return "\"\(name)\" has no operator \(node.rawValue)"
-        }
-        return nil
-    }
-
     private mutating func add(
         _ schema: TableSchema, of deployment: Deployment, _ change: ControlRecord.Change, start: Frontier,
         offset: Int64,
@@ -477,17 +441,19 @@ package struct ControlState: Sendable {
 
     /// Returns the reason if the relations cannot go.
     private mutating func drop(_ dropped: [RelationID]) -> String? {
-        let (ids, readers) = (Set(dropped), catalog.readers())
+        let ids: Set<RelationID> = Set(dropped)
         for id in dropped {
             guard catalog[id] != nil else { return "relation \"\(id.label)\" does not exist" }
-            for reader in readers[id] ?? [] where !ids.contains(reader) {
+            for reader in catalog.readers(of: id) where !ids.contains(reader) {
                 return "\"\(catalog.name(of: reader))\" depends on \"\(catalog.name(of: id))\""
             }
         }
-        access.forget(dropped.compactMap { catalog[$0] })
+        let gone: [Relation] = dropped.compactMap { catalog[$0] }
+        access.forget(gone)
         catalog.remove(ids)
         for id in ids { (traps[id], suspended[id]) = (nil, nil) }
-        for (name, var topic) in topics {
+        for name in gone.compactMap(\.schema?.topic) {
+            guard var topic: Topic = topics[name] else { continue }
             topic.tables.removeAll { ids.contains($0.schema.id) }
             topics[name] = topic.tables.isEmpty ? nil : topic
         }

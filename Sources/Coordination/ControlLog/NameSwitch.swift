@@ -18,11 +18,26 @@ package struct NameSwitch: Sendable {
         guard !operations.onlyCreate, !operations.deployments.isEmpty || operations.versions != nil else { return nil }
         versions = operations.versions ?? [:]
         self.version = version
-        former = before.ordered.filter { after[$0.id]?.name != $0.name }.map { ($0, after[named: $0.name]?.id) }
+        former = operations.named(in: before).filter { after[$0.id]?.name != $0.name }.map {
+            ($0, after[named: $0.name]?.id)
+        }
     }
 }
 
 extension [CatalogOperation] {
+    /// The relations of a catalog that they create, drop or rename, in order of creation.
+    func named(in catalog: Catalog) -> [Relation] {
+        let ids: [RelationID] = flatMap { operation -> [RelationID] in
+            switch operation {
+            case .create(let deployment): [deployment.relation.id]
+            case .drop(let ids): ids
+            case .bind(let id, _, _), .move(let id, _, _, _): [id]
+            default: []
+            }
+        }
+        return catalog.relations(among: Set(ids))
+    }
+
     /// See ``NameSwitch/versions``. nil unless it is a switch or a rollback.
     var versions: [RelationID: RelationID]? {
         guard contains(where: { if case .standBy = $0 { true } else { false } }) else { return nil }

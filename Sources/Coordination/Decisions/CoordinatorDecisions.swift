@@ -453,6 +453,8 @@ package struct CoordinatorDecisions: Sendable {
             trimmed = offset
             effects.append(.trim(below: offset))
         }
+        // Once all members read states in pieces, their bytes decide: see ``ControlLog/keepShort(while:)``.
+        guard facts.fold.pieces.whole == nil else { return }
         let key = Key.fold(after: facts.fold.foldedAt)
         guard facts.fold.isComplete, facts.fold.nextOffset - (facts.fold.foldedAt ?? 0) >= settings.foldInterval,
             !waiting.contains(where: { $0.record == key })

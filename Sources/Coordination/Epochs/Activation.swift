@@ -45,12 +45,9 @@ package struct Activation: Sendable {
             let waits: Bool = !created.isEmpty || versions != nil
             guard waits || !dropped.isEmpty else { return nil }
             // Nodes that other relations share stay.
-            if !dropped.isEmpty {
-                let kept: Set<OperatorID> = Set(after.nodes.map(\.id))
-                removed = before.nodes.filter { !kept.contains($0.id) }
-            }
-            let first: Int = after.nodes.lastIndex { $0.id.rawValue < before.catalog.nextOperator }.map { $0 + 1 } ?? 0
-            change = waits ? .deploy(created, Array(after.nodes[first...])) : .drop(dropped)
+            removed = before.catalog.nodes(ownedBy: Set(dropped)).filter { after.catalog.node($0.id) == nil }
+            let new: Set<OperatorID> = Set(made.operations.deployments.flatMap(\.graph.nodes).map(\.id))
+            change = waits ? .deploy(created, after.catalog.nodes(among: new)) : .drop(dropped)
             if waits, !made.operations.onlyCreate { replaced = dropped }
         case .resume:
             let ids = before.idle.subtracting(after.idle)

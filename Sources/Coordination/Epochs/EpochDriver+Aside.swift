@@ -61,7 +61,10 @@ extension EpochDriver {
 
     /// See ``StepPlan/memoryLimits``.
     mutating func memoryLimits(_ fold: ControlState) -> [RelationID: Int]? {
-        if limits.version != fold.version { limits = (fold.version, fold.catalog.relations.compactMapValues(\.memory)) }
+        if limits.version != fold.version {
+            limits = (fold.version, [:])
+            for view in fold.catalog.relations(with: .memory) { limits.bytes[view.id] = view.memory }
+        }
         return limits.bytes.isEmpty ? nil : limits.bytes
     }
 

@@ -9,7 +9,9 @@ extension EpochDriver {
     mutating func build(_ new: [GraphNode], _ inputs: Inputs, _ activation: Activation, _ turn: inout Turn) {
         var setup = LaneSetup(nodes: [], sources: [])
         // Views that are fed in later are replaced by sources without records at first.
-        for node in activation.catalog.nodes {
+        let read: [OperatorID] =
+            activation.catalog.nodes(ownedBy: inputs.tables).map(\.id) + inputs.views.values.map(\.output)
+        for node in activation.catalog.nodes(among: inputs.shared.union(read)) {
             if case .view(let view) = node.kind, inputs.views[view.id]?.output == node.id {
                 setup.nodes.append(
                     GraphNode(
@@ -35,7 +37,7 @@ extension EpochDriver {
         setup.spread = moved.isEmpty ? nil : moved
         forgetMoves(of: new)
         let touched = inputs.tables.union(activation.tables)
-        for topic in turn.fold.orderedTopics {
+        for topic in turn.fold.topics(of: touched) {
             let tables = topic.tables.filter { touched.contains($0.schema.id) }
             guard !tables.isEmpty else { continue }
             setup.sources.append(LaneSetup.Source(topic, tables: tables, keeping: activation.tables))

@@ -212,7 +212,7 @@ extension EpochDriver {
         guard orphans.isEmpty else {
             // Whoever was to bring them has gone, so this one does.
             let own = orphans.union(new.map(\.id))
-            return install(activation.catalog.nodes.filter { own.contains($0.id) }, activation, on: course, &turn)
+            return install(activation.catalog.nodes(among: own), activation, on: course, &turn)
         }
         let awaited = inputs.tables.union(inputs.views.keys).filter { activeSince[$0] == nil }
         for id in awaited.sorted() {
@@ -235,7 +235,7 @@ extension EpochDriver {
         let newTables = activation.tables
         let touched = inputs.tables.union(newTables)
         // Shared operators may have rows even before the first record, such as a count of nothing.
-        if !inputs.shared.isEmpty || turn.fold.orderedTopics.contains(where: { mustReplay($0, touched) }) {
+        if !inputs.shared.isEmpty || turn.fold.topics(of: touched).contains(where: { mustReplay($0, touched) }) {
             build(new, inputs, activation, &turn)
             return .done
         }
@@ -337,7 +337,7 @@ extension EpochDriver.Inputs {
         let own = Set(nodes.map(\.id))
         for node in nodes {
             for input in node.inputs where !own.contains(input) {
-                guard let source = catalog.nodes.first(where: { $0.id == input }) else {
+                guard let source = catalog.node(input) else {
                     preconditionFailure("the fold accepts no operator \(input.rawValue) that is not there")
                 }
                 if case .view(let view) = source.kind {
@@ -363,7 +363,7 @@ extension EpochDriver.Inputs {
         }
         guard shared.insert(node.id).inserted else { return }
         for input in node.inputs {
-            guard let source = catalog.nodes.first(where: { $0.id == input }) else {
+            guard let source = catalog.node(input) else {
                 preconditionFailure("operator \(node.id.rawValue) reads \(input.rawValue), which is not there")
             }
             share(source, catalog)

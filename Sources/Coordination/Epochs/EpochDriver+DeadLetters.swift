@@ -31,14 +31,14 @@ extension EpochDriver {
 
     /// A snapshot or a running table may still have dead letters that were dismissed since.
     private mutating func noteDismissals(_ fold: ControlState) {
-        for table in fold.orderedTopics.flatMap(\.tables).map(\.schema) {
+        for table in fold.catalog.relations(with: .amended).compactMap(\.schema) {
             let all: [Amendment] = table.amendments?.filter { $0.kind == .dismiss } ?? []
             guard let last: Int = all.last?.number, deadLetters.lastDismissals[table.id] != last else { continue }
             deadLetters.dismissed[table.id] = OffsetSet(joining: all.map(\.void))
             (isForced, deadLetters.lastDismissals[table.id]) = (true, last)
         }
         // A sink sends dead letters again with its next batch, which needs an epoch.
-        for sink in fold.catalog.ordered where sink.kind == .sink {
+        for sink in fold.catalog.relations(with: .sink) {
             guard let last: Int64 = sink.orders?.retriedAt, deadLetters.lastDismissals[sink.id] != Int(last) else {
                 continue
             }

@@ -70,7 +70,7 @@ extension EpochDriver {
 
         mutating func read(_ fold: ControlState) {
             guard catalogVersion != fold.catalogVersion else { return }
-            let all: [Relation] = fold.catalog.ordered.filter { $0.expectation?.action == .hold }
+            let all: [Relation] = fold.catalog.relations(with: .expectation).filter { $0.expectation?.action == .hold }
             rules = all.map { own in
                 let twin: RelationID? = own.standby?.serving ?? all.last { $0.standby?.serving == own.id }?.id
                 return (own.id, twin, own.standby?.role == .previous, fold.catalog.behind(own))

@@ -171,5 +171,5 @@ extension EpochDriver {
 
 extension ControlState {
     /// The sinks that have a target, in order of creation.
-    package var sinks: [SinkDefinition] { catalog.ordered.compactMap { SinkDefinition($0, catalog) } }
+    package var sinks: [SinkDefinition] { catalog.relations(with: .sink).compactMap { SinkDefinition($0, catalog) } }
 }

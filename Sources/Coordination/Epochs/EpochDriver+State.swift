@@ -56,7 +56,7 @@ extension EpochDriver {
             return .done
         }
         let owner: RelationID = activation.ids[0]
-        var setup: LaneSetup = LaneSetup(nodes: catalog.nodes.filter { supply.tables.contains($0.owner) }, sources: [])
+        var setup: LaneSetup = LaneSetup(nodes: catalog.nodes(ownedBy: supply.tables), sources: [])
         setup.nodes += supply.taps.map {
             GraphNode(id: $0.standIn, kind: .scan(relation: owner), inputs: [], types: $0.types, owner: owner)
         }
@@ -68,7 +68,7 @@ extension EpochDriver {
         read.shared.formUnion(supply.taps.compactMap { $0.view.flatMap { catalog[$0]?.node } })
         guard let lane: LaneID = begin(setup, for: new, read, activation, &turn) else { return .done }
         let fromViews: Bool = supply.taps.contains { tap in
-            catalog.nodes.first { $0.id == tap.node }.flatMap { catalog[$0.owner]?.schema } == nil
+            catalog.node(tap.node).flatMap { catalog[$0.owner]?.schema } == nil
         }
         let copiesErrors: Bool = setup.donors != nil && !self.supply(of: new, catalog, repeatsErrors: true).lost.isEmpty
         builds[lane]?.taps = Build.Taps(

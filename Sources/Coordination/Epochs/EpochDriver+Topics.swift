@@ -1,4 +1,5 @@
 internal import Actors
+internal import Dataflow
 internal import Log
 
 /// What has happened to the topics of the main lane since its last epoch.

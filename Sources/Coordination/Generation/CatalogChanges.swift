@@ -59,6 +59,8 @@ internal import Log
         guard let cluster = context.cluster, !generation.leads else { return try await decide(request) }
         guard let driver = seat.gate?.driver else { throw served.catchingUp }
         if case .change(let change) = request, !change.operations.onlyDrop {
+            // The call has limits, too, but would not say what to do.
+            _ = try ControlCodec.encode(checking: .change(record(of: change)))
             try await checkReads(driver, record(of: change))
         }
         let answer = try await cluster.actors.callPort(
@@ -191,12 +193,20 @@ internal import Log
         return try await append(record)
     }
 
+    /// For a record that earlier builds can read, the fold hashes all relations. Up to so many, that costs little.
+    private static let hashedMax: Int = 200
+    /// What earlier builds take. Their folded state is one record.
+    private static let earlierRelationsMax: Int = 5_000
+
     /// The record that makes the change, but for its topics.
     private func record(of request: ChangeRequest) -> ControlRecord.Change {
         var change: ControlRecord.Change = ControlRecord.Change(
             after: request.after, operations: request.operations, author: seat.own?.incarnation,
             askedOf: other(request.askedOf))
         if !request.operations.onlyDrop { change.wire = max(change.wire, WireVersions.relations) }
+        if state.catalog.relations.count >= Self.hashedMax, state.member(below: WireVersions.statePieces) == nil {
+            change.wire = max(change.wire, WireVersions.statePieces)
+        }
         return change
     }
 
@@ -215,9 +225,14 @@ internal import Log
         }
     }
 
-    /// Each relation costs all epochs and all later changes something.
     private func checkCount(_ new: Int) throws(CoordinationError) {
         let count = state.catalog.relations.count
+        if count + new > Self.earlierRelationsMax, let member: NodeID = state.member(below: WireVersions.statePieces) {
+            throw CoordinationError(
+                .refused,
+                "\(member) runs a build that takes \(Self.earlierRelationsMax) relations at most: upgrade that node first"
+            )
+        }
         guard count + new > Catalog.relationsMax else { return }
         throw CoordinationError(
             .refused,

@@ -5,7 +5,7 @@ extension ControlState {
     func installError(of new: [GraphNode]) -> GraphError? {
         let read = Set(new.flatMap(\.inputs)).subtracting(new.map(\.id))
         // Of what is there only the types matter.
-        let inputs = nodes.filter { read.contains($0.id) }.map {
+        let inputs = catalog.nodes(among: read).map {
             GraphNode(id: $0.id, kind: .source(table: $0.owner), inputs: [], types: $0.types, owner: $0.owner)
         }
         do throws(GraphError) {

@@ -5,7 +5,7 @@ extension ControlState {
     /// The sources of all tables that have tasks.
     var sourceGroups: [SourceGroup] {
         connectors.groups(
-            of: orderedTopics.compactMap { topic in
+            of: topics(of: catalog.relations(with: .connector).map(\.id)).compactMap { topic in
                 guard let table: TableSchema = fedTable(of: topic) else { return nil }
                 return SourceGroup.Member(
                     schema: catalog.connected(table), partitionCount: topic.partitionCount,

@@ -1,4 +1,5 @@
 internal import Actors
+internal import Dataflow
 package import Log
 internal import Synchronization
 

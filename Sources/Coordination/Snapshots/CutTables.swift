@@ -31,8 +31,7 @@ extension ControlState {
     /// Whether anybody counts on what came of the table's deleted records.
     private func isNeeded(table id: RelationID) -> Bool {
         if let schema = schema(of: id), !schema.primaryKey.isEmpty, schema.retention != nil { return true }
-        let own = Set(nodes(of: id).map(\.id))
-        return nodes.contains { $0.owner != id && $0.inputs.contains(where: own.contains) }
+        return catalog.hasConsumers([id])
     }
 
     /// A table whose deleted records these relations would need, if they had to be built now.

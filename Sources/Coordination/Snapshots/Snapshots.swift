@@ -57,9 +57,6 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
     private var waiters: [(after: Epoch, continuation: CheckedContinuation<Result<Epoch, CoordinationError>, Never>)] =
         []
 
-    /// A single node shortens its control log after so many records. In a cluster, the coordinator does.
-    private static let recordsMax: Int64 = 500
-
     nonisolated init(
         _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served,
         holds: SnapshotHolds
@@ -297,7 +294,6 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
             // An older request is fulfilled, too.
             finish(manifest.epoch)
             await collect(upTo: manifest.term)
-            await shorten()
             return .saved(bytes: manifest.bytes, grown: grown)
         } catch {
             await context.log.lendRoom(toSnapshotsIn: nil)
@@ -363,19 +359,6 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
             if !unkept.isEmpty { _ = try await store.collect(try await holds.unheld(unkept), upTo: term) }
         } catch {
             context.logger.warning("old snapshots were not deleted", metadata: ["error": "\(error)"])
-        }
-    }
-
-    /// Snapshots make the control log long, so a single node folds it as a coordinator does.
-    private func shorten() async {
-        guard context.cluster == nil, state.isComplete,
-            state.nextOffset - (state.foldedAt ?? 0) >= Self.recordsMax
-        else { return }
-        do throws(CoordinationError) {
-            _ = try await control.decide(.state(state.folded))
-            if let offset = state.trimmable { await control.trim(below: offset) }
-        } catch {
-            context.logger.debug("the control log was not shortened", metadata: ["error": "\(error.message)"])
         }
     }
 

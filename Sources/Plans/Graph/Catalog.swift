@@ -1,13 +1,16 @@
 /// All relations and their names: the result of all changes, in order.
 ///
-/// The SQL compiler binds against it; the control log's fold keeps it. Names are unique over all kinds.
+/// The SQL compiler binds against it; the control log's fold keeps it. Names are unique over all kinds. A copy shares
+/// all that it does not change, so a change costs little in a large catalog.
 package struct Catalog: Sendable {
     /// Tables, views and sinks that may be there together. More are refused when they are created.
-    package static let relationsMax = 5_000
+    package static let relationsMax = 100_000
 
-    package private(set) var relations: [RelationID: Relation] = [:]
+    package private(set) var relations: Listing<Relation> = Listing()
+    /// See ``show(former:)``.
+    private var former: [RelationID: Relation] = [:]
     /// By name, as folded by SQL (lower case unless quoted).
-    private var bindings: [String: RelationID] = [:]
+    private var bindings: SortedMap<String, RelationID> = SortedMap()
     /// For each name of a function in SQL, the ``FunctionHead/signature``s that it has in any schema.
     private(set) var signatures: [String: Set<String>] = [:]
     /// The schemas of SQL, by name.
@@ -21,16 +24,11 @@ package struct Catalog: Sendable {
     package private(set) var leftAmendments: [String: [Amendment]] = [:]
     /// The next operator id to assign. Ids are never reused, not even after a drop.
     package private(set) var nextOperator = 1
-    /// All deployed nodes in the order of their deployment, which is a topological order. They are not encoded with the
-    /// catalog: see ``restore(nodes:)``.
-    package private(set) var nodes: [GraphNode] = []
-    /// The relations in order of creation.
-    package private(set) var ordered: [Relation] = []
+    /// The deployed nodes. They are not encoded with the catalog: see ``restore(nodes:)``.
+    private(set) var graph: Listing<GraphNode> = Listing()
     package private(set) var releases: Releases = Releases()
-    /// Kept as relations come; made anew once some have gone.
-    private var index: KnownNodes? = KnownNodes()
-    /// A copy that only tries a change clears it, which spares it copying the index.
-    package var keepsIndex: Bool = true
+    /// What new relations may read of these nodes.
+    package private(set) var known: KnownNodes = KnownNodes()
     /// Whether new ids get a number. Without one, nodes of wire version 6 can still run the relation.
     package var numbersIDs: Bool = false
 
@@ -67,20 +65,61 @@ package struct Catalog: Sendable {
 
     package init() {}
 
+    /// All nodes in the order of their deployment, which is a topological order. The first call after a change copies them.
+    package var nodes: [GraphNode] { graph.values }
+
+    /// All relations in order of creation. The first call after a change copies them.
+    package var ordered: [Relation] { relations.values }
+
+    /// Everything but the relations and their nodes.
+    package var bare: Catalog {
+        var bare: Catalog = self
+        bare.relations = Listing()
+        bare.bindings = SortedMap()
+        bare.signatures = [:]
+        bare.restore(nodes: [])
+        return bare
+    }
+
+    /// Gives a decoded catalog more of its relations.
+    package mutating func restore(relations more: [Relation]) {
+        for relation in more { add(relation) }
+    }
+
     /// Gives a decoded catalog its nodes.
     package mutating func restore(nodes: [GraphNode]) {
-        self.nodes = nodes
-        index = KnownNodes(nodes, ordered)
+        graph = Listing()
+        known = KnownNodes()
+        for node in nodes { add(node) }
     }
 
-    package subscript(id: RelationID) -> Relation? { relations[id] }
+    private mutating func add(_ relation: Relation) {
+        relations.add(relation, rank: relation.sequence)
+        bindings[relation.name] = relation.id
+        note(relation)
+    }
 
-    package subscript(named name: String) -> Relation? { bindings[name].flatMap { relations[$0] } }
+    private mutating func add(_ node: GraphNode) {
+        graph.add(node)
+        noteKnown(node)
+    }
 
-    /// The names that the client may see, in no order. Those of functions are left out.
+    private mutating func noteKnown(_ node: GraphNode) {
+        let owner: Relation? = relations[node.owner]
+        known.add(node, cut: owner?.node == node.id ? owner?.lostRows : nil)
+    }
+
+    package subscript(id: RelationID) -> Relation? { former[id] ?? relations[id] }
+
+    package subscript(named name: String) -> Relation? { bindings[name].flatMap { self[$0] } }
+
+    /// The names that the client may see. Those of functions are left out.
     package var names: [String] {
-        bindings.filter { relations[$0.value]?.function == nil && isShown($0.value) }.map(\.key)
+        bindings.filter { self[$0.value]?.function == nil && isShown($0.value) }.map(\.key)
     }
+
+    /// The ids of all that can be looked up, also under a former name.
+    package var ids: Set<RelationID> { Set(relations.keys).union(former.keys) }
 
     /// The relations that the client may see, in order of creation. Functions are left out.
     package var shown: [Relation] { ordered.filter { $0.function == nil && isShown($0.id) } }
@@ -94,7 +133,7 @@ package struct Catalog: Sendable {
     /// What to call a relation or its dead letters in a message, even if it is gone.
     package func name(of id: RelationID) -> String {
         if let owner: String = id.ownerOfDeadLetters { return name(of: RelationID(owner)) + RelationID.deadSuffix }
-        guard let relation: Relation = relations[id] else { return id.label }
+        guard let relation: Relation = self[id] else { return id.label }
         return isShown(id) ? relation.name : "(hidden)"
     }
 
@@ -106,17 +145,8 @@ package struct Catalog: Sendable {
         guard numbersIDs else { return RelationID(name) }
         var id: RelationID = RelationID(name, number: nextOperator)
         // An id without a number may look like one that has one.
-        while relations[id] != nil { id = RelationID(id.rawValue, number: nextOperator) }
+        while self[id] != nil { id = RelationID(id.rawValue, number: nextOperator) }
         return id
-    }
-
-    /// For each relation, those that read it directly, in order of creation.
-    package func readers() -> [RelationID: [RelationID]] {
-        var readers: [RelationID: [RelationID]] = [:]
-        for relation in ordered {
-            for id in relation.dependencies { readers[id, default: []].append(relation.id) }
-        }
-        return readers
     }
 
     package mutating func apply(_ operation: CatalogOperation) {
@@ -128,7 +158,7 @@ package struct Catalog: Sendable {
         case .limit(let id, let memory): update(id) { $0.memory = memory }
         case .promise(let id, let freshness): update(id) { $0.freshness = freshness }
         case .bind(let id, let name, let statement):
-            guard let before: String = relations[id]?.name else { return }
+            guard let before: String = self[id]?.name else { return }
             (bindings[before], bindings[name]) = (nil, id)
             update(id) { $0.rename(to: name, statement: statement) }
         case .setDeadLetters(let id, let areDropped): update(id) { $0.dropsDeadLetters = areDropped ? true : nil }
@@ -149,7 +179,9 @@ package struct Catalog: Sendable {
         case .addConstraint(let id, let constraint):
             update(id) { $0.constraints = ($0.constraints ?? []) + [constraint] }
         case .dropConstraint(let id, let name): update(id) { $0.removeConstraints { $0.name == name } }
-        case .release(let release): releases.set(release)
+        case .release(let release):
+            releases.set(release)
+            releases.forgetFiles { [bindings] in bindings[$0] == nil }
         case .setOptions(let id, let options, let statement):
             update(id) { table in
                 guard var schema: TableSchema = table.schema else { return }
@@ -162,33 +194,27 @@ package struct Catalog: Sendable {
 
     /// Lets queries find a relation under its former name, or after it was dropped.
     package mutating func show(former relation: Relation) {
-        (relations[relation.id], bindings[relation.name]) = (relation, relation.id)
+        former[relation.id] = relation
+        bindings[relation.name] = relation.id
         note(relation)
     }
 
     private mutating func update(_ id: RelationID, _ change: (inout Relation) -> Void) {
-        guard let place: Int = ordered.firstIndex(where: { $0.id == id }) else { return }
-        change(&ordered[place])
-        relations[id] = ordered[place]
+        relations.update(id, change)
+        if relations[id] != nil { former[id] = nil }
     }
 
     package mutating func apply(_ deployment: Deployment) {
         let relation = deployment.relation
         if let topic: String = relation.schema?.topic { leftAmendments[topic] = nil }
-        (relations[relation.id], bindings[relation.name]) = (relation, relation.id)
-        note(relation)
+        former[relation.id] = nil
+        add(relation)
         // The number in its id is used up, although it has no operator.
         if relation.hasNumber, deployment.graph.nodes.isEmpty { nextOperator += 1 }
-        // Nearly always behind all others.
-        let place = ordered.lastIndex { $0.sequence <= relation.sequence }.map { $0 + 1 } ?? 0
-        ordered.insert(relation, at: place)
-        nodes += deployment.graph.nodes
-        if index == nil || !keepsIndex {
-            index = keepsIndex ? known : nil
-        } else {
-            for node in deployment.graph.nodes { index?.add(node) }
+        for node in deployment.graph.nodes {
+            add(node)
+            nextOperator = max(nextOperator, node.id.rawValue + 1)
         }
-        for node in deployment.graph.nodes { nextOperator = max(nextOperator, node.id.rawValue + 1) }
         if relation.schema == nil ? relation.inheritance != nil : relation.cut != nil { noteHeirs(deployment) }
     }
 
@@ -196,52 +222,62 @@ package struct Catalog: Sendable {
     private mutating func noteHeirs(_ deployment: Deployment) {
         let heirs: [Int] = deployment.relation.inheritance?.operators.keys.sorted() ?? []
         var (open, seen): ([RelationID], Set<RelationID>) = (deployment.relation.dependencies, [])
+        var changed: Set<OperatorID> = []
         while let id: RelationID = open.popLast() {
             guard seen.insert(id).inserted, let input: Relation = relations[id] else { continue }
             open += input.dependencies
-            if let cut: Relation.Cut = input.lostRows { update(id) { $0.cut?.heirs = (cut.heirs ?? []) + heirs } }
+            guard let cut: Relation.Cut = input.lostRows, let node: OperatorID = input.node else { continue }
+            update(id) { $0.cut?.heirs = (cut.heirs ?? []) + heirs }
+            changed.insert(node)
         }
-        index = nil
+        reviewKnown(from: changed)
+    }
+
+    /// The tables of these nodes have lost rows. That changes what may be shared behind them.
+    private mutating func reviewKnown(from sources: Set<OperatorID>) {
+        let behind: [GraphNode] = nodes(from: sources)
+        for node in behind.reversed() { known.remove(node.id) }
+        for node in behind { noteKnown(node) }
     }
 
     /// Removes relations with their nodes. Nodes that other relations share go to the first of these.
     package mutating func remove(_ ids: Set<RelationID>) {
         leftAmendments = amendments(leftBy: ids)
-        for id in ids {
-            if let relation: Relation = relations.removeValue(forKey: id) { bindings[relation.name] = nil }
+        let gone: [Relation] = ids.compactMap { self[$0] }
+        for relation in gone {
+            bindings[relation.name] = nil
+            former[relation.id] = nil
+            relations.remove(relation.id)
         }
-        ordered.removeAll { ids.contains($0.id) }
-        if !signatures.isEmpty {
+        if gone.contains(where: { $0.function != nil }) {
             signatures = [:]
-            for relation in ordered { note(relation) }
+            for function in relations.all(with: .function) { note(function) }
         }
-        func refersToThem(_ constraint: Constraint) -> Bool { constraint.target.map(ids.contains) == true }
-        for relation in ordered where relation.constraints?.contains(where: refersToThem) == true {
-            update(relation.id) { $0.removeConstraints(where: refersToThem) }
-        }
-        index = nil
-        var heirs: [OperatorID: RelationID] = [:]
-        var kept: [GraphNode] = []
-        // Goes backwards, so that a node's consumers come before it.
-        for var node in nodes.reversed() {
-            if ids.contains(node.owner) {
-                guard let heir = heirs[node.id] else { continue }
-                node.owner = heir
+        for id in ids {
+            for table in relations.all(with: .refers(id)) {
+                update(table.id) { $0.removeConstraints { $0.target == id } }
             }
-            for input in node.inputs { heirs[input] = node.owner }
-            kept.append(node)
         }
-        nodes = kept.reversed()
+        // Goes backwards, so that a node's consumers come before it.
+        for node in nodes(ownedBy: ids).reversed() {
+            if let heir: RelationID = graph.first(with: .reads(node.id), where: { _ in true })?.owner {
+                graph.update(node.id) { $0.owner = heir }
+                known.give(node.id, to: heir)
+            } else {
+                graph.remove(node.id)
+                known.remove(node.id)
+            }
+        }
     }
-
-    /// What new relations may read of these nodes.
-    package var known: KnownNodes { index ?? KnownNodes(nodes, ordered) }
 
     /// The table's records were deleted up to this append time.
     package mutating func cut(_ table: RelationID, upTo time: Int64) {
         let next: Int = nextOperator
+        let before: Relation.Cut? = relations[table]?.cut
         update(table) { $0.cut = Relation.Cut(nextOperator: next, time: max(time, $0.cut?.time ?? 0)) }
-        index = nil
+        // Sharing depends on the operators that have seen the records, and not on the time.
+        guard before?.nextOperator != next || before?.heirs != nil else { return }
+        if let node: OperatorID = relations[table]?.node { reviewKnown(from: [node]) }
     }
 
     /// The value of ``Relation/since`` for a relation that is created now.
@@ -249,7 +285,7 @@ package struct Catalog: Sendable {
         var (open, seen) = (relation.dependencies, Set<RelationID>())
         var times: [Int64?] = []
         while let id = open.popLast() {
-            guard seen.insert(id).inserted, let input = relations[id] else { continue }
+            guard seen.insert(id).inserted, let input = self[id] else { continue }
             if input.kind == .view { open += input.dependencies } else { times += [input.lostRows?.time, input.since] }
         }
         return relation.kind == .view ? nil : times.compactMap { $0 }.max()
@@ -259,16 +295,18 @@ package struct Catalog: Sendable {
 extension Catalog: Hashable {
     // The rest follows from these.
     package static func == (first: Catalog, second: Catalog) -> Bool {
-        first.nextOperator == second.nextOperator && first.relations == second.relations && first.nodes == second.nodes
+        first.nextOperator == second.nextOperator && first.byID == second.byID && first.nodes == second.nodes
             && first.namespaces == second.namespaces && first.connections == second.connections
             && first.releases == second.releases
     }
 
     package func hash(into hasher: inout Hasher) {
-        hasher.combine(relations)
+        hasher.combine(byID)
         hasher.combine(nextOperator)
         hasher.combine(nodes)
     }
+
+    private var byID: [RelationID: Relation] { Dictionary(uniqueKeysWithValues: ordered.map { ($0.id, $0) }) }
 }
 
 extension Catalog: Codable {
@@ -278,22 +316,18 @@ extension Catalog: Codable {
 
     package init(from decoder: any Decoder) throws {
         let values = try decoder.container(keyedBy: CodingKeys.self)
-        relations = try values.decode([RelationID: Relation].self, forKey: .relations)
         nextOperator = try values.decode(Int.self, forKey: .nextOperator)
         namespaces = try values.decodeIfPresent([String: Namespace].self, forKey: .namespaces) ?? Self.firstNamespaces
         releases = try values.decodeIfPresent(Releases.self, forKey: .releases) ?? Releases()
         connections = try values.decodeIfPresent([String: Connection].self, forKey: .connections) ?? [:]
         leftAmendments = try values.decodeIfPresent([String: [Amendment]].self, forKey: .leftAmendments) ?? [:]
-        ordered = relations.values.sorted { $0.sequence < $1.sequence }
-        for relation in ordered {
-            bindings[relation.name] = relation.id
-            note(relation)
-        }
+        let all: [RelationID: Relation] = try values.decode([RelationID: Relation].self, forKey: .relations)
+        restore(relations: all.values.sorted { $0.sequence < $1.sequence })
     }
 
     package func encode(to encoder: any Encoder) throws {
         var values = encoder.container(keyedBy: CodingKeys.self)
-        try values.encode(relations, forKey: .relations)
+        try values.encode(byID, forKey: .relations)
         try values.encode(nextOperator, forKey: .nextOperator)
         if !leftAmendments.isEmpty { try values.encode(leftAmendments, forKey: .leftAmendments) }
         if !connections.isEmpty { try values.encode(connections, forKey: .connections) }

@@ -42,7 +42,9 @@ package struct Alert: Hashable, Sendable, Codable {
 extension Catalog {
     /// The expectations that keep rows of a relation from a new reader, in order of creation.
     package func exclusions(on id: RelationID) -> [Relation] {
-        ordered.filter { $0.expectation?.action == .exclude && $0.standby == nil && $0.expectation?.targets == [id] }
+        relations(with: .expectation).filter {
+            $0.expectation?.action == .exclude && $0.standby == nil && $0.expectation?.targets == [id]
+        }
     }
 
     /// The materialized views and sinks that an expectation holds while it is violated. Expectations go on, so that they

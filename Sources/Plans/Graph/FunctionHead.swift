@@ -49,7 +49,7 @@ extension Catalog {
     }
 
     /// The functions that serve, in order of creation.
-    package var functions: [Relation] { ordered.filter { $0.function != nil && $0.standby == nil } }
+    package var functions: [Relation] { relations(with: .function).filter { $0.standby == nil } }
 
     /// What a relation reads itself or through functions, without these.
     package func inputs(of relation: Relation) -> [RelationID] {

@@ -14,61 +14,93 @@ package struct KnownNodes: Sendable {
         package var isShareable: Bool
     }
 
-    /// The first that does what the key says.
-    private var entries: [Key: Entry] = [:]
-    /// Of the others the first: in keys it stands for them.
-    private var twins: [OperatorID: OperatorID] = [:]
-    private var shareable: [OperatorID: Bool] = [:]
-    /// For nodes over tables that have lost rows: state that has seen these has rows that no replay gives.
-    private var cuts: [OperatorID: Set<Relation.Cut>] = [:]
-
-    package init(_ nodes: [GraphNode] = [], _ relations: [Relation] = []) {
-        for relation in relations {
-            if let node = relation.node, let cut = relation.lostRows { cuts[node] = [cut] }
-        }
-        for node in nodes { add(node) }
+    /// Nodes that do the same, in order.
+    private struct Twins: Sendable {
+        var key: Key
+        /// It stands for them in keys, also when the node with this id has gone.
+        var name: OperatorID
+        var entries: [Entry]
     }
+
+    private struct Facts: Sendable {
+        /// Of its twins.
+        var name: OperatorID
+        var hash: Int = 0
+        var isShareable: Bool = false
+        /// For nodes over tables that have lost rows: state that has seen these has rows that no replay gives.
+        var cuts: Set<Relation.Cut> = []
+    }
+
+    /// By the hash of their key.
+    private var twins: SortedMap<Int, [Twins]> = SortedMap()
+    private var facts: SortedMap<OperatorID, Facts> = SortedMap()
+
+    package init() {}
 
     /// For a view that is built from state (``Supply``). It may also read what no replay gives, and what reads views.
     package init(withState nodes: [GraphNode], without excluded: Set<OperatorID> = []) {
         for node in nodes where !excluded.contains(node.id) {
-            if case .view = node.kind { shareable[node.id] = false } else { add(node) }
+            if case .view = node.kind { facts[node.id] = Facts(name: node.id) } else { add(node) }
         }
     }
 
-    /// Adds a node whose inputs were added before.
-    package mutating func add(_ node: GraphNode) {
-        let inputs = node.inputs.compactMap { shareable[$0] }
-        var isShareable = inputs.contains(true)
+    /// Adds a node whose inputs were added before. `cut` is set if it gives the rows of a table that has lost some.
+    mutating func add(_ node: GraphNode, cut: Relation.Cut? = nil) {
+        let inputs: [Facts] = node.inputs.compactMap { facts[$0] }
+        var isShareable: Bool = inputs.contains(where: \.isShareable)
         switch node.kind {
         case .view, .sink, .scan, .watermark, .records: return
         case .aggregate, .join, .topN, .session, .over, .temporal, .asOf, .process: isShareable = true
         default: break
         }
         guard inputs.count == node.inputs.count else { return }
-        let own: Set<Relation.Cut> = Set(node.inputs.compactMap { cuts[$0] }.joined())
-        if !own.isEmpty {
-            if isShareable, own.contains(where: { $0.wasSeen(by: node.id) }) { return }
-            cuts[node.id] = own
-        }
-        shareable[node.id] = isShareable
-        let key = key(node.kind, node.inputs)
-        if let first = entries[key] {
-            twins[node.id] = first.id
-        } else {
-            entries[key] = Entry(id: node.id, owner: node.owner, isShareable: isShareable)
-        }
+        var cuts: Set<Relation.Cut> = Set(inputs.flatMap(\.cuts))
+        if isShareable, cuts.contains(where: { $0.wasSeen(by: node.id) }) { return }
+        if let cut { cuts.insert(cut) }
+        let key: Key = Key(kind: node.kind, inputs: inputs.map(\.name))
+        let hash: Int = Self.hash(of: key)
+        var bucket: [Twins] = twins[hash] ?? []
+        let place: Int = bucket.firstIndex { $0.key == key } ?? bucket.count
+        if place == bucket.count { bucket.append(Twins(key: key, name: node.id, entries: [])) }
+        bucket[place].entries.append(Entry(id: node.id, owner: node.owner, isShareable: isShareable))
+        twins[hash] = bucket
+        facts[node.id] = Facts(name: bucket[place].name, hash: hash, isShareable: isShareable, cuts: cuts)
     }
+
+    /// Forgets a node. Those that read it must go, too.
+    mutating func remove(_ id: OperatorID) {
+        update(id) { $0.remove(at: $1) }
+        facts[id] = nil
+    }
+
+    mutating func give(_ id: OperatorID, to owner: RelationID) { update(id) { $0[$1].owner = owner } }
+
+    private mutating func update(_ id: OperatorID, _ change: (inout [Entry], _ index: Int) -> Void) {
+        guard let own: Facts = facts[id], var bucket: [Twins] = twins[own.hash],
+            let place: Int = bucket.firstIndex(where: { $0.name == own.name }),
+            let index: Int = bucket[place].entries.lastIndex(where: { $0.id == id })
+        else { return }
+        change(&bucket[place].entries, index)
+        if bucket[place].entries.isEmpty { bucket.remove(at: place) }
+        twins[own.hash] = bucket.isEmpty ? nil : bucket
+    }
+
+    private static func hash(of key: Key) -> Int { key.hashValue }  // tidy: allow, since nothing follows its order
 
     package func key(_ kind: OperatorKind, _ inputs: [OperatorID]) -> Key {
-        Key(kind: kind, inputs: inputs.map { twins[$0] ?? $0 })
+        Key(kind: kind, inputs: inputs.map { facts[$0]?.name ?? $0 })
     }
 
-    package subscript(key: Key) -> Entry? { entries[key] }
+    /// The first node that does what the key says.
+    package subscript(key: Key) -> Entry? {
+        twins.isEmpty ? nil : twins[Self.hash(of: key)]?.first { $0.key == key }?.entries.first
+    }
 
     /// A new node does the same as one that is there, which is not read instead of it.
-    package mutating func add(_ id: OperatorID, like entry: Entry) { twins[id] = entry.id }
+    package mutating func add(_ id: OperatorID, like entry: Entry) {
+        facts[id] = Facts(name: facts[entry.id]?.name ?? entry.id)
+    }
 
     /// Whether new relations may read the node.
-    package func isShareable(_ id: OperatorID) -> Bool { shareable[id] == true }
+    package func isShareable(_ id: OperatorID) -> Bool { facts[id]?.isShareable == true }
 }

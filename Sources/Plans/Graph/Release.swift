@@ -183,6 +183,12 @@ package struct Releases: Hashable, Sendable, Codable {
     /// There is one at most.
     package var open: Release? { all.last { $0.isOpen || $0.state == .replaying } }
 
+    /// Beyond the newest ones, files are forgotten once all their relations are gone.
+    mutating func forgetFiles(_ isGone: (_ relation: String) -> Bool) {
+        files =
+            files.dropLast(Release.keptMax).filter { !$0.relations.allSatisfy(isGone) } + files.suffix(Release.keptMax)
+    }
+
     mutating func set(_ release: Release) {
         let place: Int? = all.lastIndex { $0.number == release.number }
         let (served, serves): (Bool, Bool) = (place.map { all[$0].state } == .switched, release.state == .switched)

@@ -31,11 +31,7 @@ package struct SinkInput: Hashable, Sendable, Codable {
 extension Catalog {
     /// These nodes and all that feed them, in order, without those of tables.
     package func feeders(of wanted: Set<OperatorID>) -> [GraphNode] {
-        var needed = wanted
-        for node in nodes.reversed() where needed.contains(node.id) { needed.formUnion(node.inputs) }
-        return nodes.filter { node in
-            if case .table = self[node.owner]?.kind { false } else { needed.contains(node.id) }
-        }
+        nodes(upTo: wanted).filter { self[$0.owner]?.schema == nil }
     }
 }
 

@@ -9,8 +9,8 @@ extension Sessions {
     package func watchAlerts(failed: @escaping @Sendable (_ alert: String, _ reason: String) -> Void) async {
         var tasks: [RelationID: Task<Void, Never>] = [:]
         while !Task.isCancelled {
-            let all: [Relation] = await coordinator.drives ? await coordinator.catalog().0.ordered : []
-            let ids: Set<RelationID> = Set(all.lazy.filter { $0.alert != nil && $0.standby == nil }.map(\.id))
+            let all: [Relation] = await coordinator.drives ? await coordinator.catalog().0.relations(with: .alert) : []
+            let ids: Set<RelationID> = Set(all.lazy.filter { $0.standby == nil }.map(\.id))
             for id in tasks.keys where !ids.contains(id) { tasks.removeValue(forKey: id)?.cancel() }
             for id in ids where tasks[id] == nil { tasks[id] = Task { await watch(id, failed) } }
             do { try await Task.sleep(for: .milliseconds(500)) } catch { break }

@@ -52,7 +52,8 @@ extension Catalog {
 
     /// One of these relations that keeps rows from a reader which is not among them.
     func usedExclusion(among ids: [RelationID]) -> RelationID? {
-        ordered.filter { $0.exclusions != nil && $0.standby == nil && !ids.contains($0.id) }
+        guard ids.contains(where: { self[$0]?.expectation != nil }) else { return nil }
+        return ordered.filter { $0.exclusions != nil && $0.standby == nil && !ids.contains($0.id) }
             .flatMap { $0.exclusions ?? [] }.first(where: ids.contains)
     }
 

@@ -34,10 +34,9 @@ enum DropBinder {
     /// These relations and everything that depends on them. The closest dependents come last.
     static func withDependents(_ ids: [RelationID], _ catalog: Catalog) -> [RelationID] {
         var (order, seen) = ([RelationID](), Set<RelationID>())
-        let readers = catalog.readers()
         func visit(_ id: RelationID) {
             guard seen.insert(id).inserted else { return }
-            for reader in (readers[id] ?? []).reversed() { visit(reader) }
+            for reader in catalog.readers(of: id).reversed() { visit(reader) }
             order.append(id)
         }
         ids.forEach(visit)
@@ -46,7 +45,9 @@ enum DropBinder {
 
     /// With CASCADE, the foreign keys go, and their tables stay.
     private static func checkForeignKeys(to ids: Set<RelationID>, _ catalog: Catalog) throws(Failure) {
-        for other in catalog.ordered where !ids.contains(other.id) && other.standby == nil {
+        let referring: [Relation] = ids.flatMap { catalog.relations(with: .refers($0)) }
+        for other in catalog.relations(among: Set(referring.map(\.id)))
+        where !ids.contains(other.id) && other.standby == nil {
             for key in other.constraints ?? [] {
                 guard let id: RelationID = key.target, ids.contains(id) else { continue }
                 let (target, table): (String, String) = (catalog.name(of: id), catalog.name(of: other.id))

@@ -46,14 +46,13 @@ extension StatementBinder {
 
     /// The view and all that is built on it. Each comes after those that it reads.
     private func withReaders(_ view: Relation) -> [Relation] {
-        let readers: [RelationID: [RelationID]] = catalog.readers()
         var (open, seen): ([(id: RelationID, isDone: Bool)], Set<RelationID>) = ([(view.id, false)], [])
         var done: [RelationID] = []
         while let (id, isDone) = open.popLast() {
             if isDone {
                 done.append(id)
             } else if seen.insert(id).inserted {
-                open += [(id, true)] + (readers[id] ?? []).map { ($0, false) }
+                open += [(id, true)] + catalog.readers(of: id).map { ($0, false) }
             }
         }
         return done.reversed().compactMap { catalog[$0] }

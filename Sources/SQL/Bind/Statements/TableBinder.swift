@@ -54,7 +54,9 @@ enum TableBinder {
         deployment.relation.dropsDeadLetters = try dropsDeadLetters(schema, create, catalog) ? true : nil
         version?.inherit(&deployment.relation)
         if version == nil,
-            let other: Relation = catalog.shown.first(where: { $0.schema?.topic == topic && $0.cut != nil })
+            let other: Relation = catalog.relations(with: .topic(topic)).first(where: {
+                $0.cut != nil && catalog.refusal?(.see, $0.id) == nil
+            })
         {
             deployment.notice =
                 "\"\(name)\" begins with the records that are left of topic \"\(topic)\"; ALTER TABLE \(SQLText.typed(other)) keeps what came of the deleted ones"
@@ -136,10 +138,7 @@ enum TableBinder {
 
     /// Tables of one topic use the same reading rules. nil for a new topic.
     private static func rules(ofTopic topic: String, _ catalog: Catalog) -> Int? {
-        for relation in catalog.ordered {
-            if case .table(let other) = relation.kind, other.topic == topic { return other.rules }
-        }
-        return nil
+        catalog.relations(with: .topic(topic)).first?.schema?.rules
     }
 
     // MARK: Columns
@@ -284,8 +283,8 @@ enum TableBinder {
         _ schema: TableSchema, _ source: ConnectorDescription.Source, _ catalog: Catalog, _ create: CreateTableSyntax
     ) throws(Failure) {
         let location = create.options.first { $0.name == "topic" }?.location ?? create.name.location
-        for relation in catalog.ordered {
-            guard case .table(let other) = relation.kind, other.topic == schema.topic else { continue }
+        for relation in catalog.relations(with: .topic(schema.topic)) {
+            guard case .table(let other) = relation.kind else { continue }
             try catalog.check(.read, relation.id, at: location)
             if relation.id == catalog.replaced || relation.standby != nil, other.connector == schema.connector {
                 continue

@@ -26,7 +26,7 @@ enum TopicName {
         if options.connector == "kafka" { return table.name }
         let name: String = valid(table.text)
         let wantsOwn: Bool = catalog.emptiesNewTables && options.source.isPushed || name != table.name
-        guard wantsOwn, catalog.ordered.contains(where: { $0.schema?.topic == name }) else { return name }
+        guard wantsOwn, !catalog.relations(with: .topic(name)).isEmpty else { return name }
         return "\(name)-\(catalog.nextOperator)"
     }
 

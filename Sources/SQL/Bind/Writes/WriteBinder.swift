@@ -89,8 +89,8 @@ struct WriteBinder {
         let checks: [(name: String, condition: Expression)] = (relation.constraints ?? []).compactMap { constraint in
             constraint.check.flatMap(relation.condition(ofCheck:)).map { (constraint.name, $0) }
         }
-        let others: [TableSchema] = catalog.ordered.compactMap { other in
-            guard case .table(let table) = other.kind, table.topic == schema.topic, other.id != relation.id,
+        let others: [TableSchema] = catalog.relations(with: .topic(schema.topic)).compactMap { other in
+            guard case .table(let table) = other.kind, other.id != relation.id,
                 other.standby == nil, other.inheritance?.from != relation.id
             else {
                 return nil
@@ -98,7 +98,7 @@ struct WriteBinder {
             return table
         }
         var keepsNewest: Bool = false
-        if case .upsert(_, _?)? = catalog.nodes.first(where: { $0.id == relation.node })?.kind { keepsNewest = true }
+        if case .upsert(_, _?)? = catalog.node(relation.node)?.kind { keepsNewest = true }
         return WriteTarget(
             relation: relation, schema: schema, checks: checks.sorted { $0.name < $1.name }, tables: [schema] + others,
             keepsNewest: keepsNewest)

@@ -33,7 +33,7 @@ struct Catalogue: Sendable {
         var names: Set<String> = Set(policy.access.roleNames)
         if let rights: Rights = context.rights, !rights.mayDoAll {
             let shown: [Relation] = catalog.shown
-            hidden = Set(catalog.relations.keys).subtracting(shown.map(\.id))
+            hidden = catalog.ids.subtracting(shown.map(\.id))
             names = rights.roles.union(shown.compactMap(\.owner)).union(objects.schemas.compactMap(\.owner))
         } else {
             hidden = []

@@ -1,0 +1,37 @@
+package import Actors
+package import Dataflow
+package import Log
+package import Reading
+
+extension ControlState {
+    /// A topic that at least one table reads.
+    package struct Topic: Sendable, Hashable {
+        package var plan: TopicPlan
+        /// The name in frontiers. A virtual topic gets one that no later topic of the same name will have.
+        package var frontierName: String
+        package var partitionCount: Int
+        /// The partitions of a virtual topic (``VirtualTopic/findPartitions()``), such as its files.
+        package var files: [String] = []
+        /// The offset and append time (microseconds since 1970) of the record that made its first table.
+        package var createdVersion: Int64
+        package var createdTime: Int64
+        /// The tables that read the topic, in order of deployment, and where each begins.
+        package var tables: [Table]
+        /// For each partition, the offset below which records may be deleted. Missing for those that are whole.
+        package var trimmed: [Int: Int64] = [:]
+
+        package struct Table: Sendable, Hashable {
+            package var schema: TableSchema
+            package var node: OperatorID
+            package var start: [Int: Int64]
+            /// For each partition, the highest event time among the deleted records. It decides which others are late.
+            package var highest: [Int: Int64]?
+            /// The same for partitions whose deleted records had marks.
+            package var origins: [Int: Origins]?
+        }
+
+        package var partitions: [TopicPartition] {
+            (0..<partitionCount).map { TopicPartition(frontierName, $0) }
+        }
+    }
+}

@@ -1,0 +1,112 @@
+extension Relation: Listed {
+    /// What the catalog finds relations by, without visiting the others.
+    package enum Trait: Comparable, Sendable {
+        /// It reads this relation directly.
+        case reads(RelationID)
+        /// It has a foreign key to this table.
+        case refers(RelationID)
+        /// It is a table of this topic.
+        case topic(String)
+        /// It has an index of this name.
+        case index(String)
+        /// It has indexes or constraints.
+        case indexes
+        /// It is a table whose records are not pushed over HTTP.
+        case connector
+        /// It is a table with amendments.
+        case amended
+        /// It has a memory limit of its own.
+        case memory
+        case sink, function, expectation, alert, plugins, standby
+    }
+
+    package var traits: [Trait] {
+        var traits: [Trait] = dependencies.map(Trait.reads)
+        traits += (constraints ?? []).compactMap(\.target).map(Trait.refers)
+        traits += (indexes ?? []).map { Trait.index($0.name) }
+        if case .table(let table) = kind {
+            traits.append(.topic(table.topic))
+            if table.connector != "http" { traits.append(.connector) }
+            if table.amendments != nil { traits.append(.amended) }
+        }
+        if case .sink = kind { traits.append(.sink) }
+        if indexes != nil || constraints != nil { traits.append(.indexes) }
+        if memory != nil { traits.append(.memory) }
+        if function != nil { traits.append(.function) }
+        if expectation != nil { traits.append(.expectation) }
+        if alert != nil { traits.append(.alert) }
+        if plugins != nil { traits.append(.plugins) }
+        if standby != nil { traits.append(.standby) }
+        return traits
+    }
+}
+
+extension GraphNode: Listed {
+    package enum Trait: Comparable, Sendable {
+        case reads(OperatorID)
+        case owner(RelationID)
+    }
+
+    package var traits: [Trait] { inputs.map(Trait.reads) + [.owner(owner)] }
+}
+
+/// Who reads what. Each answer costs what it visits, however large the catalog is. Lists are in order of creation.
+extension Catalog {
+    package func relations(with trait: Relation.Trait) -> [Relation] { relations.all(with: trait) }
+
+    package func relations(among ids: Set<RelationID>) -> [Relation] { relations.all(of: ids) }
+
+    /// The relations that read this one directly.
+    package func readers(of id: RelationID) -> [RelationID] { relations.all(with: .reads(id)).map(\.id) }
+
+    /// These relations and everything that reads them, directly or indirectly.
+    package func dependents(of ids: Set<RelationID>) -> Set<RelationID> {
+        var found: Set<RelationID> = ids
+        var open: [RelationID] = Array(ids)
+        while let id: RelationID = open.popLast() { open += readers(of: id).filter { found.insert($0).inserted } }
+        return found
+    }
+
+    package func node(_ id: OperatorID?) -> GraphNode? { id.flatMap { graph[$0] } }
+
+    package func nodes(among ids: Set<OperatorID>) -> [GraphNode] { graph.all(of: ids) }
+
+    package func nodes(ownedBy ids: Set<RelationID>) -> [GraphNode] {
+        graph.all(of: ids.flatMap { graph.all(with: .owner($0)).map(\.id) })
+    }
+
+    /// Whether a node of another relation reads one of theirs.
+    package func hasConsumers(_ ids: Set<RelationID>) -> Bool {
+        nodes(ownedBy: ids).contains { node in
+            graph.first(with: .reads(node.id), where: { !ids.contains($0.owner) }) != nil
+        }
+    }
+
+    /// The nodes that only these relations need.
+    package func nodes(onlyFor ids: Set<RelationID>) -> [GraphNode] {
+        let own: [GraphNode] = nodes(ownedBy: ids)
+        var unused: Set<OperatorID> = []
+        // Goes backwards, so that a node's consumers come before it.
+        for node in own.reversed() {
+            if graph.first(with: .reads(node.id), where: { !unused.contains($0.id) }) == nil { unused.insert(node.id) }
+        }
+        return own.filter { unused.contains($0.id) }
+    }
+
+    /// These nodes and all that feed them.
+    package func nodes(upTo wanted: Set<OperatorID>) -> [GraphNode] {
+        nodes(reachedFrom: wanted) { graph[$0]?.inputs ?? [] }
+    }
+
+    /// These nodes and all that they feed.
+    func nodes(from sources: Set<OperatorID>) -> [GraphNode] {
+        nodes(reachedFrom: sources) { graph.all(with: .reads($0)).map(\.id) }
+    }
+
+    private func nodes(reachedFrom ids: Set<OperatorID>, by step: (OperatorID) -> [OperatorID]) -> [GraphNode] {
+        var found: Set<OperatorID> = ids
+        var open: [OperatorID] = Array(ids)
+        while let id: OperatorID = open.popLast() { open += step(id).filter { found.insert($0).inserted } }
+        return graph.all(of: found)
+    }
+}

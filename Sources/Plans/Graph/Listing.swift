@@ -1,0 +1,97 @@
+/// What a ``Listing`` holds.
+package protocol Listed: Sendable {
+    associatedtype ID: Comparable & Sendable
+    associatedtype Trait: Comparable & Sendable
+
+    var id: ID { get }
+    /// What it can be looked up by.
+    var traits: [Trait] { get }
+}
+
+/// Items in order, which are found by their id or by a trait. A copy shares what it does not change.
+package struct Listing<Item: Listed>: Sendable {
+    private struct Place: Comparable, Sendable {
+        var rank: Int64
+        /// Items of one rank keep the order in which they came.
+        var number: Int
+
+        static func < (first: Place, second: Place) -> Bool {
+            (first.rank, first.number) < (second.rank, second.number)
+        }
+    }
+
+    private struct Mark: Comparable, Sendable {
+        var trait: Item.Trait
+        var place: Place
+
+        static func < (first: Mark, second: Mark) -> Bool {
+            first.trait == second.trait ? first.place < second.place : first.trait < second.trait
+        }
+    }
+
+    private var items: SortedMap<Place, Item> = SortedMap()
+    private var places: SortedMap<Item.ID, Place> = SortedMap()
+    private var marks: SortedMap<Mark, Void> = SortedMap()
+    private var nextNumber: Int = 0
+
+    package var count: Int { items.count }
+    package var isEmpty: Bool { items.isEmpty }
+    package var keys: [Item.ID] { places.keys }
+    /// In order. The first call after a change copies all of them.
+    package var values: [Item] { items.values }
+
+    subscript(id: Item.ID) -> Item? { places[id].flatMap { items[$0] } }
+
+    /// Those with these ids, in order.
+    func all(of ids: some Sequence<Item.ID>) -> [Item] {
+        ids.compactMap { places[$0] }.sorted().compactMap { items[$0] }
+    }
+
+    /// In order.
+    func all(with trait: Item.Trait) -> [Item] {
+        var found: [Item] = []
+        _ = first(with: trait) { item in
+            found.append(item)
+            return false
+        }
+        return found
+    }
+
+    func first(with trait: Item.Trait, where fits: (Item) -> Bool) -> Item? {
+        var found: Item?
+        marks.visitKeys(from: Mark(trait: trait, place: Place(rank: .min, number: .min))) { mark in
+            guard mark.trait == trait, let item: Item = items[mark.place] else { return false }
+            if fits(item) { found = item }
+            return found == nil
+        }
+        return found
+    }
+
+    /// Puts it behind all others whose rank is not higher.
+    mutating func add(_ item: Item, rank: Int64 = 0) {
+        remove(item.id)
+        let place: Place = Place(rank: rank, number: nextNumber)
+        nextNumber += 1
+        places[item.id] = place
+        set(item, at: place)
+    }
+
+    /// The item must keep its id.
+    mutating func update(_ id: Item.ID, _ change: (inout Item) -> Void) {
+        guard let place: Place = places[id], var item: Item = items[place] else { return }
+        change(&item)
+        set(item, at: place)
+    }
+
+    mutating func remove(_ id: Item.ID) {
+        guard let place: Place = places[id] else { return }
+        places[id] = nil
+        set(nil, at: place)
+    }
+
+    private mutating func set(_ item: Item?, at place: Place) {
+        for trait in items[place]?.traits ?? [] { marks[Mark(trait: trait, place: place)] = nil }
+        for trait in item?.traits ?? [] { marks[Mark(trait: trait, place: place)] = () }
+        items[place] = item
+    }
+}
