@@ -1,26 +1,35 @@
 /// The slots of a shard's rows in the order of some columns, of which it has a copy.
 ///
 /// It consists of sorted chunks. Each entry begins with 64 bits that sort like its first column, so most comparisons
-/// touch no other memory.
+/// touch no other memory. A new one first gets all rows, and then sorts them at once (``IndexSort``).
 package final class RowIndex {
     /// Over the columns of the shard.
     let keys: [SortKey]
-    /// It has the rows of the slots below this one. `.max` once it is complete.
+    /// It has the rows of the slots below this one. `.max` once it has all.
     var slotEnd: Int32 = 0
     /// Over the columns of ``values``.
-    private let order: [SortKey]
-    private let values: RowStore
+    let order: [SortKey]
+    let values: RowStore
+    private var stage: Stage = .collecting
+    /// What has changed since the sort began. Removed entries keep their values until it ends.
+    private var changes: [(entry: Entry, isAdded: Bool)] = []
     private var chunks: [[Entry]] = []
     /// The first entry of each chunk.
     private var firsts: [Entry] = []
     /// The entry of each slot. Its row is −1 if it has none.
     private var entries: StateArray<Entry> = StateArray()
     /// False once a value had no prefix. From then on, only values are compared.
-    private var hasPrefixes: Bool = true
+    private(set) var hasPrefixes: Bool = true
     /// Whether equal prefixes mean equal keys, except for the least and the greatest.
     private let isExact: Bool
 
-    private struct Entry: BitwiseCopyable {
+    private enum Stage {
+        case collecting
+        case sorting(IndexSort)
+        case complete
+    }
+
+    struct Entry: BitwiseCopyable {
         var prefix: Int64
         /// In ``values``.
         var row: Int32
@@ -46,7 +55,48 @@ package final class RowIndex {
     }
 
     var byteCount: Int {
-        values.byteCount + (entries.capacity + chunks.count * (Self.chunkMax + 4)) * MemoryLayout<Entry>.stride
+        var count: Int = entries.capacity + chunks.count * (Self.chunkMax + 4)
+        if case .sorting(let sort) = stage { count += sort.capacity + 2 * changes.count }
+        return values.byteCount + count * MemoryLayout<Entry>.stride
+    }
+
+    // MARK: Building
+
+    var isComplete: Bool { if case .complete = stage { true } else { false } }
+
+    /// How many rows are not in their places yet. nil before it has all.
+    var unsorted: Int? {
+        switch stage {
+        case .collecting: nil
+        case .sorting(let sort): sort.remaining
+        case .complete: 0
+        }
+    }
+
+    /// Sorts some more of the rows. Call it once it has all, until it is complete.
+    func sortOn() {
+        if case .collecting = stage {
+            var all: [Entry] = []
+            all.reserveCapacity(entries.count)
+            for slot in 0..<entries.count where entries[slot].row >= 0 { all.append(entries[slot]) }
+            stage = .sorting(IndexSort(all, hasPrefixes: hasPrefixes))
+        }
+        guard case .sorting(let sort) = stage else { return }
+        sort.advance(self)
+        guard sort.remaining == 0 else { return }
+        stage = .complete
+        for (entry, isAdded) in exchange(&changes, with: []) { if isAdded { insert(entry) } else { takeOut(entry) } }
+    }
+
+    /// Adds entries that come behind all others, in their order.
+    func append(_ sorted: ArraySlice<Entry>) {
+        var rest: ArraySlice<Entry> = sorted
+        while !rest.isEmpty {
+            let room: Int = Self.chunkMax - (chunks.last?.count ?? Self.chunkMax)
+            let taken: ArraySlice<Entry> = rest.prefix(room > 0 ? room : Self.chunkMax)
+            if room > 0 { chunks[chunks.count - 1] += taken } else { insertChunk(taken, at: chunks.count) }
+            rest = rest.dropFirst(taken.count)
+        }
     }
 
     // MARK: Changes
@@ -66,11 +116,15 @@ package final class RowIndex {
                 continue
             }
             entries[Int(slot)] = Entry(prefix: prefixes[place], row: numbers[place], slot: slot)
-            insert(entries[Int(slot)])
+            switch stage {
+            case .collecting: break
+            case .sorting: changes.append((entries[Int(slot)], true))
+            case .complete: insert(entries[Int(slot)])
+            }
         }
     }
 
-    private func insert(_ entry: Entry) {
+    func insert(_ entry: Entry) {
         let (chunk, place): Position = position { precedes($0, entry) }
         // Rows that come in order fill their chunks.
         guard !chunks.isEmpty, chunk < chunks.count - 1 || place < Self.chunkMax else {
@@ -97,10 +151,19 @@ package final class RowIndex {
     func remove(_ slot: Int32) {
         guard slot < entries.count, entries[Int(slot)].row >= 0 else { return }
         let entry: Entry = entries[Int(slot)]
-        let (chunk, behind): Position = position { !precedes(entry, $0) }
-        precondition(behind > 0 && chunks[chunk][behind - 1].slot == slot, "the index has lost slot \(slot)")
-        chunks[chunk].remove(at: behind - 1)
         entries[Int(slot)].row = -1
+        switch stage {
+        case .collecting: values.remove(entry.row)
+        case .sorting: changes.append((entry, false))
+        case .complete: takeOut(entry)
+        }
+    }
+
+    private func takeOut(_ entry: Entry) {
+        let (chunk, behind): Position = position { !precedes(entry, $0) }
+        precondition(
+            behind > 0 && chunks[chunk][behind - 1].slot == entry.slot, "the index has lost slot \(entry.slot)")
+        chunks[chunk].remove(at: behind - 1)
         values.remove(entry.row)
         if let first: Entry = chunks[chunk].first {
             firsts[chunk] = first
@@ -115,7 +178,7 @@ package final class RowIndex {
     // MARK: Order
 
     @inline(__always)
-    private func precedes(_ a: Entry, _ b: Entry) -> Bool {
+    func precedes(_ a: Entry, _ b: Entry) -> Bool {
         if hasPrefixes {
             if a.prefix != b.prefix { return a.prefix < b.prefix }
             if isExact, a.prefix != .min, a.prefix != .max { return a.slot < b.slot }
@@ -140,8 +203,9 @@ package final class RowIndex {
         return (chunk, chunks[chunk].withUnsafeBufferPointer { count(in: $0) })
     }
 
-    /// Numbers that never sort against the first key. Different values may have the same.
-    private func prefixes(of column: Column) -> [Int64] {
+    /// Numbers that never sort against a key. Different values may have the same. Of texts and uuids, they are the eight
+    /// bytes that follow so many `words`.
+    func prefixes(of column: Column, key: Int = 0, after words: Int = 0) -> [Int64] {
         func map<Value: FixedWidthValue>(_ prefix: (Value) -> Int64) -> [Int64] {
             column.withValues(as: Value.self) { values in
                 values.indices.map { column.isNull($0) ? 0 : prefix(values[$0]) }
@@ -160,15 +224,16 @@ package final class RowIndex {
             made = column.withText { offsets, bytes in
                 (0..<column.count).map { row in
                     var word: UInt64 = 0
-                    for place in Int(offsets[row])..<Int(offsets[row]) + 8 {
+                    for place in Int(offsets[row]) + 8 * words..<Int(offsets[row]) + 8 * words + 8 {
                         word = word << 8 | (place < Int(offsets[row + 1]) ? UInt64(bytes[place]) : 0)
                     }
                     return Int64(bitPattern: word) ^ .min
                 }
             }
-        case .bytes, .interval, .uuid: made = Array(repeating: 0, count: column.count)
+        case .uuid: made = map { (value: UUIDValue) in Int64(bitPattern: words == 0 ? value.high : value.low) ^ .min }
+        case .bytes, .interval: made = Array(repeating: 0, count: column.count)
         }
-        let first: SortKey = keys[0]
+        let first: SortKey = keys[key]
         for row in made.indices {
             made[row] =
                 column.isNull(row) ? (first.nullsFirst ? .min : .max) : first.descending ? ~made[row] : made[row]

@@ -28,19 +28,21 @@ package protocol ShardRows: AnyObject {
 }
 
 extension ShardRows {
-    /// How many slots the index with this order has still to get.
+    /// How many slots the index with this order has still to put in their places.
     package func slotsMissing(in keys: [SortKey]) -> Int {
-        max(0, Int(slotEnd) - Int(indexes.index(keys, types: types).slotEnd))
+        indexes.index(keys, types: types).unsorted ?? Int(slotEnd)
     }
 
-    /// The index with this order, if it is complete. If not, it gets more rows, which takes a few milliseconds.
+    /// The index with this order, if it is complete. If not, it gets or sorts more rows, which takes a few milliseconds.
     package func index(_ keys: [SortKey]) -> RowIndex? {
         let index: RowIndex = indexes.index(keys, types: types)
-        guard index.slotEnd < .max else { return index }
-        let range: Range<Int32> = index.slotEnd..<index.slotEnd + 2048
-        let (slots, columns): ([Int32], [Column]) = entries(in: range, columns: keys.map(\.column))
-        index.slotEnd = range.upperBound >= slotEnd ? .max : range.upperBound
-        slots.withUnsafeBufferPointer { index.add($0, keys: columns) }
-        return index.slotEnd == .max ? index : nil
+        if index.slotEnd < .max {
+            let range: Range<Int32> = index.slotEnd..<index.slotEnd + 2048
+            let (slots, columns): ([Int32], [Column]) = entries(in: range, columns: keys.map(\.column))
+            index.slotEnd = range.upperBound >= slotEnd ? .max : range.upperBound
+            slots.withUnsafeBufferPointer { index.add($0, keys: columns) }
+        }
+        if index.slotEnd == .max { index.sortOn() }
+        return index.isComplete ? index : nil
     }
 }

@@ -1,0 +1,164 @@
+/// Sorts the entries of a new index in short steps, and hands them to it in order.
+///
+/// It is a radix sort of their prefixes, from the highest bits down. Entries with equal prefixes get the next bytes of
+/// their key, or the next key, in their place. So it compares only a few neighbours, and costs about as much as reading
+/// the rows.
+final class IndexSort {
+    typealias Entry = RowIndex.Entry
+
+    /// Entries that are equal in all that was looked at. They are in the order of their slots.
+    private struct Part {
+        var range: Range<Int>
+        /// The key that the prefixes are of, and how many words of it come before them.
+        var key: Int = 0
+        var words: Int = 0
+        /// The entries from here on do not have those prefixes yet.
+        var loaded: Int = .max
+        /// The prefix that they all have in the index. nil while they still have it.
+        var own: Int64?
+        var isSorted: Bool = false
+    }
+
+    private var entries: [Entry]
+    private var spare: [Entry] = []
+    /// The last one has the first entries.
+    private var parts: [Part] = []
+    /// Entries that no prefix tells apart. They are inserted one by one, after all others.
+    private var rest: [Entry] = []
+    /// How many entries the index has still to get.
+    private(set) var remaining: Int
+
+    /// About so many entries are handled in a step, unless a part has more.
+    private static let stepEntries: Int = 4_096
+    /// So many are sorted by comparing them.
+    private static let comparedMax: Int = 16
+    private static let wordsMax: Int = 32
+
+    init(_ entries: [Entry], hasPrefixes: Bool) {
+        self.entries = hasPrefixes ? entries : []
+        remaining = entries.count
+        if hasPrefixes { parts = [Part(range: entries.indices)] } else { rest = entries }
+    }
+
+    /// For how many entries it has memory.
+    var capacity: Int { entries.count + spare.count + rest.count }
+
+    func advance(_ index: RowIndex) {
+        var work: Int = 0
+        while work < Self.stepEntries, let part: Part = parts.popLast() { work += advance(part, index) }
+        while work < Self.stepEntries, let entry: Entry = rest.popLast() {
+            index.insert(entry)
+            work += 2
+            remaining -= 1
+        }
+    }
+
+    /// Returns how many entries it has handled.
+    private func advance(_ given: Part, _ index: RowIndex) -> Int {
+        var part: Part = given
+        if part.loaded < part.range.upperBound {
+            let next: Range<Int> = (part.loaded..<part.range.upperBound).prefix(Self.stepEntries)
+            let column: Column = entries[next].map(\.row).withUnsafeBufferPointer {
+                index.values.gather(column: given.key, $0)
+            }
+            for (place, prefix) in zip(next, index.prefixes(of: column, key: part.key, after: part.words)) {
+                entries[place].prefix = prefix
+            }
+            part.loaded = next.upperBound < part.range.upperBound ? next.upperBound : .max
+            parts.append(part)
+            return next.count
+        }
+        guard part.isSorted || part.range.count <= Self.comparedMax else {
+            if !split(part) { lookFurther(part, index) }
+            return part.range.count
+        }
+        if !part.isSorted { compare(part.range, index) }
+        let next: Range<Int> = part.range.prefix(Self.stepEntries)
+        restore(next, to: part.own)
+        index.append(entries[next])
+        remaining -= next.count
+        part.range = part.range.dropFirst(next.count)
+        if !part.range.isEmpty { parts.append(part) }
+        return next.count
+    }
+
+    private func restore(_ range: Range<Int>, to prefix: Int64?) {
+        guard let prefix else { return }
+        for place in range { entries[place].prefix = prefix }
+    }
+
+    private func compare(_ range: Range<Int>, _ index: RowIndex) {
+        entries.withUnsafeMutableBufferPointer { all in
+            for last in range.dropFirst() {
+                let entry: Entry = all[last]
+                var place: Int = last
+                while place > range.lowerBound, index.precedes(entry, all[place - 1]) {
+                    all[place] = all[place - 1]
+                    place -= 1
+                }
+                all[place] = entry
+            }
+        }
+    }
+
+    /// Divides a part by the highest bits in which its prefixes differ. Returns false if they are all equal.
+    private func split(_ part: Part) -> Bool {
+        var (least, most): (Int64, Int64) = (.max, .min)
+        for entry in entries[part.range] {
+            least = min(least, entry.prefix)
+            most = max(most, entry.prefix)
+        }
+        guard least < most else { return false }
+        let span: UInt64 = UInt64(bitPattern: most &- least)
+        let bits: Int = min(11, Int.bitWidth - part.range.count.leadingZeroBitCount - 2)
+        let shift: Int = max(0, UInt64.bitWidth - span.leadingZeroBitCount - bits)
+        func digit(_ entry: Entry) -> Int {
+            Int(truncatingIfNeeded: UInt64(bitPattern: entry.prefix &- least) &>> shift)
+        }
+        spare.removeAll(keepingCapacity: true)
+        spare += entries[part.range]
+        var places: [Int] = Array(repeating: 0, count: Int(span >> shift) + 1)
+        for entry in spare { places[digit(entry)] &+= 1 }
+        var smaller: Part = part
+        var end: Int = part.range.upperBound
+        for value in places.indices.reversed() {
+            smaller.range = end - places[value]..<end
+            if !smaller.range.isEmpty { parts.append(smaller) }
+            end = smaller.range.lowerBound
+            places[value] = end
+        }
+        entries.withUnsafeMutableBufferPointer { all in
+            for entry in spare {
+                all[places[digit(entry)]] = entry
+                places[digit(entry)] &+= 1
+            }
+        }
+        return true
+    }
+
+    /// Finds what else can tell the entries of a part apart, whose prefixes are equal.
+    private func lookFurther(_ given: Part, _ index: RowIndex) {
+        var part: Part = given
+        let first: Entry = entries[part.range.lowerBound]
+        part.own = part.own ?? first.prefix
+        let types: [DataType] = index.values.types
+        let hasMore: Bool
+        if entries[part.range].allSatisfy({ index.values.compare(column: given.key, first.row, $0.row) == 0 }) {
+            part.key += 1
+            part.words = 0
+            part.isSorted = part.key == types.count
+            // A wide number has no prefix.
+            hasMore = part.isSorted || types[part.key].storage != .decimal
+        } else {
+            part.words += 1
+            let type: DataType = types[part.key]
+            hasMore = part.words < (type == .text || type == .bytea ? Self.wordsMax : type.storage == .uuid ? 2 : 1)
+        }
+        guard hasMore else {
+            restore(part.range, to: part.own)
+            return rest += entries[part.range]
+        }
+        if !part.isSorted { part.loaded = part.range.lowerBound }
+        parts.append(part)
+    }
+}
