@@ -53,8 +53,8 @@ package struct ConnectorError: Error, Sendable, Equatable, CustomStringConvertib
 /// A connector's access to its topic: a fenced writer, and the last recorded position.
 ///
 /// Positions are records of the topic `_dataprism.position.<topic>`. Each holds the connector's whole state, and is
-/// appended atomically with the records that it covers. A newer writer fences an older one, so the records of two
-/// writers never mix.
+/// appended atomically with the records that it covers. Only the last one is kept. A newer writer fences an older one,
+/// so the records of two writers never mix.
 package actor ConnectorWriter {
     package nonisolated let topic: String
     package nonisolated let partitionCount: Int
@@ -90,8 +90,8 @@ package actor ConnectorWriter {
         (self.noted, self.reported, task) = (noted, reported, nil)
         positions = TopicPartition(log.ownTopic(Self.positionTopic(topic)), 0)
         do throws(LogError) {
-            try await log.createTopic(positions.topic, TopicConfiguration(partitions: 1))
             writer = try await log.openWriter("_dataprism.connector." + topic)
+            try await log.createTopic(positions.topic, TopicConfiguration(partitions: 1))
             let last = try await log.last(1, of: positions).last?.records.records.last
             (position, identity) = (last?.value, last?.key)
         } catch {
@@ -172,7 +172,7 @@ package actor ConnectorWriter {
         appends += marks.map { PartitionAppend(partition: TopicPartition(topic, $0.partition), records: $0.records) }
         var state = RecordSet()
         state.append(key: identity, value: position)
-        appends.append(PartitionAppend(partition: positions, records: state))
+        appends.append(PartitionAppend(partition: positions, records: state, neededFrom: .max))
         do throws(LogError) {
             _ = try await writer.append(appends, idempotency: nil)
         } catch {

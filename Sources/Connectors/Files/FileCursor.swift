@@ -111,6 +111,8 @@ final class FileCursor {
 
     var isSeekable: Bool { stream.isSeekable }
 
+    var isDeleted: Bool { stream.isDeleted }
+
     /// Checks that the file still holds what was read (``FileStream/checkUnchanged()``). For cursors that hash.
     func checkUnchanged() throws(ConnectorError) { try stream.checkUnchanged() }
 

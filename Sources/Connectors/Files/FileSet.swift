@@ -26,6 +26,8 @@ package final class FileSet {
     private var notes: [String] = []
     private var marks: OriginMarks
     private var isAnnounced: Bool = false
+    /// How many files the last position has that was handed out.
+    private var recordedCount: Int
     private let share: TaskShare
     /// Followed files of other tasks, by path: how each was when that was found, and when that was.
     private var foreign: [String: (file: Found, since: ContinuousClock.Instant)] = [:]
@@ -35,6 +37,8 @@ package final class FileSet {
     private static let recordsPerRead: Int64 = 50_000
     /// How many missing files are remembered.
     private static let pastMax = 100
+    /// So many deleted files stay open at most, in case their writers go on.
+    private static let deletedMax: Int = 32
     /// A file may look like a copy of another one. It waits this long for the other one to be truncated or removed, or
     /// for more data of its own.
     private static let doubtTime = Duration.seconds(2)
@@ -50,6 +54,7 @@ package final class FileSet {
         self.partitionCount = partitionCount
         marks = OriginMarks(files.schema)
         positions = try FilePosition.decode(recorded)
+        recordedCount = positions.count
         self.share = share
         guard share.count > 1 else { return }
         if options.isFollowed {
@@ -69,7 +74,7 @@ package final class FileSet {
     package struct Step: Sendable {
         /// The records of each file, in order.
         package var records: [(partition: Int, records: RecordSet)] = []
-        /// The position after these records.
+        /// The position after these records. Without records, it is empty unless many files have gone.
         package var position: [UInt8] = []
         /// Records that say which files have ended. They come after the others.
         package var marks: [(partition: Int, records: RecordSet)] = []
@@ -93,7 +98,10 @@ package final class FileSet {
         }
         (step.notes, notes) = (notes, [])
         step.marks = marks.takeRest()
-        if !step.records.isEmpty { step.position = try FilePosition.encode(positions, rules: files.schema.rules) }
+        if !step.records.isEmpty || positions.count + Self.deletedMax < recordedCount {
+            step.position = try FilePosition.encode(positions, rules: files.schema.rules)
+            recordedCount = positions.count
+        }
         return step
     }
 
@@ -152,6 +160,16 @@ package final class FileSet {
         var time: Int
     }
 
+    private struct Inode: Hashable {
+        let device: UInt64
+        let number: UInt64
+
+        init(_ device: UInt64, _ number: UInt64) {
+            self.device = device
+            self.number = number
+        }
+    }
+
     private static func look(at path: String) -> Found? {
         var status = stat()
         guard stat(path, &status) == 0 else { return nil }
@@ -174,8 +192,14 @@ package final class FileSet {
             throw ConnectorError("no file matches \"\(options.path)\"", isMissing: true)
         }
         try followKnown(found)
-        if foreign.count > found.count { foreign = foreign.filter { known in found.contains { $0.path == known.key } } }
-        for file in found where !isKnown(file) && !isForeign(file) {
+        if !foreign.isEmpty || !doubts.isEmpty {
+            let present: Set<String> = Set(paths)
+            foreign = foreign.filter { present.contains($0.key) }
+            doubts = doubts.filter { present.contains($0.key) }
+        }
+        let followed: Set<Inode> = Set(positions.lazy.filter { !$0.isPast }.map { Inode($0.device, $0.inode) })
+        for file in found where !followed.contains(Inode(file.device, file.inode)) && !isForeign(file) && !isKnown(file)
+        {
             guard !file.path.utf8.contains(0x0A) else {
                 throw ConnectorError("a file's name has a line end: \"\(file.path)\"", isFinal: true)
             }
@@ -195,12 +219,13 @@ package final class FileSet {
 
     /// Notices what has happened to the known files.
     private func followKnown(_ found: [Found]) throws(ConnectorError) {
+        let byInode: [Inode: Found] = Dictionary(found.map { (Inode($0.device, $0.inode), $0) }) { first, _ in first }
+        var deleted: [Int] = []
         for place in positions.indices where !positions[place].isPast {
             if positions[place].inode == 0, let file = found.first(where: { $0.path == positions[place].path }) {
                 (positions[place].device, positions[place].inode) = (file.device, file.inode)
             }
-            let file = found.first { $0.inode == positions[place].inode && $0.device == positions[place].device }
-            if let file {
+            if let file: Found = byInode[Inode(positions[place].device, positions[place].inode)] {
                 positions[place].path = file.path
                 silentSince[place] = nil
                 if options.isFollowed, try cursors[place]?.isUnchanged() == false { beginAnew(place) }
@@ -211,7 +236,10 @@ package final class FileSet {
             let since = silentSince[place] ?? now
             silentSince[place] = since
             if cursors[place] == nil && !findRenamed(place) || now - since > Self.renamedTime { forget(place) }
+            // It was read once more since it went, and had nothing new.
+            if since < now, cursors[place]?.isAtEnd == true, cursors[place]?.isDeleted == true { deleted.append(place) }
         }
+        for place in deleted.dropLast(Self.deletedMax) { forget(place) }
     }
 
     /// Finds a renamed file after a restart. It is in the same folder.

@@ -79,6 +79,7 @@ struct FileSource: DividedSource {
                 let step = try set.next()
                 for note in step.notes { writer.note(note) }
                 marks += step.marks
+                if !step.position.isEmpty { last.position = step.position }
                 guard !step.records.isEmpty else { break }
                 for (partition, records) in step.records {
                     guard let placement else {
@@ -100,7 +101,10 @@ struct FileSource: DividedSource {
                 rounds = min(2 * rounds, max(1, Self.piecesPerAppend / last.records.count))
                 continue
             }
-            if let appended, !marks.isEmpty { try await writer.append([], marks: marks, position: appended) }
+            if !last.position.isEmpty { appended = last.position }
+            if let appended, !marks.isEmpty || !last.position.isEmpty {
+                try await writer.append([], marks: marks, position: appended)
+            }
             (rounds, caughtUp) = (1, .now)
             writer.report(SourceLag(records: 0, microseconds: 0))
             guard options.isFollowed else { break }

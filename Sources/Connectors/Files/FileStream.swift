@@ -62,6 +62,12 @@ final class FileStream {
 
     deinit { close(descriptor) }
 
+    /// Whether no folder has the file any more.
+    var isDeleted: Bool {
+        var status: stat = stat()
+        return fstat(descriptor, &status) == 0 && status.st_nlink == 0
+    }
+
     /// Whether reading may begin at any record. This is known once something was read.
     var isSeekable: Bool { inflater == nil && transcoder == nil && unpacker == nil }
 
