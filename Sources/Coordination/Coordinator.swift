@@ -30,6 +30,8 @@ package import Logging
     let subscriptions: Subscriptions
     let sinks: Sinks
     let changes: CatalogChanges
+    let unread: UnreadTopics
+    let deletion: TopicDeletion
     let checks: SnapshotChecks
     let retention: Retention
     let move: MovePreparation
@@ -75,6 +77,9 @@ package import Logging
         changes = CatalogChanges(
             context, control: control, seat: seat, generation: generation, served: served, snapshots: snapshots,
             ticks: ticks)
+        unread = UnreadTopics(context, control: control)
+        deletion = TopicDeletion(
+            context, control: control, seat: seat, served: served, changes: changes, unread: unread)
         checks = SnapshotChecks(context, control: control, snapshots: snapshots, changes: changes)
         retention = Retention(
             context, control: control, seat: seat, generation: generation, served: served, holds: readers,
@@ -107,6 +112,7 @@ package import Logging
             group.addTask { await self.pastReads.run() }
             group.addTask { await self.reports.runGauges() }
             group.addTask { await self.verifications.run() }
+            group.addTask { await self.deletion.run() }
             let floors: Floors = Floors(context, control: control, generation: generation, appends: appends)
             group.addTask { await floors.run() }
             do throws(CoordinationError) {
@@ -247,7 +253,8 @@ package import Logging
     @discardableResult
     package func change(_ operations: [CatalogOperation], after version: Int64) async throws(CoordinationError) -> Int64
     {
-        try await changes.ask(
+        try await deletion.finish(before: operations.deployments)
+        return try await changes.ask(
             .change(ChangeRequest(after: version, operations: operations, askedOf: seat.own?.incarnation)))
     }
 
@@ -341,12 +348,13 @@ package import Logging
     /// The pipeline's status from the node that drives the epochs, or from this node if that one cannot be reached.
     /// If it `isBrief`, it may lack the views and sinks, which take time for each one.
     package func status(isBrief: Bool = false) async -> PipelineStatus {
-        await reports.driversPipeline(isBrief: isBrief)
+        let status: PipelineStatus = await reports.driversPipeline(isBrief: isBrief)
+        return isBrief ? status : await unread.adding(to: status)
     }
     /// How long each step of the last start or change of nodes took.
     package func recovery() async throws(CoordinationError) -> [RecoveryStep] { try await reports.recovery() }
     /// This node's own share of the status.
-    package func nodeStatus() async -> PipelineStatus { await reports.nodeStatus() }
+    package func nodeStatus() async -> PipelineStatus { await unread.adding(to: reports.nodeStatus()) }
     package func operators(of views: [RelationID]) async -> OperatorFacts { await reports.operators(of: views) }
     package func clusterStatus() -> ClusterStatus { reports.cluster() }
     /// nil for a node that never joins a cluster.

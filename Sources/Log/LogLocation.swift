@@ -4,6 +4,30 @@ internal import Glibc
 package protocol StoredLog: EventLog {
     /// Identifies this log. A log that was deleted and created again has another identity.
     func identity() async throws(LogError) -> String
+
+    /// The topics that this log has made for tables, by name. Those of other systems and other logs are left out.
+    func tableTopics() async throws(LogError) -> [TopicDescription]
+
+    /// The name by which other programs know a topic. nil if only Dataprism can reach it.
+    func outsideName(of topic: String) -> String?
+
+    /// The bytes of a topic's records: as they are stored, or an estimate if the log cannot tell.
+    func bytes(of topic: TopicDescription) async throws(LogError) -> Int64
+
+    /// Tells a topic from earlier and later ones of its name. nil if there is none.
+    func identity(ofTopic name: String) async throws(LogError) -> String?
+
+    /// Deletes a topic and its idempotency keys, if it still has this identity. Call ``reclaimSpace()`` afterwards.
+    func deleteTopic(_ name: String, identity: String) async throws(LogError)
+
+    /// Gives the room of deleted topics back. Returns false if only later records can use it.
+    func reclaimSpace() async throws(LogError) -> Bool
+
+    /// The ids of the writers that the log keeps.
+    func writers() async throws(LogError) -> [String]
+
+    /// No longer keeps these writers. One that still exists goes on, until a newer one is opened.
+    func forget(writers: [String]) async throws(LogError)
 }
 
 extension EmbeddedLog: StoredLog {}

@@ -9,8 +9,8 @@ internal import Glibc
 package enum SnapshotArchive {
     private static let magic = Array("dpsnaps1".utf8)
     private static let labelStart = 24
-    /// More than any label has, since its manifest fits into a control record. A greater length is damage.
-    private static let labelBytesMax: UInt64 = 64 << 20
+    /// A longer label is not written, so a greater length is damage.
+    package static let labelBytesMax: Int = 64 << 20
 
     /// What comes before the files.
     package static func head(label: [UInt8]) -> [UInt8] {

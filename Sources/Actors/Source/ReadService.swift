@@ -45,8 +45,13 @@ package final class ReadService: Sendable {
 
     func request(_ request: Request) {
         let isClosed = state.withLock { state in
-            if !state.isClosed { state.requests.append(request) }
-            return state.isClosed
+            guard !state.isClosed else { return true }
+            let name: String = request.partition.topic
+            if let topic = request.outside, state.readers[name] == nil {
+                state.readers[name] = topic.reader(name: name)
+            }
+            state.requests.append(request)
+            return false
         }
         if isClosed {
             answer(request, .failed("reading has stopped", alone: false))
@@ -70,6 +75,15 @@ package final class ReadService: Sendable {
         for reader in state.withLock({ Array($0.readers.values) }) { await reader.close() }
     }
 
+    /// Ends the connection to a topic that no table reads any more. Its reads that are under way fail.
+    package func close(_ topic: String) async {
+        let reader: (any TopicReader)? = state.withLock { state in
+            state.lastErrors = state.lastErrors.filter { $0.key.topic != topic }
+            return state.readers.removeValue(forKey: topic)
+        }
+        await reader?.close()
+    }
+
     private func take(closing: Bool) -> [Request] {
         state.withLock { state in
             if closing { state.isClosed = true }
@@ -86,18 +100,19 @@ package final class ReadService: Sendable {
     }
 
     private func serve(_ request: Request) async {
-        let reader = request.outside.map { self.reader(of: $0, named: request.partition.topic) }
         let deadline = ContinuousClock.now + Self.patience
         var backoff = Backoff(first: .milliseconds(10), most: .seconds(5))
         while true {
-            let outcome: Try = if let reader { await read(request, with: reader) } else { await readLog(request) }
+            let outcome: Try = request.outside == nil ? await readLog(request) : await readOutside(request)
             switch outcome {
             case .done(let result):
                 if case .batches = result { state.withLock { $0.lastErrors[request.partition] = nil } }
                 return answer(request, result)
             case .again(let reason):
                 // All views wait for the log. But a virtual topic must not hold up the others for long.
-                guard reader == nil || .now < deadline else { return answer(request, .failed(reason, alone: true)) }
+                guard request.outside == nil || .now < deadline else {
+                    return answer(request, .failed(reason, alone: true))
+                }
                 state.withLock { $0.lastErrors[request.partition] = reason }
             }
             do {
@@ -119,12 +134,15 @@ package final class ReadService: Sendable {
         }
     }
 
-    private func reader(of topic: any OutsideTopic, named name: String) -> any TopicReader {
-        state.withLock { state in
-            let reader = state.readers[name] ?? topic.reader(name: name)
-            state.readers[name] = reader
-            return reader
-        }
+    private func readOutside(_ request: Request) async -> Try {
+        let name: String = request.partition.topic
+        let closed: Try = .done(.failed("no table reads the topic any more", alone: true))
+        guard let reader: any TopicReader = state.withLock({ $0.readers[name] }) else { return closed }
+        let outcome: Try = await read(request, with: reader)
+        guard state.withLock({ $0.readers[name] == nil }) else { return outcome }
+        // The read may have connected again.
+        await reader.close()
+        return closed
     }
 
     private func read(_ request: Request, with reader: any TopicReader) async -> Try {

@@ -166,8 +166,13 @@ package struct Access: Hashable, Sendable, Codable {
             roles[name]?.grants = kept ?? []
         }
         for relation in relations {
-            if case .table(let schema) = relation.kind { formerOwners[schema.topic] = relation.owner }
+            guard case .table(let schema) = relation.kind, schema.options["storage"] != "virtual" else { continue }
+            formerOwners[schema.topic] = relation.owner
         }
+    }
+
+    mutating func forget(topics: [String]) {
+        for name in topics { formerOwners[name] = nil }
     }
 
     /// Rights go with their schemas, too.

@@ -205,6 +205,8 @@ extension CatalogOperation {
             "\(catalog.namespaces[namespace.name] == nil ? "create" : "change") schema \(namespace.name)"
         case .connection(let name, let connection):
             "\(connection == nil ? "drop" : catalog.connections[name] == nil ? "create" : "change") connection \(name)"
+        case .deleteTopics(let names): "delete topics \(names.joined(separator: ", "))"
+        case .topicsDeleted(let names): "\(names.count) topics are deleted"
         case .dropSchema(let name): "drop schema \(name)"
         case .comment(let id, _, _): "comment on \(catalog.name(of: id))"
         case .addConstraint(let id, let constraint): "add constraint \(constraint.name) to \(catalog.name(of: id))"

@@ -62,6 +62,7 @@ package enum ControlRecord: Hashable, Sendable {
             self.files = files
             if !operations.fitEarlierRecords { wire = WireVersions.operations }
             if operations.needReleases { wire = WireVersions.releases }
+            if operations.needUnreadTopics { wire = WireVersions.unreadTopics }
         }
     }
 

@@ -313,6 +313,7 @@ package struct ControlState: Sendable {
         if let reason: String = lackOfPlugins(for: change.operations.deployments.flatMap(\.graph.nodes)) {
             return .rejected(reason)
         }
+        if let reason: String = obstacle(inTopicsOf: change.operations) { return .rejected(reason) }
         if let used: Deployment = change.operations.deployments.first(where: { catalog[$0.relation.id] != nil }) {
             return .rejected("relation \"\(used.relation.name)\" exists already")
         }
@@ -344,6 +345,7 @@ package struct ControlState: Sendable {
                 case .connection(let name, let new):
                     unfit(owner: new?.owner) ?? next.catalog.obstacle(toSetting: name, new)
                         ?? next.changeSchemas(operation)
+                case .deleteTopics, .topicsDeleted: next.changeTopics(operation)
                 case .dropSchema(let name): next.catalog.obstacle(toDropping: name) ?? next.changeSchemas(operation)
                 case .comment(let id, _, _), .addConstraint(let id, _), .dropConstraint(let id, _):
                     next.update(id, operation)
@@ -483,6 +485,12 @@ package struct ControlState: Sendable {
             let place: Int = topics[schema.topic]?.tables.firstIndex(where: { $0.schema.id == id })
         else { return "\"\(catalog.name(of: id))\" is no table" }
         topics[schema.topic]?.tables[place].schema = schema
+        return nil
+    }
+
+    private mutating func changeTopics(_ operation: CatalogOperation) -> String? {
+        catalog.apply(operation)
+        if case .topicsDeleted(let names) = operation { access.forget(topics: names) }
         return nil
     }
 

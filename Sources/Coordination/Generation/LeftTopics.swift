@@ -1,9 +1,10 @@
 internal import Actors
+internal import Cluster
 internal import Dataflow
 internal import Log
 internal import Logging
 
-/// Deletes the topics that Dataprism kept for sinks and virtual topics which were dropped.
+/// Deletes the topics that Dataprism kept for sinks and virtual topics which were dropped, and the writers that are gone.
 @NodeActor struct LeftTopics {
     let context: NodeContext
     let control: ControlLog
@@ -38,7 +39,8 @@ internal import Logging
         let found: [String] = try await context.log.topics().map(\.name).filter { name in
             Self.prefixes.contains { name.hasPrefix($0) }
         }
-        guard !needed.isSuperset(of: found) else { return }
+        let writers: [String] = try await context.stored?.writers() ?? []
+        guard !needed.isSuperset(of: found) || !gone(among: writers).isEmpty else { return }
         // A topic is made after its relation. So a control log that is read later knows all that are still needed.
         try await context.log.confirmEnd(of: PlatformTopic.control)
         do throws(CoordinationError) {
@@ -50,6 +52,22 @@ internal import Logging
         for name in found where !needed.contains(name) {
             try await context.log.release(writers: name, except: needed)
             try await context.log.deleteTopic(name)
+        }
+        try await context.stored?.forget(writers: gone(among: writers))
+    }
+
+    /// The writers of dropped sinks and of former nodes.
+    private func gone(among writers: [String]) -> [String] {
+        let needed: Set<String> = needed
+        let living: Set<Substring> = Set(control.state.cluster.lives.map { Substring($0.directory) })
+        // A node of an earlier build opens its writers before it joins, and cannot go on once they are forgotten.
+        let forgetsNodes: Bool = context.cluster != nil && control.state.wire >= WireVersions.unreadTopics
+        let ofNodes: [String] = forgetsNodes ? ["ingest.", "control."].map { PlatformTopic.prefix + $0 } : []
+        return writers.filter { id in
+            if let prefix: String = ofNodes.first(where: id.hasPrefix) {
+                return !living.contains(id.dropFirst(prefix.count))
+            }
+            return id.hasPrefix(SinkLog.topicPrefix) && !needed.contains(id)
         }
     }
 

@@ -23,8 +23,6 @@ internal import Logging
     private struct Watched {
         let watcher: any TopicWatcher
         let memos: TopicPartition
-        /// Whether all nodes have opened it.
-        let isOpened: Bool
         /// nil before the first.
         var look: TopicLook?
     }
@@ -83,7 +81,7 @@ internal import Logging
         }
         try await recordMemo(of: watcher, in: memos)
         if let opening { try await group.perform(OpenTopic(topic: name, opening: opening)) }
-        watched[name] = Watched(watcher: watcher, memos: memos, isOpened: opening != nil)
+        watched[name] = Watched(watcher: watcher, memos: memos)
         await look(at: topic)
     }
 
@@ -92,7 +90,7 @@ internal import Logging
         for name in names.sorted() {
             guard let topic = watched.removeValue(forKey: name) else { continue }
             await topic.watcher.close()
-            if topic.isOpened { try await group.perform(CloseTopic(topic: name)) }
+            try await group.perform(CloseTopic(topic: name))
         }
     }
 

@@ -266,7 +266,9 @@ internal import Logging
             seen.subtract(needed.union(recent))
             recent = needed
             do {
-                for topic in try await context.log.topics().map(\.name)
+                let all: [String] = try await context.log.topics().map(\.name)
+                seen.formIntersection(all)
+                for topic in all
                 where topic.hasPrefix(PositionLog.topicPrefix) && !needed.contains(topic) && !seen.contains(topic) {
                     if let group: SourceGroup = try await SourceStart.source(withPositionsIn: topic, context.log) {
                         left.insert(group.id)

@@ -188,7 +188,10 @@ extension MemberPort {
 struct CloseTopic: MemberCommand {
     let topic: String
 
-    func perform(by member: isolated LocalMember) async { await member.pool.connectors.close(topic) }
+    func perform(by member: isolated LocalMember) async {
+        await member.pool.service.close(topic)
+        await member.pool.connectors.close(topic)
+    }
 
     func call(_ port: MemberPort, _ generation: Generation) async throws {
         try await port.closeTopic(generation, topic)

@@ -26,10 +26,13 @@ actor SinkHost {
     private var slots: [Int64: Slot] = [:]
     private var isClosed: Bool = false
 
+    private static let closedMax: Int = 256
+
     private struct Slot {
         var number: Int64 = .min
         var running: Task<SinkAnswer, Never>?
         var writer: SinkWriter?
+        var isClosed: Bool = false
         /// The share of the batch that ends with this epoch, until it has arrived.
         var share: (end: Epoch, rows: [Delta])?
     }
@@ -50,6 +53,7 @@ actor SinkHost {
         }
         slots[id, default: Slot()].running = task
         slots[id]?.number = request.number
+        slots[id]?.isClosed = false
         return await withTaskCancellationHandler {
             await task.value
         } onCancel: {
@@ -66,7 +70,15 @@ actor SinkHost {
         let rows: [Delta] = call.step == .open ? [] : try await share(request, group)
         let answer: SinkAnswer = try await writer.perform(call, with: rows)
         if call.step == .publish { slots[id]?.share = nil }
+        if call.step == .close, slots[id]?.number == request.number { forget(id) }
         return answer
+    }
+
+    /// Only the number of the sink's last call stays for a while, so that earlier calls are still refused.
+    private func forget(_ id: Int64) {
+        slots[id] = slots[id].map { Slot(number: $0.number, isClosed: true) }
+        let closed: [Int64] = slots.filter { $0.value.isClosed }.sorted { $0.value.number < $1.value.number }.map(\.key)
+        for old in closed.dropLast(Self.closedMax) { slots[old] = nil }
     }
 
     private func share(_ request: SinkRequest, _ group: WorkerGroup) async throws(ConnectorError) -> [Delta] {

@@ -108,7 +108,7 @@ enum AppendAnswer {
     /// The records' places. nil if the bytes are no such answer.
     static func decode(_ bytes: [UInt8]) -> [AppendReceipt.Location]? {
         var rest = bytes[...]
-        guard rest.popFirst() == 1, let partitionCount = read(&rest), partitionCount <= 65_536 else { return nil }
+        guard rest.popFirst() == 1, let partitionCount = read(&rest), partitionCount <= rest.count else { return nil }
         var partitions: [Int] = []
         var next: [Int64] = []
         var total = 0

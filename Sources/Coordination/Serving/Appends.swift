@@ -44,6 +44,14 @@ package struct AppendRequest: Sendable {
         self.control = control
         self.served = served
         self.generation = generation
+        control.accepted.listen(self) { $0.forgetTopics(after: $1) }
+    }
+
+    /// Forgets the topics whose last table was dropped.
+    private func forgetTopics(after accepted: ControlLog.Accepted) {
+        guard case .change(let change) = accepted.record, !change.operations.dropped.isEmpty else { return }
+        nextPartition = nextPartition.filter { control.state.topics[$0.key] != nil }
+        records = records.filter { control.state.topics[$0.key] != nil }
     }
 
     /// Opens this node's writer. Call it once.
@@ -65,7 +73,7 @@ package struct AppendRequest: Sendable {
     }
 
     func note(_ frontier: Frontier, _ count: Int, of topic: String, start: Int64) {
-        records[topic, default: 0] += Int64(count)
+        if control.state.topics[topic] != nil { records[topic, default: 0] += Int64(count) }
         let isCovered = served.serving?.frontier.covers(frontier) == true
         served.throughput.appended(frontier, start: start, isCovered: isCovered)
         generation.bell.ring()

@@ -30,7 +30,7 @@ internal import Logging
     private func tell() {
         guard let group: WorkerGroup = served.serving?.group else { return }
         var orders: [RelationID: [[SortKey]]] = told.orders.mapValues { _ in [] }
-        for relation in control.state.catalog.ordered where !relation.keptIndexes.isEmpty {
+        for relation in control.state.catalog.relations(with: .indexes) where !relation.keptIndexes.isEmpty {
             orders[relation.id] = relation.keptIndexes.map(\.keys)
         }
         (told, isDue) = ((orders.filter { !$0.value.isEmpty }, group.placement.generation), false)

@@ -51,7 +51,7 @@ extension Coordinator {
     }
 
     /// The topics that have records, but no table: it was dropped, or its rows were copied to another topic.
-    package func unreadTopics() async throws -> [String] {
+    package func unreadTopicsWithRecords() async throws -> [String] {
         let unread: [TopicPartition] = try await (context.stored?.topics() ?? []).filter {
             control.state.topics[$0.name] == nil && !$0.name.contains("_dataprism")
         }.flatMap { topic in (0..<topic.configuration.partitions).map { TopicPartition(topic.name, $0) } }

@@ -67,7 +67,14 @@ extension Snapshots {
     func exportHead(of manifest: SnapshotManifest, sizes: [Int]) async throws(CoordinationError) -> [UInt8] {
         let label = SnapshotLabel(
             log: try await logIdentity(), manifest: manifest, sizes: sizes, times: try await lastTimes(of: manifest))
-        return SnapshotArchive.head(label: try ControlCodec.encodeValue(label))
+        let bytes: [UInt8] = try ControlCodec.encodeValue(label)
+        guard label.isValid, bytes.count <= SnapshotArchive.labelBytesMax else {
+            throw CoordinationError(
+                .tooLarge,
+                "no import would take the snapshot of epoch \(manifest.epoch): an export has at most 65,536 workers, 1 TB in a file, and 64 MB of offsets. Use `dataprism backup create`"
+            )
+        }
+        return SnapshotArchive.head(label: bytes)
     }
 
     func logIdentity() async throws(CoordinationError) -> String {

@@ -47,6 +47,15 @@ package struct PipelineStatus: Sendable, Hashable, Codable {
     package var rejections: [ControlState.Rejection]
     /// The log's problem. nil while it works.
     package var logTrouble: LogTrouble?
+    /// The topics that no table reads. nil from a node of an earlier build.
+    package var unreadTopics: Unread?
+
+    package struct Unread: Sendable, Hashable, Codable {
+        package var count: Int
+        package var bytes: Int64
+        /// The first few, by size.
+        package var largest: [UnreadTopic]
+    }
 
     package enum Phase: String, Sendable, Hashable, Codable {
         /// `run()` has not been called.

@@ -53,6 +53,12 @@ internal import Log
         self.control = control
         self.seat = seat
         seat.events.listen(self) { keeper, _ in keeper.followCluster() }
+        control.accepted.listen(self) { keeper, accepted in
+            // The offsets of a later topic with the same name begin anew.
+            guard case .change(let change) = accepted.record, case .deleteTopics(let names)? = change.operations.first
+            else { return }
+            for name in names { keeper.reign?.ends[name] = nil }
+        }
     }
 
     private func followCluster() {

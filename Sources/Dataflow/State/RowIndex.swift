@@ -224,7 +224,8 @@ package final class RowIndex {
             made = column.withText { offsets, bytes in
                 (0..<column.count).map { row in
                     var word: UInt64 = 0
-                    for place in Int(offsets[row]) + 8 * words..<Int(offsets[row]) + 8 * words + 8 {
+                    let start: Int = Int(offsets[row]) + 8 * words
+                    for place in start..<start + 8 {
                         word = word << 8 | (place < Int(offsets[row + 1]) ? UInt64(bytes[place]) : 0)
                     }
                     return Int64(bitPattern: word) ^ .min

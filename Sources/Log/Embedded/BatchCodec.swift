@@ -22,6 +22,13 @@ enum BatchCodec {
     /// Compressing less gains nothing.
     private static let compressedBytesMin: Int = 256
 
+    /// Refuses a content that ``decode(_:_:)`` would refuse.
+    static func check(_ contentBytes: Int, _ partition: TopicPartition) throws(LogError) {
+        guard contentBytes > contentBytesMax else { return }
+        throw LogError(
+            .recordTooLarge, "\(partition): a batch of \(contentBytes) bytes; the limit is \(contentBytesMax)")
+    }
+
     /// The blob without its hash. The hash needs the first offset: see ``seal(_:_:)``.
     static func encode(_ records: RecordSet) -> [UInt8] {
         let places = frame(of: records.places)

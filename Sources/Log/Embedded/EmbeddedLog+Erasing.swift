@@ -3,6 +3,7 @@ extension EmbeddedLog {
     /// Replaces the records of a stored batch by as many others. The former ones may stay in free pages and in the
     /// write-ahead log until ``scrub()``. Nothing happens if the batch was deleted meanwhile.
     package func overwrite(_ batch: RecordBatch, of partition: TopicPartition) async throws(LogError) {
+        try BatchCodec.check(batch.records.bytes.count + batch.records.count * 8, partition)
         let blob: [UInt8] = BatchCodec.encode(batch.records)
         _ = try await write(bytes: blob.count) { connection throws(LogError) -> Bool in
             let place: BatchCodec.Place = BatchCodec.Place(
@@ -58,17 +59,17 @@ extension EmbeddedLog {
 
 extension Checkpoint {
     /// Appends wait while a log is written anew. Up to this size, that takes well below a second.
-    private static let rewrittenBytesMax: Int64 = 32 << 20
+    static let rewrittenBytesMax: Int64 = 32 << 20
 
-    /// Writes a small log anew, so that it has nothing but its records. Returns false if it has not.
-    fileprivate func rewrite() throws(LogError) -> Bool {
-        var bytes: Int64 = 0
-        try connection.run("SELECT page_count * page_size FROM pragma_page_count, pragma_page_size") {
-            row throws(LogError) in bytes = row.integer(0)
+    /// Writes a log with few records anew, so that it has nothing else. Returns false if it has not.
+    func rewrite(bytesMax: Int64 = Checkpoint.rewrittenBytesMax) throws(LogError) -> Bool {
+        let pages: Int64 = try connection.number("PRAGMA page_count") - connection.number("PRAGMA freelist_count")
+        guard pages * Int64(connection.pageBytes) <= bytesMax, locks.takeTurn(atMost: options.busyMilliseconds) else {
+            return false
         }
-        guard bytes <= Self.rewrittenBytesMax, locks.takeTurn(atMost: options.busyMilliseconds) else { return false }
         defer { locks.endTurn() }
         do throws(LogError) {
+            try connection.execute("PRAGMA \(SQLiteConnection.shrinking)")
             try connection.execute("VACUUM")
         } catch  where error.code == .diskFull {
             return false

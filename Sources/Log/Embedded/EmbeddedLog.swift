@@ -134,6 +134,7 @@ package final class EmbeddedLog: EventLog {
         defer { connection.close() }
         connection.setBusyTimeout(milliseconds: options.openingMilliseconds)
         try connection.execute("PRAGMA page_size = \(pageBytes)")
+        try connection.shrinkIfNew()
         try useWriteAheadLog(connection, atMost: .milliseconds(options.openingMilliseconds))
         try connection.execute("PRAGMA synchronous = FULL")
         try inTurn(connection, locks, options) { () throws(LogError) in
@@ -271,8 +272,7 @@ package final class EmbeddedLog: EventLog {
     package func deleteTopic(_ name: String) async throws(LogError) {
         let id = try await write { connection throws(LogError) in
             let topic = try Schema.known(name, connection)
-            try connection.run("DELETE FROM partitions WHERE topic = ?", [.integer(topic.id)])
-            try connection.run("DELETE FROM topics WHERE id = ?", [.integer(topic.id)])
+            try Schema.remove(topic.id, connection)
             return topic.id
         }
         // The topic is gone. Its records are deleted in short transactions. After a crash, the next start deletes the
@@ -288,10 +288,8 @@ package final class EmbeddedLog: EventLog {
 
     package func openWriter(_ id: String) async throws(LogError) -> any LogWriter {
         let epoch = try await write { connection throws(LogError) -> Int64 in
-            var epoch: Int64 = 0
-            try connection.run("SELECT epoch + 1 FROM writers WHERE id = ?", [.text(id)]) { row throws(LogError) in
-                epoch = row.integer(0)
-            }
+            let forgotten: Int64 = try Schema.epoch(of: Schema.forgotten, connection) ?? -1
+            let epoch: Int64 = (try Schema.epoch(of: id, connection) ?? forgotten) + 1
             try connection.run(
                 "INSERT OR REPLACE INTO writers (id, epoch) VALUES (?, ?)", [.text(id), .integer(epoch)])
             return epoch
@@ -307,12 +305,8 @@ package final class EmbeddedLog: EventLog {
         var blobs: [(append: PartitionAppend, blob: [UInt8])] = []
         var bytes = 0
         for append in appends {
-            let content = append.records.bytes.count + append.records.count * 8
-            guard content <= BatchCodec.contentBytesMax else {
-                throw LogError(
-                    .recordTooLarge,
-                    "\(append.partition): a batch of \(content) bytes; the limit is \(BatchCodec.contentBytesMax)")
-            }
+            let packedBytes: Int? = append.packed?.blob.withUnsafeBytes { BatchCodec.contentBytes($0) }
+            try BatchCodec.check(packedBytes ?? append.records.bytes.count + append.records.count * 8, append.partition)
             let blob = append.packed?.blob ?? BatchCodec.encode(append.records)
             bytes += blob.count
             blobs.append((append, blob))

@@ -81,6 +81,23 @@ enum Schema {
         }
     }
 
+    /// Leaves its batches and answers to ``deleteSome(_:_:)``.
+    static func remove(_ topic: Int64, _ connection: SQLiteConnection) throws(LogError) {
+        try connection.run("DELETE FROM partitions WHERE topic = ?", [.integer(topic)])
+        try connection.run("DELETE FROM topics WHERE id = ?", [.integer(topic)])
+    }
+
+    /// The row of `writers` with the highest epoch of all that were forgotten. New writers begin above it.
+    static let forgotten: String = ""
+
+    static func epoch(of writer: String, _ connection: SQLiteConnection) throws(LogError) -> Int64? {
+        var epoch: Int64?
+        try connection.run("SELECT epoch FROM writers WHERE id = ?", [.text(writer)]) { row throws(LogError) in
+            epoch = row.integer(0)
+        }
+        return epoch
+    }
+
     static func topics(_ connection: SQLiteConnection) throws(LogError) -> [TopicDescription] {
         var topics: [TopicDescription] = []
         try connection.run("SELECT name, partitions, retention_age, retention_bytes FROM topics ORDER BY name") {
@@ -256,19 +273,21 @@ enum Schema {
         return connection.changes > before
     }
 
-    /// The ids of deleted topics whose batches were not all deleted before the process ended.
+    /// The ids of deleted topics that still have batches or answers.
     static func orphans(_ connection: SQLiteConnection) throws(LogError) -> [Int64] {
-        var orphans: [Int64] = []
-        // This reads one index entry for each topic.
-        try connection.run(
-            """
-            WITH RECURSIVE found (topic) AS (
-                SELECT min(topic) FROM batches
-                UNION ALL SELECT (SELECT min(topic) FROM batches WHERE topic > found.topic) FROM found WHERE found.topic IS NOT NULL)
-            SELECT topic FROM found WHERE topic IS NOT NULL AND topic NOT IN (SELECT id FROM topics)
-            """
-        ) { row throws(LogError) in orphans.append(row.integer(0)) }
-        return orphans
+        var orphans: Set<Int64> = []
+        for table in ["batches", "answers"] {
+            // This reads one index entry for each topic.
+            try connection.run(
+                """
+                WITH RECURSIVE found (topic) AS (
+                    SELECT min(topic) FROM \(table)
+                    UNION ALL SELECT (SELECT min(topic) FROM \(table) WHERE topic > found.topic) FROM found WHERE found.topic IS NOT NULL)
+                SELECT topic FROM found WHERE topic IS NOT NULL AND topic NOT IN (SELECT id FROM topics)
+                """
+            ) { row throws(LogError) in orphans.insert(row.integer(0)) }
+        }
+        return orphans.sorted()
     }
 
     static func answer(_ topic: Int64, _ key: String, now: Int64, _ connection: SQLiteConnection)
@@ -296,10 +315,8 @@ struct AppendTransaction {
         _ blobs: [(append: PartitionAppend, blob: [UInt8])], _ idempotency: Idempotency?, _ writer: String,
         _ epoch: Int64
     ) throws(LogError) -> (result: AppendResult, places: [BatchCodec.Place]) {
-        var newest: Int64 = -1
-        try connection.run("SELECT epoch FROM writers WHERE id = ?", [.text(writer)]) { row throws(LogError) in
-            newest = row.integer(0)
-        }
+        // A writer that was forgotten has no row.
+        let newest: Int64 = try Schema.epoch(of: writer, connection) ?? epoch
         guard newest == epoch else {
             throw LogError(.fenced, "writer \(writer) of epoch \(epoch) was replaced by one of epoch \(newest)")
         }

@@ -13,7 +13,7 @@ package struct AppendNotice {
         self.ranges = ranges
     }
 
-    /// Says that a topic is new, by an end at offset 0. What was known of an older one with its name is void.
+    /// Says that a topic is new or deleted, by an end at offset 0. What was known of an older one with its name is void.
     init(created topic: String) { self.init(isAtomic: false, ranges: [(TopicPartition(topic, 0), 0, 0)]) }
 
     var created: String? { ranges.first { $0.end == 0 }?.partition.topic }

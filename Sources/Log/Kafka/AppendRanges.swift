@@ -39,9 +39,14 @@ package struct AppendRanges: Sendable {
     package mutating func forget(_ topics: Set<String>) {
         let gone = Set(partitions.indices.filter { topics.contains(partitions[$0].topic) })
         guard !gone.isEmpty else { return }
+        let former: [TopicPartition] = exchange(&partitions, with: [])
+        numbers = [:]
+        let renumbered: [Int?] = former.indices.map { gone.contains($0) ? nil : number(of: former[$0]) }
         func remaining(_ entries: [Entry]) -> [Entry] {
             entries.compactMap { entry in
-                let ranges = entry.ranges.filter { !gone.contains($0.partition) }
+                let ranges: [(partition: Int, start: Int64, end: Int64)] = entry.ranges.compactMap { range in
+                    renumbered[range.partition].map { ($0, range.start, range.end) }
+                }
                 return ranges.isEmpty ? nil : Entry(ranges: ranges)
             }
         }

@@ -31,6 +31,11 @@ struct KafkaKeys: Sendable {
     /// Oldest first, starting at `oldest`.
     private var order: [Key] = []
     private var oldest = 0
+    /// By topic, the offset below which its claims are void.
+    private var deletions: [String: Int64] = [:]
+
+    /// The value of a record which says that a topic is deleted. Its key is the topic's name.
+    static let deletion: [UInt8] = Array("d".utf8)
 
     /// If there are more keys, the oldest are forgotten, as in the embedded log.
     static let keysMax = 1_000_000
@@ -55,6 +60,13 @@ struct KafkaKeys: Sendable {
     }
 
     mutating func note(_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, at offset: Int64) {
+        if value.elementsEqual(Self.deletion) {
+            deletions[String(decoding: key, as: UTF8.self)] = offset
+            guard deletions.count % 256 == 0 else { return }
+            // Those that are older than all claims void none.
+            let first: Int64 = entries.values.lazy.map(\.claim).min() ?? .max
+            return deletions = deletions.filter { $0.value > first }
+        }
         let key = Key(key)
         guard value.first == UInt8(ascii: "c") else { return }
         guard entries[key] == nil else {
@@ -77,14 +89,15 @@ struct KafkaKeys: Sendable {
         }
     }
 
-    /// The first claim of the key below `offset`.
-    func claim(_ key: Key, below offset: Int64) -> Int64? {
-        guard let claim = entries[key]?.claim, claim < offset else { return nil }
-        return claim
+    /// The first claim of the key below `offset`, since its topic was last deleted.
+    func claim(_ key: Key, of topic: String, below offset: Int64) -> Int64? {
+        guard let entry = entries[key] else { return nil }
+        return ([entry.claim] + entry.later).first { $0 > deletions[topic] ?? -1 && $0 < offset }
     }
 
     /// Removes a claim that was given up or deleted.
     mutating func remove(_ key: Key, claim: Int64) {
+        entries[key]?.later.removeAll { $0 == claim }
         guard let entry = entries[key], entry.claim == claim else { return }
         if let next = entry.later.first {
             entries[key]?.claim = next

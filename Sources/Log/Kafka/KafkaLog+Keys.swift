@@ -23,7 +23,7 @@ extension KafkaLog {
             { (places) throws(LogError) in
                 let claim = places[count].first
                 try tail.reachWaiting(topic, claim + 1)
-                let older = tail.seen.withLock { $0.keys.claim(key, below: claim) }
+                let older = tail.seen.withLock { $0.keys.claim(key, of: idempotency.topic, below: claim) }
                 guard older == nil else {
                     throw LogError(.idempotencyConflict, "idempotency key \"\(idempotency.key)\" is in use")
                 }
@@ -36,13 +36,24 @@ extension KafkaLog {
         )
     }
 
+    /// Frees all keys of a topic.
+    func forgetKeys(of topic: String) async throws(LogError) {
+        var records: RecordSet = RecordSet()
+        records.append(key: Array(topic.utf8), value: KafkaKeys.deletion)
+        let keys: String = kafka(Self.answers).topic
+        let places: [KafkaPlaces] = try await plain.append([KafkaAppend(topic: keys, partition: 0, records: records)])
+        try await tail.reach(keys, places[0].end)
+    }
+
     /// Checks the oldest known claims, until one has an answer or none are left.
     package func storedAnswer(topic: String, key: String) async throws(LogError) -> IdempotentAnswer? {
         let hashed = KafkaKeys.Key(topic: topic, key: key)
         try await tail.reach(kafka(Self.answers).topic, tail.seen.withLock { $0.keysBegin })
-        while let claim = tail.seen.withLock({ $0.keys.claim(hashed, below: .max) }) {
+        while let claim = tail.seen.withLock({ $0.keys.claim(hashed, of: topic, below: .max) }) {
             if let answer = try await answer(to: claim, KafkaKeys.text(topic, key)) {
-                return answer
+                // Another node may have deleted the topic, and made it again.
+                try await tail.reach(kafka(Self.answers).topic, knownEnds([Self.answers])[Self.answers] ?? 0)
+                if tail.seen.withLock({ $0.keys.claim(hashed, of: topic, below: .max) }) == claim { return answer }
             }
             tail.seen.withLock { $0.keys.remove(hashed, claim: claim) }
         }

@@ -19,14 +19,14 @@ package final class KafkaLog: EventLog {
 
     /// Brokers and properties, for producers.
     let settings: KafkaSettings
-    private let prefix: String
+    let prefix: String
     let options: Options
     /// A consumer that reads no records, so that its requests never wait behind them.
-    private let asker: KafkaConsumer
+    let asker: KafkaConsumer
     private let readers: KafkaReaders
     let tail: KafkaTail
     /// Writes records that are not part of a transaction.
-    private let plain: KafkaPlainProducer
+    let plain: KafkaPlainProducer
     private let known = Mutex(Known())
 
     private struct Known {
@@ -46,12 +46,12 @@ package final class KafkaLog: EventLog {
         }
     }
 
-    private static let ownPrefix = "_dataprism."
+    static let ownPrefix = "_dataprism."
     static let noticeTopic = "_dataprism.appends"
     static let keyTopic = "_dataprism.answers"
     static let writerTopic = "_dataprism.writers"
     /// The topic with the log's identity. The first process to open the log writes the first record.
-    private static let identityTopic = "_dataprism.identity"
+    static let identityTopic = "_dataprism.identity"
     private static let own = [noticeTopic, keyTopic, writerTopic, identityTopic]
     /// Unneeded records are deleted once there are this many.
     private static let trimmedAtOnce: Int64 = 1_000
@@ -64,6 +64,9 @@ package final class KafkaLog: EventLog {
     private static let keeping = [
         "cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1", "max.message.bytes": recordBytesMax,
     ]
+
+    /// The settings of a table's topic. Readers rely on append times, and only the brokers know them.
+    static let created: [String: String] = keeping.merging(["message.timestamp.type": "LogAppendTime"]) { $1 }
 
     /// Opens the log, and creates its own topics if they are missing.
     package init(_ settings: KafkaSettings, prefix: String, options: Options = Options()) async throws(LogError) {
@@ -172,20 +175,13 @@ package final class KafkaLog: EventLog {
                 "the topic name \"\(name)\" is too long: behind the log's prefix, Kafka allows \(topicBytesMax) bytes")
         }
         try configuration.check(name)
-        var values = Self.keeping
-        // Readers rely on append times, and only the brokers know them.
-        values["message.timestamp.type"] = "LogAppendTime"
+        var values = Self.created
         if let age = configuration.retentionAge { values["retention.ms"] = "\(age / 1000 + (age % 1000 > 0 ? 1 : 0))" }
         if let bytes = configuration.retentionBytes { values["retention.bytes"] = "\(bytes)" }
         do throws(LogError) {
             try await asker.createTopic(
                 prefix + name, partitions: configuration.partitions, replicas: options.replicas, configuration: values)
-            let notices = prefix + Self.noticeTopic
-            let places = try await plain.append([
-                KafkaAppend(topic: notices, partition: 0, records: AppendNotice(created: name).records)
-            ])
-            try await tail.reach(notices, places[0].end)
-            return forgetCreated()
+            return try await forgetEverywhere(name)
         } catch  where error.code == .topicExists {
             // The configuration is compared below.
         }
@@ -202,7 +198,17 @@ package final class KafkaLog: EventLog {
         _ = try await partitionCount(name)
         try await asker.deleteTopic(prefix + name)
         known.withLock { $0.forget(name) }
-        tail.seen.withLock { $0.ranges.forget([name]) }
+        try await forgetEverywhere(name)
+    }
+
+    /// Tells all users of the log that what they know of a topic is void.
+    private func forgetEverywhere(_ name: String) async throws(LogError) {
+        let notices = prefix + Self.noticeTopic
+        let places = try await plain.append([
+            KafkaAppend(topic: notices, partition: 0, records: AppendNotice(created: name).records)
+        ])
+        try await tail.reach(notices, places[0].end)
+        forgetCreated()
     }
 
     package func topics() async throws(LogError) -> [TopicDescription] {
@@ -462,14 +468,19 @@ package final class KafkaLog: EventLog {
     }
 
     package func release(writers prefix: String, except living: Set<String>) async throws(LogError) {
+        try await forget(writers: try await writers().filter { $0.hasPrefix(prefix) && !living.contains($0) })
+    }
+
+    package func writers() async throws(LogError) -> [String] {
         let topic = kafka(TopicPartition(Self.writerTopic, 0))
         try await tail.reach(topic.topic, try await asker.offsets([topic], at: .end)[topic] ?? 0)
-        let gone = tail.seen.withLock { seen in
-            seen.writers.ids.filter { $0.hasPrefix(prefix) && !living.contains($0) }.map {
-                ($0, seen.writers.registrations(of: $0))
-            }
-        }
-        for (id, registrations) in gone {
+        return tail.seen.withLock { $0.writers.ids }
+    }
+
+    package func forget(writers: [String]) async throws(LogError) {
+        let topic = kafka(TopicPartition(Self.writerTopic, 0))
+        let gone = tail.seen.withLock { seen in writers.map { ($0, seen.writers.registrations(of: $0)) } }
+        for (id, registrations) in gone where !registrations.isEmpty {
             let ended = try await end(registrations, of: id)
             _ = try await plain.append([KafkaAppend(topic: topic.topic, partition: 0, records: ended)])
         }

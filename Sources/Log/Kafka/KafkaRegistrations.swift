@@ -46,10 +46,11 @@ struct KafkaRegistrations: Sendable {
             known[name.id, default: []].append(Registration(offset: offset, token: name.token, epoch: epoch))
         } else {
             known[name.id]?.removeAll { $0.token == name.token }
+            if known[name.id]?.isEmpty == true { known[name.id] = nil }
         }
     }
 
-    var ids: [String] { known.filter { !$0.value.isEmpty }.keys.sorted() }
+    var ids: [String] { known.keys.sorted() }
 
     /// Oldest first.
     func registrations(of id: String) -> [Registration] { known[id] ?? [] }

@@ -18,7 +18,9 @@ struct LogCommand: AsyncParsableCommand {
               echo '{"id":1}' | dataprism log append orders
               dataprism log backup /backups/monday
             """,
-        subcommands: [Topics.self, Read.self, Append.self, Verify.self, Backup.self, Restore.self, AcceptLoss.self])
+        subcommands: [
+            Topics.self, Read.self, Append.self, Verify.self, Backup.self, Restore.self, AcceptLoss.self, Compact.self,
+        ])
 
     struct Place: ParsableArguments {
         @Option(help: ArgumentHelp("The log: \(LogLocation.forms) (default: embedded:data/log).", valueName: "log"))
@@ -186,6 +188,7 @@ struct LogCommand: AsyncParsableCommand {
                     if set.count == 1000 { try await flush() }
                 }
                 try await flush()
+                try await log.forget(writers: [writer.id])
                 if !place.json { print("appended \(total) records to \(topic)/\(partition)") }
             } catch {
                 throw CommandFailure("\(error)")

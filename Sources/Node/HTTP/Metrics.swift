@@ -91,6 +91,13 @@ enum Metrics {
         metrics.family(
             "source_retention_overdue", "gauge", "1 if a table's retention is held up; the status says by what.",
             sources.map { (label("source", $0.key), $0.value.retentionDelay == nil ? "0" : "1") })
+        if let unread = status.unreadTopics {
+            metrics.gauge("unread_topics", "Topics of the log that no table reads.", unread.count)
+            metrics.gauge("unread_topics_bytes", "Bytes of all topics that no table reads.", unread.bytes)
+            metrics.family(
+                "unread_topic_bytes", "gauge", "Bytes of each of the largest topics that no table reads.",
+                unread.largest.map { (label("topic", $0.topic), "\($0.bytes)") })
+        }
         let appended = (status.appended ?? [:]).sorted { $0.key < $1.key }
         metrics.family(
             "appended_records_total", "counter", "Records that clients appended here, by a push or an INSERT.",

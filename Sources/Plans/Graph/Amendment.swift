@@ -23,9 +23,15 @@ package struct Amendment: Hashable, Sendable, Codable {
     package var time: Int64
     package var user: String?
     package var topic: String?
+    /// How many amendments it stands for. nil for one, if the table's old ones were not merged when it was made.
+    package var count: Int?
 
-    /// All amendments of a table may have so many ranges of offsets, and there may be so many.
+    /// All amendments of a table may have so many ranges of offsets. While they cannot be merged, there may be so many.
     package static let (rangesMax, countMax): (Int, Int) = (250_000, 1_000)
+    /// So many of the newest are never merged, so that they can be undone.
+    package static let separateMax: Int = 100
+
+    package var isMerged: Bool { count ?? 1 > 1 }
 
     package init(
         _ kind: Kind, void: OffsetSet = OffsetSet(), admitted: OffsetSet = OffsetSet(), earliest: Int64? = nil,
@@ -40,7 +46,7 @@ extension TableSchema {
     /// The records that give no row.
     package var void: OffsetSet { OffsetSet(joining: (amendments ?? []).map(\.void)) }
 
-    /// The same table with one more amendment, which gets the next number.
+    /// The same table with one more amendment, which gets the next number. If that has a count, old ones are merged.
     package func amended(by amendment: Amendment) -> TableSchema {
         var (table, new): (TableSchema, Amendment) = (self, amendment)
         new.number = (amendments?.last?.number ?? 0) + 1
@@ -52,8 +58,41 @@ extension TableSchema {
                 [.erase, .dismiss].contains($0.kind) && OffsetSet(joining: [new.void, $0.void]) == new.void
             }
         }
+        if new.count != nil {
+            let separate: Int = Amendment.separateMax - 1
+            earlier = Amendment.merged(Array(earlier.dropLast(separate))) + earlier.suffix(separate)
+        }
         table.amendments = earlier + [new]
         return table
+    }
+}
+
+extension Amendment {
+    /// The kinds that mean the same to a reader, and how many of them stay apart. A replay's watermark waits for all
+    /// records that one amendment admits, so those are not all merged into one.
+    private static let families: [(kinds: Set<Kind>, most: Int)] = [
+        ([.truncate], 1), ([.dismiss], 1), ([.delete, .update, .backfill, .retry, .correct], 16),
+    ]
+
+    /// A few amendments that give the same rows, in the same order. Neighbours that stand for the fewest are merged first.
+    fileprivate static func merged(_ amendments: [Amendment]) -> [Amendment] {
+        var all: [Amendment] = amendments
+        for (kinds, most) in families {
+            var family: [Amendment] = all.filter { kinds.contains($0.kind) }
+            func count(_ place: Int) -> Int { (family[place - 1].count ?? 1) + (family[place].count ?? 1) }
+            while family.count > most, let place: Int = (1..<family.count).min(by: { count($0) < count($1) }) {
+                var both: Amendment = family[place]
+                let earlier: Amendment = family[place - 1]
+                both.count = count(place)
+                both.void = OffsetSet(joining: [earlier.void, both.void])
+                both.admitted = OffsetSet(joining: [earlier.admitted, both.admitted])
+                both.earliest = [earlier.earliest, both.earliest].compactMap { $0 }.min()
+                if both.user != earlier.user { both.user = nil }
+                family.replaceSubrange(place - 1...place, with: [both])
+            }
+            all = all.filter { !kinds.contains($0.kind) } + family
+        }
+        return all.sorted { $0.number < $1.number }
     }
 }
 
@@ -83,7 +122,7 @@ extension Catalog {
         var left: [String: [Amendment]] = leftAmendments
         for case let table? in ids.sorted().map({ self[$0]?.standby == nil ? self[$0]?.schema : nil }) {
             guard let amendments: [Amendment] = table.amendments, table.options["storage"] != "virtual",
-                !ordered.contains(where: { $0.schema?.topic == table.topic && !ids.contains($0.id) })
+                relations(with: .topic(table.topic)).allSatisfy({ ids.contains($0.id) })
             else { continue }
             left[table.topic] = amendments
         }

@@ -22,6 +22,8 @@ package struct Catalog: Sendable {
     package private(set) var connections: [String: Connection] = [:]
     /// By topic, the amendments of its last table, which was dropped. The next table over it gets them.
     package private(set) var leftAmendments: [String: [Amendment]] = [:]
+    /// Topics of the log that are being deleted. No new relation can use them until they are gone.
+    package private(set) var deletedTopics: Set<String> = []
     /// The next operator id to assign. Ids are never reused, not even after a drop.
     package private(set) var nextOperator = 1
     /// The deployed nodes. They are not encoded with the catalog: see ``restore(nodes:)``.
@@ -171,6 +173,10 @@ package struct Catalog: Sendable {
             nextOperator = max(nextOperator, namespace.number + 1)
         case .dismiss(let id, let amendment):
             update(id) { table in if let schema = table.schema { table.kind = .table(schema.amended(by: amendment)) } }
+        case .deleteTopics(let names):
+            deletedTopics.formUnion(names)
+            for name in names { leftAmendments[name] = nil }
+        case .topicsDeleted(let names): deletedTopics.subtract(names)
         case .dropSchema(let name): namespaces[name] = nil
         case .connection(let name, let connection):
             connections[name] = connection
@@ -311,7 +317,7 @@ extension Catalog: Hashable {
 
 extension Catalog: Codable {
     private enum CodingKeys: String, CodingKey {
-        case relations, leftAmendments, nextOperator, namespaces, connections, releases
+        case relations, leftAmendments, deletedTopics, nextOperator, namespaces, connections, releases
     }
 
     package init(from decoder: any Decoder) throws {
@@ -321,6 +327,7 @@ extension Catalog: Codable {
         releases = try values.decodeIfPresent(Releases.self, forKey: .releases) ?? Releases()
         connections = try values.decodeIfPresent([String: Connection].self, forKey: .connections) ?? [:]
         leftAmendments = try values.decodeIfPresent([String: [Amendment]].self, forKey: .leftAmendments) ?? [:]
+        deletedTopics = try values.decodeIfPresent(Set<String>.self, forKey: .deletedTopics) ?? []
         let all: [RelationID: Relation] = try values.decode([RelationID: Relation].self, forKey: .relations)
         restore(relations: all.values.sorted { $0.sequence < $1.sequence })
     }
@@ -330,6 +337,7 @@ extension Catalog: Codable {
         try values.encode(byID, forKey: .relations)
         try values.encode(nextOperator, forKey: .nextOperator)
         if !leftAmendments.isEmpty { try values.encode(leftAmendments, forKey: .leftAmendments) }
+        if !deletedTopics.isEmpty { try values.encode(deletedTopics.sorted(), forKey: .deletedTopics) }
         if !connections.isEmpty { try values.encode(connections, forKey: .connections) }
         if namespaces != Self.firstNamespaces { try values.encode(namespaces, forKey: .namespaces) }
         if !releases.all.isEmpty { try values.encode(releases, forKey: .releases) }
@@ -376,6 +384,10 @@ package enum CatalogOperation: Hashable, Sendable, Codable {
     case setOptions(RelationID, [String: String], statement: String)
     /// Sets ``Relation/standby``. The version that serves in its place gets its grants.
     case standBy(RelationID, Standby?)
+    /// Adds topics that no table reads to ``Catalog/deletedTopics``.
+    case deleteTopics([String])
+    /// Says that they are gone.
+    case topicsDeleted([String])
 }
 
 extension [CatalogOperation] {

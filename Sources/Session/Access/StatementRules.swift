@@ -69,6 +69,7 @@ extension Caller {
         case .order(let id, _): return [.steer(id)]
         case .standBy(let id, _), .setOptions(let id, _, _): return [.own(id)]
         case .release: return []
+        case .deleteTopics, .topicsDeleted: return [.right(.admin)]
         case .own(let id, let owner): return [.own(id), .member(owner ?? Access.admin)]
         case .bind(let id, _, _), .setDeadLetters(let id, _), .limit(let id, _), .promise(let id, _): return [.own(id)]
         case .comment(let id, _, _), .addConstraint(let id, _), .dropConstraint(let id, _): return [.own(id)]

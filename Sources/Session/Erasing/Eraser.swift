@@ -124,8 +124,8 @@ struct Eraser: Sendable {
             (kind == .erase ? now.schema?.erased : now.schema?.void) ?? OffsetSet())
         guard !new.isEmpty else { return }
         try await coordinator.checkErasable(now, rebuilds: false)
-        let amendment: Amendment = Amendment(kind, void: new, time: WallClock.microseconds, user: release.staged.user)
-        _ = try context.numbered(amendment, of: now)
+        let given: Amendment = Amendment(kind, void: new, user: release.staged.user)
+        let amendment: Amendment = try await context.numbered(given, of: now).0
         try await coordinator.change([.dismiss(now.id, amendment)], after: version)
     }
 

@@ -49,7 +49,7 @@ struct Erasure: Sendable {
                 table, rebuilds: catalog.rebuildsToErase(table) && !counted.isEmpty && !acceptsLoss)
             var erasure: Release.Erasure = Release.Erasure(topic: schema.topic, acceptsLoss: acceptsLoss)
             (erasure.records, erasure.formerRecords) = (withReplaced(found.all.inOwnTopic), found.all.inFormerTopic)
-            _ = try context.numbered(Amendment(.erase, void: erasure.records), of: table)
+            _ = try await context.numbered(Amendment(.erase, void: erasure.records), of: table)
             for sink in catalog.sinks(over: schema.topic) {
                 _ = try await coordinator.eraseDeadLetters(of: sink, where: search.isNamed)
             }
@@ -100,11 +100,11 @@ struct Erasure: Sendable {
             copies.append(
                 "perhaps in \(count) refused records that cannot be decoded; a condition must name a text in them")
         }
-        let topics: [String] = try await coordinator.unreadTopics().filter { $0 != schema.formerTopic }
+        let topics: [String] = try await coordinator.unreadTopicsWithRecords().filter { $0 != schema.formerTopic }
         if !topics.isEmpty {
             let names: String = topics.prefix(10).joined(separator: ", ") + (topics.count > 10 ? ", …" : "")
             copies.append(
-                "perhaps in topics that no table reads any more (\(names)); `dataprism admin trim` empties them")
+                "perhaps in topics that no table reads any more (\(names)); DROP TOPIC deletes them")
         }
         for reader in await coordinator.tables(of: schema.formerTopic ?? "") {
             copies.append("table \"\(reader.name)\", which reads the topic that this one was copied from")

@@ -10,7 +10,7 @@ extension Action.Context {
 
     /// Adds an amendment to a table. Returns what to tell the client, once queries see it.
     func amend(_ table: Relation, by given: Amendment, acceptsLoss: Bool) async throws(SessionError) -> String {
-        let (amendment, all): (Amendment, [Amendment]) = try numbered(given, of: table)
+        let (amendment, all): (Amendment, [Amendment]) = try await numbered(given, of: table)
         let source: String = "\(amendment.kind.rawValue.uppercased()) \(table.name), amendment \(amendment.number)"
         let built: String = try await replace(
             table, with: all, changing: amendment, source: source, acceptsLoss: acceptsLoss)
@@ -21,9 +21,12 @@ extension Action.Context {
     }
 
     /// The amendment as the table will have it, and all of the table's, if there is room for it.
-    func numbered(_ given: Amendment, of table: Relation) throws(SessionError) -> (Amendment, [Amendment]) {
+    func numbered(_ given: Amendment, of table: Relation) async throws(SessionError) -> (Amendment, [Amendment]) {
         var new: Amendment = given
         (new.time, new.user) = (WallClock.microseconds, given.user ?? rights?.user)
+        if table.schema?.amendments?.count ?? 0 >= Amendment.separateMax, await coordinator.mergesAmendments {
+            new.count = 1
+        }
         let all: [Amendment] = table.schema?.amended(by: new).amendments ?? [new]
         let ranges: Int = all.reduce(0) { $0 + $1.void.rangeCount + $1.admitted.rangeCount }
         guard ranges <= Amendment.rangesMax, all.count <= Amendment.countMax else {

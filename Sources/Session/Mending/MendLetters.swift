@@ -99,7 +99,7 @@ private struct Letters {
                 .statement, .objectNotInPrerequisiteState, "a release keeps another version of \"\(table.name)\"",
                 hint: "Wait until that release is over, or discard it.")
         }
-        let amendment: Amendment = try context.numbered(Amendment(.dismiss, void: void), of: table).0
+        let amendment: Amendment = try await context.numbered(Amendment(.dismiss, void: void), of: table).0
         try await context.coordinator.dismiss(amendment, of: table)
         return (void.count, nil)
     }
@@ -226,6 +226,12 @@ struct UndoAmendment: OwnStatement {
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         let table: Relation = try binder.relation(name, "table") { $0.schema != nil && $0.standby == nil }
         let all: [Amendment] = table.schema?.amendments ?? []
+        if all.contains(where: { $0.isMerged && $0.number >= number }) {
+            throw Failure(
+                .objectNotInPrerequisiteState,
+                "amendment \(number) of \"\(table.name)\" is too old to be undone: old ones are merged",
+                hint: "The newest \(Amendment.separateMax) can be undone.")
+        }
         guard let undone: Amendment = all.first(where: { $0.number == number }),
             ![.erase, .undo, .copy].contains(undone.kind)
         else {
@@ -263,10 +269,10 @@ extension OwnState {
     static let amendments: SystemTable = table(
         "amendments", of: Of<Amendment>.self,
         Of.names + [
-            .count("number") { $0.part.number }, .text("kind") { $0.part.kind.rawValue },
+            .count("number") { $0.part.number }, .text("kind") { $0.part.isMerged ? "merged" : $0.part.kind.rawValue },
             .time("time") { $0.part.time },
             .text("user_name") { $0.part.user }, .number("voided") { $0.part.void.count },
-            .number("admitted") { $0.part.admitted.count },
+            .number("admitted") { $0.part.admitted.count }, .count("amendments") { $0.part.count ?? 1 },
         ]
     ) { each($0) { $0.standby == nil ? $0.schema?.amendments?.filter { $0.kind != .undo } ?? [] : [] } }
 }

@@ -42,7 +42,7 @@ struct PendingAmendment {
 
     func make(_ context: Action.Context, acceptsLoss: Bool) async throws(SessionError) -> String? {
         guard let schema: TableSchema = table.schema, !void.isEmpty else { return nil }
-        _ = try context.numbered(Amendment(kind, void: void), of: table)
+        _ = try await context.numbered(Amendment(kind, void: void), of: table)
         let admitted: OffsetSet
         do {
             admitted = try await context.coordinator.append(

@@ -13,7 +13,7 @@ extension SQLSession {
             CreateRole.self, AlterRole.self, DropRole.self, AlterOwner.self, ReassignOwned.self, GrantStatement.self,
             RevokeStatement.self, CreateToken.self, DropToken.self, CreateIdentityProvider.self,
             DropIdentityProvider.self, ShowAccess.self, SetSchema.self, ShowCreate.self, SetConstraints.self,
-            OrderSource.self, CheckConnector.self, ShowConnections.self,
+            OrderSource.self, CheckConnector.self, ShowConnections.self, DropTopic.self, DropUnreadTopics.self,
             AlterTable.self,
         ]
 }

@@ -3,9 +3,11 @@ internal import Coordination
 internal import Dataflow
 internal import Log
 
-/// Vnodes, decisions and backups; what the client may do; and what a new source can be.
+/// Vnodes, decisions, backups and unread topics; what the client may do; and what a new source can be.
 extension OwnState {
-    static let ofOperating: [SystemTable] = [vnodes, decisions, backups, session, privileges, sourceOptions]
+    static let ofOperating: [SystemTable] = [
+        vnodes, decisions, backups, unreadTopics, session, privileges, sourceOptions,
+    ]
 
     private static let vnodes: SystemTable = table(
         "vnodes", of: (offset: Int, element: (node: String, worker: Int)).self, needs: .right(.operate),
@@ -28,6 +30,14 @@ extension OwnState {
             .number("epoch") { $0.epoch }, .count("bytes") { $0.bytes },
         ]
     ) { context async throws(CoordinationError) in try await context.coordinator.backupNotes() }
+
+    private static let unreadTopics: SystemTable = table(
+        "unread_topics", of: UnreadTopic.self, needs: .right(.monitor),
+        [
+            .text("topic") { $0.topic }, .number("records") { $0.records }, .number("bytes") { $0.bytes },
+            .count("partitions") { $0.partitions },
+        ]
+    ) { context async throws(CoordinationError) in try await context.coordinator.unreadTopics() }
 
     private static let session: SystemTable = table(
         "session", of: SystemContext.self,

@@ -108,6 +108,13 @@ package struct SourceStart: Sendable {
         return false
     }
 
+    /// The source whose task has this writer. nil for other writers.
+    package static func source(ofWriter id: String) -> String? {
+        let parts: [Substring] = id.split(separator: ".", omittingEmptySubsequences: false)
+        guard parts.count > 2, parts[0] == "_dataprism", ["connector", "task"].contains(parts[1]) else { return nil }
+        return parts.dropFirst(parts[1] == "task" ? 3 : 2).joined(separator: ".")
+    }
+
     private func writer(ofTask index: Int, _ log: any EventLog) async throws(ConnectorError) -> any LogWriter {
         let isFirstOfTopic: Bool = index == 0 && !group.id.contains(" ")
         do throws(LogError) {

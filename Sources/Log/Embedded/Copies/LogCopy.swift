@@ -26,7 +26,10 @@ package final class LogCopy {
         close(descriptor)
         connection = try SQLiteConnection(path: path, isReader: false)
         // Nobody reads it before it is complete. Then it is synced as a whole.
-        for setting in ["page_size = \(EmbeddedLog.pageBytes)", "journal_mode = OFF", "synchronous = OFF"] {
+        for setting in [
+            "page_size = \(EmbeddedLog.pageBytes)", SQLiteConnection.shrinking, "journal_mode = OFF",
+            "synchronous = OFF",
+        ] {
             try connection.execute("PRAGMA \(setting)")
         }
         try connection.execute("BEGIN")

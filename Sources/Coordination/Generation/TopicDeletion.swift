@@ -1,0 +1,270 @@
+internal import Actors
+internal import Cluster
+internal import Dataflow
+internal import Log
+internal import Logging
+
+/// Deletes topics that no table reads, when a user asks for it. See `ControlState+Topics.swift` for the decision.
+@NodeActor final class TopicDeletion {
+    private let context: NodeContext
+    private let control: ControlLog
+    private let seat: NodeSeat
+    private let served: Served
+    private let changes: CatalogChanges
+    private let unread: UnreadTopics
+    /// Rings when topics are marked.
+    private nonisolated let bell: Doorbell = Doorbell()
+
+    /// How long a statement waits until the tables that were just dropped have let go of their topics.
+    private static let patience: Duration = .seconds(10)
+    /// So many topics are marked by one record.
+    private static let namesMax: Int = 1_000
+
+    nonisolated init(
+        _ context: NodeContext, control: ControlLog, seat: NodeSeat, served: Served, changes: CatalogChanges,
+        unread: UnreadTopics
+    ) {
+        self.context = context
+        self.control = control
+        self.seat = seat
+        self.served = served
+        self.changes = changes
+        self.unread = unread
+        control.accepted.listen(self) { deletion, _ in
+            if !deletion.control.state.catalog.deletedTopics.isEmpty { deletion.bell.ring() }
+        }
+    }
+
+    // MARK: Deciding
+
+    /// See ``Coordinator/dropTopics(_:ifExists:)``.
+    func drop(_ wanted: [String]?, ifExists: Bool) async throws(CoordinationError) -> [String] {
+        guard let log: any StoredLog = context.stored else {
+            throw CoordinationError(.refused, "this log keeps its topics")
+        }
+        var notices: [String] = []
+        var left: Set<String>?
+        var conflicts: Int = 0
+        var hasShrunk: Bool = true
+        while true {
+            try served.check()
+            try await control.readOn()
+            let state: ControlState = control.state
+            let found: Set<String> = Set(
+                try await context.once { [unread] () async throws(LogError) in try await unread.descriptions(in: state)
+                }
+                .map(\.name))
+            if left == nil { notices = try await check(wanted ?? [], among: found, ifExists: ifExists, state) }
+            var names: Set<String> = found.intersection(left ?? wanted.map { Set($0) } ?? found)
+            let (busy, positions) = try await awaitRelease(of: names, state, log)
+            for (name, reason) in busy.sorted(by: { $0.key < $1.key }) {
+                guard wanted == nil else {
+                    throw CoordinationError(.refused, "topic \"\(name)\" cannot be deleted: \(reason)")
+                }
+                notices.append("Topic \"\(name)\" stays: \(reason).")
+                names.remove(name)
+            }
+            let now: [String] = Array(names.sorted().prefix(Self.namesMax))
+            let marked: [String] =
+                now + (try await belongings(without: Set(now), state, log)).subtracting(positions).sorted()
+            do throws(CoordinationError) {
+                if !marked.isEmpty { try await change(.deleteTopics(marked), after: state.catalogVersion) }
+            } catch {
+                conflicts += 1
+                guard error.code == .conflict, conflicts < 100 else { throw error }
+                continue
+            }
+            hasShrunk = try await finish() && hasShrunk
+            left = names.subtracting(now)
+            if left?.isEmpty == true { break }
+        }
+        let kept: String =
+            "The log's file keeps its size, and new records will use the room. `dataprism log compact` makes it smaller."
+        return notices + (hasShrunk ? [] : [kept])
+    }
+
+    /// Refuses names that are no unread topics. Returns notices about those that may be missing.
+    private func check(_ names: [String], among found: Set<String>, ifExists: Bool, _ state: ControlState)
+        async throws(CoordinationError) -> [String]
+    {
+        let others: [String] = names.filter { !found.contains($0) }
+        guard !others.isEmpty else { return [] }
+        let all: [TopicDescription] = try await context.once { [context] () async throws(LogError) in
+            try await context.log.topics()
+        }
+        var notices: [String] = []
+        for name in others {
+            if let table: TableSchema = state.topics[name]?.tables.first?.schema {
+                throw CoordinationError(
+                    .refused,
+                    "table \"\(state.catalog.name(of: table.id))\" reads topic \"\(name)\"; drop the table first")
+            }
+            if name.hasPrefix(PlatformTopic.prefix) {
+                throw CoordinationError(.refused, "topic \"\(name)\" is Dataprism's own, and cannot be deleted")
+            }
+            if all.contains(where: { $0.name == name }) {
+                throw CoordinationError(
+                    .refused,
+                    "a source or sink uses topic \"\(name)\", or another system may have made it; delete it with Kafka's tools if nobody needs it"
+                )
+            }
+            guard ifExists else { throw CoordinationError(.topicUnknown, "topic \"\(name)\" does not exist") }
+            notices.append("topic \"\(name)\" does not exist, skipping")
+        }
+        return notices
+    }
+
+    /// Waits for workers and sources that still use dropped tables.
+    ///
+    /// - Returns: why some of the topics are still needed, and the topics with the positions of sources that clean up.
+    private func awaitRelease(of names: Set<String>, _ state: ControlState, _ log: any StoredLog)
+        async throws(CoordinationError) -> (busy: [String: String], positions: Set<String>)
+    {
+        let end: ContinuousClock.Instant = .now + Self.patience
+        let running: Set<String> = Set(state.sourceGroups.map { PositionLog.topic(of: $0.id, in: log) })
+        var open: [String] = try await context.once { () async throws(LogError) in try await log.topics() }.map(\.name)
+            .filter { $0.hasPrefix(PositionLog.topicPrefix) && !running.contains($0) }
+        while true {
+            var busy: [String: String] = [:]
+            for topic in exchange(&open, with: []) {
+                let group: SourceGroup?
+                do throws(ConnectorError) {
+                    group = try await SourceStart.source(withPositionsIn: topic, log)
+                } catch {
+                    // Another statement may have deleted it.
+                    guard try await identity(of: topic, log) == nil else {
+                        throw CoordinationError(.log, error.message)
+                    }
+                    continue
+                }
+                guard let group else { continue }
+                open.append(topic)
+                for name in group.members.map(\.schema.topic) where names.contains(name) {
+                    busy[name] = "its source has still to clean up on its server, and `dataprism status` says why"
+                }
+            }
+            let isInEffect: Bool =
+                served.serving?.activeSince.keys.allSatisfy { control.state.catalog[$0] != nil } == true
+            if isInEffect && busy.isEmpty || .now >= end {
+                guard isInEffect else {
+                    throw CoordinationError(
+                        .notReady, "dropped relations still run; try again when their change has taken effect")
+                }
+                // It will overwrite records by their offsets.
+                for release in state.catalog.releases.all {
+                    guard let topic: String = release.erasure?.topic else { continue }
+                    let former: [String] = state.topics[topic]?.tables.compactMap(\.schema.formerTopic) ?? []
+                    for name in names.intersection(former + [topic]) { busy[name] = "an erasure in it is not finished" }
+                }
+                return (busy, Set(open))
+            }
+            try await context.pause(.milliseconds(50))
+        }
+    }
+
+    /// The topics with positions that belong to no source and to no topic, once these are gone.
+    private func belongings(without gone: Set<String>, _ state: ControlState, _ log: any StoredLog)
+        async throws(CoordinationError) -> Set<String>
+    {
+        let all: [String] = try await context.once { () async throws(LogError) in try await log.topics() }.map(\.name)
+        let owners: [String] = all.filter { !gone.contains($0) } + state.sourceGroups.map(\.id)
+        let prefixes: [String] = [PositionLog.topicPrefix, ConnectorWriter.positionTopic("")]
+        return Set(all.filter { name in prefixes.contains { name.hasPrefix($0) } })
+            .subtracting(owners.flatMap { Self.positions(of: $0, in: log) })
+    }
+
+    private nonisolated static func positions(of source: String, in log: any EventLog) -> [String] {
+        [PositionLog.topic(of: source, in: log), log.ownTopic(ConnectorWriter.positionTopic(source))]
+    }
+
+    private func change(_ operation: CatalogOperation, after version: Int64) async throws(CoordinationError) {
+        try await changes.ask(
+            .change(ChangeRequest(after: version, operations: [operation], askedOf: seat.own?.incarnation)))
+    }
+
+    // MARK: Deleting
+
+    /// Deletes the marked topics, and frees their names. Returns false if the log's file cannot shrink.
+    private func finish() async throws(CoordinationError) -> Bool {
+        guard let log: any StoredLog = context.stored else { return true }
+        var hasShrunk: Bool = true
+        while true {
+            try await control.readOn()
+            let names: [String] = control.state.catalog.deletedTopics.sorted()
+            guard !names.isEmpty else { return hasShrunk }
+            var identities: [String: String] = [:]
+            for name in names { identities[name] = try await identity(of: name, log) }
+            let writers: [String] = try await context.once { () async throws(LogError) in try await log.writers() }
+            // A name that is still marked now has had no new topic. So this node deletes only the old ones, however late.
+            try await context.once { () async throws(LogError) in try await log.confirmEnd(of: PlatformTopic.control) }
+            try await control.readOn()
+            let version: Int64 = control.state.catalogVersion
+            let marked: Set<String> = control.state.catalog.deletedTopics.intersection(names)
+            hasShrunk = try await context.once { [identities] () async throws(LogError) -> Bool in
+                for (name, identity) in identities where marked.contains(name) {
+                    try await log.deleteTopic(name, identity: identity)
+                }
+                try await log.forget(
+                    writers: writers.filter { SourceStart.source(ofWriter: $0).map { marked.contains($0) } == true })
+                return try await log.reclaimSpace()
+            }
+            do throws(CoordinationError) {
+                if !marked.isEmpty { try await change(.topicsDeleted(marked.sorted()), after: version) }
+            } catch {
+                guard error.code == .conflict else { throw error }
+            }
+        }
+    }
+
+    private func identity(of topic: String, _ log: any StoredLog) async throws(CoordinationError) -> String? {
+        try await context.once { () async throws(LogError) in try await log.identity(ofTopic: topic) }
+    }
+
+    /// Deletes the marked topics now, if these relations need one of their names. Their change then has a conflict.
+    func finish(before deployments: [Deployment]) async throws(CoordinationError) {
+        let marked: Set<String> = control.state.catalog.deletedTopics
+        guard !marked.isEmpty, let log: any StoredLog = context.stored else { return }
+        let sources: [String] = deployments.compactMap(\.relation.schema).flatMap { table -> [String] in
+            let member: SourceGroup.Member = SourceGroup.Member(
+                schema: control.state.catalog.connected(table), partitionCount: 1, createdVersion: 0, createdTime: 0,
+                orders: nil)
+            return [table.topic] + context.connectors.groups(of: [member]).map(\.id)
+        }
+        let outside: Set<String> = UnreadTopics.kafkaTopics(
+            of: deployments.map(\.relation), deployments.flatMap(\.graph.nodes))
+        guard
+            !marked.isDisjoint(with: sources + sources.flatMap { Self.positions(of: $0, in: log) })
+                || !outside.isDisjoint(with: marked.compactMap { log.outsideName(of: $0) })
+        else { return }
+        _ = try await finish()
+    }
+
+    /// Finishes what a statement has left, as after a crash. Runs until the task is cancelled.
+    func run() async {
+        var backoff: Backoff = Backoff(first: .seconds(2), most: .seconds(60))
+        while !Task.isCancelled {
+            guard !control.state.catalog.deletedTopics.isEmpty else {
+                backoff.reset()
+                await bell.wait()
+                continue
+            }
+            do { try await Task.sleep(for: backoff.next()) } catch { return }
+            guard changes.generation.leads else { continue }
+            do throws(CoordinationError) {
+                _ = try await finish()
+            } catch {
+                context.logger.warning("dropped topics are not deleted yet", metadata: ["error": "\(error.message)"])
+            }
+        }
+    }
+}
+
+extension Coordinator {
+    /// Deletes topics that no table reads, or with nil all of them. Their positions and idempotency keys go with them.
+    /// Returns what to tell the client.
+    ///
+    /// - Throws: `topicUnknown`, or `refused` if one of the named ones is in use. Nothing is deleted then.
+    package func dropTopics(_ names: [String]?, ifExists: Bool) async throws(CoordinationError) -> [String] {
+        try await deletion.drop(names, ifExists: ifExists)
+    }
+}

@@ -1,0 +1,121 @@
+internal import Actors
+internal import Cluster
+internal import Dataflow
+internal import Log
+internal import Logging
+
+/// A topic of the log that no table reads: its tables were dropped, or their rows were copied to another topic.
+package struct UnreadTopic: Sendable, Hashable, Codable {
+    package var topic: String
+    package var partitions: Int
+    /// In Kafka, both are estimates.
+    package var records: Int64
+    package var bytes: Int64
+}
+
+/// Finds the topics that no table reads.
+@NodeActor final class UnreadTopics {
+    private let context: NodeContext
+    private let control: ControlLog
+    /// What the status shows, and at which version of the catalog and when that was found.
+    private var known: [UnreadTopic] = []
+    private var looked: (version: Int64, time: ContinuousClock.Instant)?
+    /// Those who wait for the look that is under way. nil if none is.
+    private var waiters: [Doorbell]?
+
+    /// The status must not wait for a log that stands still. It shows the last look then.
+    private static let patience: Duration = .milliseconds(250)
+    /// Records may be trimmed or appended without a change of the catalog.
+    private static let interval: Duration = .seconds(60)
+
+    nonisolated init(_ context: NodeContext, control: ControlLog) {
+        self.context = context
+        self.control = control
+    }
+
+    /// By name.
+    func descriptions(in state: ControlState) async throws(LogError) -> [TopicDescription] {
+        guard let log: any StoredLog = context.stored else { return [] }
+        let unread: [TopicDescription] = try await log.tableTopics().filter { !state.reads(stored: $0.name) }
+        guard let first: TopicDescription = unread.first, log.outsideName(of: first.name) != nil else { return unread }
+        let used: Set<String> = Self.kafkaTopics(of: state.catalog.ordered, state.nodes)
+        return unread.filter { !used.contains(log.outsideName(of: $0.name) ?? "") }
+    }
+
+    /// The topics that tables and sinks with the connector `kafka` name. These may be on the log's own brokers.
+    static func kafkaTopics(of relations: [Relation], _ nodes: [GraphNode]) -> Set<String> {
+        var names: Set<String> = Set(relations.compactMap { $0.schema?.connector == "kafka" ? $0.schema?.topic : nil })
+        for node in nodes {
+            guard case .sink(let sink) = node.kind, sink.connector == "kafka" else { continue }
+            if let name: String = sink.options["topic"] { names.insert(name) }
+        }
+        return names
+    }
+
+    /// - Parameter former: sizes that still count if their topics have as many records.
+    func list(former: [UnreadTopic] = []) async throws(LogError) -> [UnreadTopic] {
+        guard let log: any StoredLog = context.stored else { return [] }
+        let sizes: [String: UnreadTopic] = Dictionary(former.map { ($0.topic, $0) }) { $1 }
+        var found: [UnreadTopic] = []
+        for topic in try await descriptions(in: control.state) {
+            let count: Int = topic.configuration.partitions
+            do throws(LogError) {
+                let bounds = try await log.bounds((0..<count).map { TopicPartition(topic.name, $0) })
+                let records: Int64 = bounds.values.reduce(0) { $0 + $1.end - $1.earliest }
+                var bytes: Int64? = sizes[topic.name].flatMap { $0.records == records ? $0.bytes : nil }
+                if bytes == nil { bytes = try await log.bytes(of: topic) }
+                found.append(UnreadTopic(topic: topic.name, partitions: count, records: records, bytes: bytes ?? 0))
+            } catch {
+                // It was deleted meanwhile.
+                guard error.code == .topicUnknown else { throw error }
+            }
+        }
+        return found.filter { !control.state.reads(stored: $0.topic) }
+    }
+
+    // MARK: The status
+
+    /// The same status with these topics, and a warning if they have records.
+    func adding(to given: PipelineStatus) async -> PipelineStatus {
+        guard control.isFollowing else { return given }
+        if looked.map({ $0.version != control.state.catalogVersion || .now - $0.time > Self.interval }) != false {
+            let bell: Doorbell = Doorbell()
+            if waiters == nil { Task { await look() } }
+            waiters = (waiters ?? []) + [bell]
+            await bell.wait(atMost: Self.patience)
+            waiters?.removeAll { $0 === bell }
+        }
+        var status: PipelineStatus = given
+        status.unreadTopics = PipelineStatus.Unread(
+            count: known.count, bytes: known.reduce(0) { $0 + $1.bytes }, largest: Array(known.prefix(20)))
+        let names: [String] = known.filter { $0.records > 0 }.map { "\"\($0.topic)\"" }
+        guard !names.isEmpty else { return status }
+        let more: String = names.count > 5 ? " and \(names.count - 5) more" : ""
+        let warning: String =
+            "the log keeps topics that no table reads: \(names.prefix(5).joined(separator: ", "))\(more). dataprism.unread_topics lists them, and DROP TOPIC or DROP UNREAD TOPICS deletes them"
+        status.warnings = (status.warnings ?? []) + [warning]
+        return status
+    }
+
+    private func look() async {
+        let version: Int64 = control.state.catalogVersion
+        do throws(LogError) {
+            known = try await list(former: known).sorted { ($1.bytes, $0.topic) < ($0.bytes, $1.topic) }
+            looked = (version, .now)
+        } catch {
+            context.logger.debug("unread topics cannot be listed", metadata: ["error": "\(error)"])
+        }
+        for waiter in waiters.take() ?? [] { waiter.ring() }
+    }
+}
+
+extension Coordinator {
+    /// The topics that no table reads, by name.
+    package func unreadTopics() async throws(CoordinationError) -> [UnreadTopic] {
+        try await control.readOn()
+        do throws(LogError) { return try await unread.list() } catch { throw CoordinationError(error) }
+    }
+
+    /// Whether all members read merged amendments.
+    package var mergesAmendments: Bool { control.state.member(below: WireVersions.unreadTopics) == nil }
+}

@@ -1,0 +1,51 @@
+/// Finds and deletes topics that nobody needs any more. Others may have topics on the same brokers.
+extension KafkaLog {
+    /// A topic is this log's if it has the prefix and the settings that the log gives, and if no other log can have made it.
+    package func tableTopics() async throws(LogError) -> [TopicDescription] {
+        let counts: [String: Int] = try await asker.partitionCounts()
+        let others: [String] = counts.keys.filter { $0.hasSuffix(Self.identityTopic) }
+            .map { String($0.dropLast(Self.identityTopic.count)) }.filter { $0 != prefix }
+        let names: [String] = counts.keys.filter { name in
+            name.hasPrefix(prefix) && !name.hasPrefix(prefix + Self.ownPrefix)
+                && !others.contains(where: name.hasPrefix)
+        }.sorted()
+        let settings: [String: [String: String]] = try await asker.configurations(of: names)
+        return names.filter { name in Self.created.allSatisfy { settings[name]?[$0.key] == $0.value } }.map {
+            TopicDescription(
+                name: String($0.dropFirst(prefix.count)), configuration: TopicConfiguration(partitions: counts[$0] ?? 0)
+            )
+        }
+    }
+
+    package func outsideName(of topic: String) -> String? { prefix + topic }
+
+    /// Brokers do not tell clients. So it takes all records to be as large as the first ones.
+    package func bytes(of topic: TopicDescription) async throws(LogError) -> Int64 {
+        let all = try await bounds((0..<topic.configuration.partitions).map { TopicPartition(topic.name, $0) })
+        let offsets: Int64 = all.values.reduce(0) { $0 + $1.end - $1.earliest }
+        guard let largest = all.max(by: { $0.value.end - $0.value.earliest < $1.value.end - $1.value.earliest }),
+            offsets > 0
+        else { return 0 }
+        let first: [RecordBatch] = try await read(largest.key, from: largest.value.earliest, bytesMax: 256 << 10)
+        let bytes: Int = first.reduce(0) { $0 + $1.records.bytes.count }
+        return Int64(Double(offsets) * Double(bytes) / Double(max(1, (first.last?.end ?? 0) - largest.value.earliest)))
+    }
+
+    /// It is empty if the brokers or librdkafka know no ids of topics.
+    package func identity(ofTopic name: String) async throws(LogError) -> String? {
+        try await asker.state(of: prefix + name).map { $0.id ?? "" }
+    }
+
+    package func deleteTopic(_ name: String, identity: String) async throws(LogError) {
+        guard try await self.identity(ofTopic: name) == identity else { return }
+        if !name.hasPrefix(Self.ownPrefix) { try await forgetKeys(of: name) }
+        do throws(LogError) {
+            try await deleteTopic(name)
+        } catch {
+            // Another node may have been quicker.
+            if try await self.identity(ofTopic: name) == identity { throw error }
+        }
+    }
+
+    package func reclaimSpace() -> Bool { true }
+}

@@ -1,0 +1,31 @@
+internal import ArgumentParser
+internal import Log
+
+extension LogCommand {
+    struct Compact: AsyncParsableCommand {
+        static let configuration: CommandConfiguration = CommandConfiguration(
+            abstract: "Writes an embedded log anew, so that its file is as small as its records.",
+            discussion: """
+                Stop all nodes first: appends fail while it runs. The disk needs room for two more copies of the
+                records. A log needs this only once, and only if DROP TOPIC says so.
+
+                Example:
+                  dataprism log compact --log embedded:data/log
+                """)
+
+        @OptionGroup var place: Place
+
+        func run() async throws {
+            let directory: String = try place.directory()
+            let log: any StoredLog = try await place.open()
+            do throws(LogError) {
+                try await (log as? EmbeddedLog)?.compact()
+            } catch {
+                await log.close()
+                throw CommandFailure("\(error)")
+            }
+            await log.close()
+            if place.json { print(json: ["compacted": JSON(directory)]) } else { print("compacted \(directory)") }
+        }
+    }
+}
