@@ -12,6 +12,10 @@ enum {
     DATAPRISM_OPTION_SECRET = 2,
     /// CREATE CONNECTION can keep it.
     DATAPRISM_OPTION_OF_CONNECTION = 4,
+    /// It names files of the node. A statement with it needs USAGE ON FILES.
+    DATAPRISM_OPTION_PATH = 8,
+    /// It names a server. A statement with it needs USAGE ON ADDRESSES, also with a connection.
+    DATAPRISM_OPTION_ADDRESS = 16,
 };
 
 /// An option of WITH (…).

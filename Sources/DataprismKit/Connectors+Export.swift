@@ -27,9 +27,11 @@ private struct ConnectorItem: PluginItem, Sendable {
             let flags: Int =
                 (option.isRequired ? DATAPRISM_OPTION_REQUIRED : 0) | (option.isSecret ? DATAPRISM_OPTION_SECRET : 0)
                 | (option.isOfConnection ? DATAPRISM_OPTION_OF_CONNECTION : 0)
+            let names: Int =
+                (option.isPath ? DATAPRISM_OPTION_PATH : 0) | (option.isAddress ? DATAPRISM_OPTION_ADDRESS : 0)
             return DataprismOption(
                 name: forever(option.name), help: forever(option.help), standard: option.standard.map(forever),
-                flags: Int32(flags))
+                flags: Int32(flags | names))
         }
         var methods: DataprismConnector = DataprismConnector()
         (methods.option_count, methods.options) = (Int32(options.count), forever(options))

@@ -110,6 +110,7 @@ public struct ConnectorOption: Sendable {
     let help: String
     let standard: String?
     let (isRequired, isSecret, isOfConnection): (Bool, Bool, Bool)
+    let (isPath, isAddress): (Bool, Bool)
 
     /// - Parameters:
     ///   - name: Lower-case letters, digits and underscores.
@@ -118,10 +119,13 @@ public struct ConnectorOption: Sendable {
     ///   - isRequired: Whether a statement without it is refused.
     ///   - isSecret: Statements then say where the value is, as `file:PATH` or `env:NAME`. The connector gets the value.
     ///   - isOfConnection: Whether `CREATE CONNECTION` can keep it, as for an address.
+    ///   - isPath: Whether it names files of the node. A statement with it needs `USAGE ON FILES`.
+    ///   - isAddress: Whether it names a server. A statement with it needs `USAGE ON ADDRESSES`, also with a connection.
     public init(
         _ name: String, _ help: String, default standard: String? = nil, isRequired: Bool = false,
-        isSecret: Bool = false, isOfConnection: Bool = false
+        isSecret: Bool = false, isOfConnection: Bool = false, isPath: Bool = false, isAddress: Bool = false
     ) {
+        (self.isPath, self.isAddress) = (isPath, isAddress)
         (self.name, self.help, self.standard) = (name, help, standard)
         (self.isRequired, self.isSecret, self.isOfConnection) = (isRequired, isSecret, isOfConnection)
     }

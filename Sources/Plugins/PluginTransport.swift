@@ -38,8 +38,14 @@ struct PluginTransport: ConnectorMaker, @unchecked Sendable {
             let flags: Int = Int(own.flags)
             let isSecret: Bool = flags & DATAPRISM_OPTION_SECRET != 0
             let example: String = "\(name) = '\(isSecret ? "file:PATH" : "…")'"
+            let isPath: Bool = flags & DATAPRISM_OPTION_PATH != 0
+            let isAddress: Bool = flags & DATAPRISM_OPTION_ADDRESS != 0
+            guard [isSecret, isPath, isAddress].count(where: { $0 }) <= 1 else {
+                throw PluginFailure("its option \"\(name)\" can be only one of a secret, a path and an address")
+            }
             let option: ConnectorOption = ConnectorOption(
-                name, isSecret ? .secret : .text, own.help.map { String(cString: $0) } ?? "",
+                name, isSecret ? .secret : isPath ? .path : isAddress ? .address : .text,
+                own.help.map { String(cString: $0) } ?? "",
                 standard: own.standard.map { String(cString: $0) },
                 example: flags & DATAPRISM_OPTION_REQUIRED != 0 ? example : nil)
             options.append((option, flags & DATAPRISM_OPTION_OF_CONNECTION != 0))

@@ -26,9 +26,10 @@ package final class Subscription: Sendable {
     /// The caller must be allowed to read the view.
     package init(to view: Relation, _ options: Options, for caller: Caller) async throws(SessionError) {
         (self.view, self.caller) = (view, caller)
+        let rights: Rights? = try await caller.rights()
         do throws(CoordinationError) {
             subscriber = try await caller.coordinator.subscribe(
-                to: view, from: options.start, budget: options.budget, timeout: options.timeout)
+                to: view, from: options.start, budget: options.budget, timeout: options.timeout, rights: rights)
         } catch {
             var error: SessionError = SessionError(ofThePast: error)
             if [.snapshotTooOld, .invalidParameterValue].contains(error.code) {

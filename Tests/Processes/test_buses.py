@@ -313,7 +313,7 @@ def test_tls(bare, folder):
     bare.start()
     for broker in [*brokers, rabbit]:
         broker.start()
-        for name, path, result in (("good", trusted, "ok"), ("bad", other, "failed"), ("misnamed", trusted, "ok" if broker is brokers[2] else "failed")):
+        for name, path, result in (("good", trusted, "ok"), ("bad", other, "failed"), ("misnamed", trusted, "failed")):
             options = broker.options.replace("127.0.0.1", "localhost") if name == "misnamed" else broker.options
             bare.sql(f"CREATE CONNECTION {name}_{broker.connector} WITH ({options}, tls = 'true', ssl_ca_pem = 'file:{path}')")
             until(f"{result} for {broker.connector}",

@@ -226,7 +226,7 @@ def test_rights_hold_for_both_versions_and_a_large_view_is_compared_in_parts(bar
     ada.sql(f"APPLY RELEASE $${text('>= 0')}$$; INSERT INTO orders SELECT generate_series(0, 3999); GRANT SELECT ON v TO bob")
     assert bob.status(f"STAGE RELEASE $${text('> 0')}$$") == 403
     ada.sql(f"STAGE RELEASE $${text('% 1000 > 0')}$$")
-    assert [bob.status(text) for text in ("SELECT count(*) FROM staged.v", "DIFF RELEASE", "SWITCH RELEASE", "DISCARD RELEASE")] == [200, 403, 403, 403]
+    assert [bob.status(text) for text in ("SELECT count(*) FROM staged.v", "DIFF RELEASE", "SWITCH RELEASE", "DISCARD RELEASE")] == [403] * 4
     assert bob.sql("SHOW RELEASES") == []
     admin.sql("ALTER ROLE ada SET (memory = '1MB')")
     assert ada.status("SELECT count(*) FROM (SELECT DISTINCT * FROM v) AS a") != 200

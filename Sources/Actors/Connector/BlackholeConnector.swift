@@ -5,7 +5,7 @@ package struct BlackholeConnector: ConnectorKind {
     static let name = "blackhole"
 
     package let description = ConnectorDescription(
-        name: Self.name, sink: .init(help: "Counts rows and forgets them.", hasFormat: false))
+        name: Self.name, connects: false, sink: .init(help: "Counts rows and forgets them.", hasFormat: false))
 
     package init() {}
 }

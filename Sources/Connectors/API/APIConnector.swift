@@ -56,11 +56,11 @@ struct APIConnector: ConnectorKind {
             ], columnOptions: ["parameter_column"], rules: ReadingRules.messages, complete: complete, check: check,
             notice: { $0.options["mode"] == "events" ? "events without an id may be missed or come twice" : nil }),
         connection: [
-            ConnectorOption("base_url", .text, "What stands before `url`. Secrets then go only to this server."),
+            ConnectorOption("base_url", .address, "What stands before `url`. Secrets then go only to this server."),
             ConnectorOption("token", .secret, "Where the bearer token is."),
             ConnectorOption("user", .text, "The user of a basic log-in."),
             ConnectorOption("password", .secret, "Where the password is."),
-            ConnectorOption("oauth_url", .text, "Where OAuth tokens are given for client credentials."),
+            ConnectorOption("oauth_url", .address, "Where OAuth tokens are given for client credentials."),
             ConnectorOption("oauth_client_id", .text, "The client's id."),
             ConnectorOption("oauth_client_secret", .secret, "Where the client's secret is."),
             ConnectorOption("oauth_scope", .text, "The scopes to ask for."),

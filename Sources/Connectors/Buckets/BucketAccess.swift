@@ -13,8 +13,8 @@ struct BucketAccess: Sendable {
     private let reach: Reach
 
     static let options: [ConnectorOption] = [
-        ConnectorOption("endpoint", .text, "The server's URL, unless it is Amazon's."),
-        ConnectorOption("region", .text, "The bucket's region.", standard: "us-east-1"),
+        ConnectorOption("endpoint", .address, "The server's URL, unless it is Amazon's."),
+        ConnectorOption("region", .address, "The bucket's region.", standard: "us-east-1"),
         ConnectorOption(
             "access_key_id", .text, "The key's id. Without it, see [whose key](buckets.md#sources-and-sinks)."),
         ConnectorOption("secret_access_key", .secret, "Where the key's secret is."),

@@ -12,7 +12,7 @@ struct BucketConnector: ConnectorKind {
             help: "Reads each object of a bucket once, also those that come later.",
             options: [
                 ConnectorOption(
-                    "path", .text, "A folder with all that is below it, or a pattern with `*` and `?`.",
+                    "path", .address, "A folder with all that is below it, or a pattern with `*` and `?`.",
                     example: "path = 's3://logs/2026/*.parquet'"),
                 ConnectorOption(
                     "interval", .interval(orNone: false), "How often it looks for new objects.", standard: "10 seconds"),
@@ -26,7 +26,7 @@ struct BucketConnector: ConnectorKind {
         sink: .init(
             help: "Writes changes to objects, exactly once, in folders by time.",
             options: [
-                ConnectorOption("path", .text, "The folder.", example: "path = 's3://reports/revenue'"),
+                ConnectorOption("path", .address, "The folder.", example: "path = 's3://reports/revenue'"),
                 ConnectorOption(
                     "partition_by", .oneOf(BucketSink.Period.allCases.map(\.rawValue)),
                     "The folders, such as `date=2026-01-31/hour=09`, in UTC.", standard: "day"),

@@ -18,7 +18,7 @@ struct BrokerAccess: Sendable {
 
     static func options(port: Int, tlsPort: Int) -> [ConnectorOption] {
         [
-            ConnectorOption("host", .text, "The server's name or address.", example: "host = 'localhost'"),
+            ConnectorOption("host", .address, "The server's name or address.", example: "host = 'localhost'"),
             ConnectorOption(
                 "port", .integer(1...65_535),
                 "The server's port. By default \(port)" + (port == tlsPort ? "." : ", or \(tlsPort) with TLS.")),

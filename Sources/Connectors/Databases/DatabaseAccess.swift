@@ -16,7 +16,7 @@ struct DatabaseAccess: Sendable {
 
     static func options(port: Int) -> [ConnectorOption] {
         [
-            ConnectorOption("host", .text, "The server's name or address.", example: "host = 'db'"),
+            ConnectorOption("host", .address, "The server's name or address.", example: "host = 'db'"),
             ConnectorOption("port", .integer(1...65_535), "Its port.", standard: "\(port)"),
             ConnectorOption("database", .text, "The database.", example: "database = 'shop'"),
             ConnectorOption("user", .text, "The user to log in as.", example: "user = 'cdc'"),

@@ -16,7 +16,7 @@ struct FileConnector: TopicOpener {
         help: "Reads files, compressed or not.",
         options: [
             ConnectorOption(
-                "path", .text, "A file. `*` and `?` in its last part match several files.",
+                "path", .path, "A file. `*` and `?` in its last part match several files.",
                 example: "path = '/data/events.ndjson'; a pattern such as /data/*.ndjson matches several files."),
             ConnectorOption("follow", .boolean, "Whether to keep reading as files grow.", standard: "false"),
             // Tables with the first reading rules have this option, too.
@@ -31,12 +31,12 @@ struct FileConnector: TopicOpener {
     }
 
     let description = ConnectorDescription(
-        name: "file", source: Self.tables,
+        name: "file", connects: false, source: Self.tables,
         sink: .init(
             help: "Writes changes to files, exactly once. A file gets its name when it is complete.",
             options: [
                 ConnectorOption(
-                    "path", .text, "The folder. All nodes must see the same one.", example: "path = '/data/revenue'"),
+                    "path", .path, "The folder. All nodes must see the same one.", example: "path = '/data/revenue'"),
                 .interval("10 seconds"), .sinkTasks,
             ]))
 

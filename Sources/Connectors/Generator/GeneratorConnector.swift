@@ -34,7 +34,7 @@ struct GeneratorConnector: ConnectorKind {
         },
         complete: complete)
 
-    let description = ConnectorDescription(name: "generator", source: Self.tables)
+    let description = ConnectorDescription(name: "generator", connects: false, source: Self.tables)
 
     @Sendable private static func complete(_ options: inout [String: String], _ table: String) throws(OptionProblem) {
         if options["entity"] == nil {

@@ -9,7 +9,7 @@ struct HTTPConnector: ConnectorKind {
     init(poster: any Poster, secrets: Secrets) { (self.poster, self.secrets) = (poster, secrets) }
 
     let description = ConnectorDescription(
-        name: "http",
+        name: "http", connects: false,
         source: .init(
             help: "Clients push records (`POST /topics/{topic}/records`) or `INSERT` rows.", options: Webhook.options,
             isPushed: true, complete: Webhook.complete),
@@ -18,7 +18,7 @@ struct HTTPConnector: ConnectorKind {
                 "Posts changes to a server, at least once. A repeated request has the same `Idempotency-Key`.",
             options: [
                 ConnectorOption(
-                    "url", .text, "The address to post to.", example: "url = 'https://example.com/orders'"),
+                    "url", .address, "The address to post to.", example: "url = 'https://example.com/orders'"),
                 ConnectorOption(
                     "headers", .secret, "Where more headers for each request are. Each is a line `Name: value`."),
                 .interval("1 second"),

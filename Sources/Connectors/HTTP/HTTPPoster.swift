@@ -3,6 +3,7 @@ internal import AsyncHTTPClient
 internal import Foundation
 internal import NIOCore
 internal import NIOHTTP1
+internal import NIOSSL
 
 /// Posts what sinks send to servers, where the node's settings allow it.
 package struct HTTPPoster: Poster {
@@ -153,9 +154,13 @@ actor PostClients {
         // Elsewhere is not where the sink was told to post.
         var configuration = HTTPClient.Configuration(
             redirectConfiguration: .disallow, timeout: .init(connect: .seconds(5)))
-        configuration.connectionPool.retryConnectionEstablishment = false
         if let address, address != host { configuration.dnsOverride = [host: address] }
-        let client = HTTPClient(eventLoopGroupProvider: .singleton, configuration: configuration)
+        if let path: String = ProcessInfo.processInfo.environment["SSL_CERT_FILE"], access(path, R_OK) == 0 {
+            var tls: TLSConfiguration = .makeClientConfiguration()
+            tls.additionalTrustRoots = [.file(path)]
+            configuration.tlsConfiguration = tls
+        }
+        let client: HTTPClient = .make(for: host, configuration)
         clients.append((host, address, client))
         if clients.count > Self.clientsMax {
             let oldest = clients.removeFirst().client

@@ -12,7 +12,7 @@ struct KafkaAccess: Sendable {
     var isLimited: Bool
 
     static let brokers = ConnectorOption(
-        "brokers", .text, "The brokers of the Kafka cluster, separated by commas.",
+        "brokers", .address, "The brokers of the Kafka cluster, separated by commas.",
         example: "brokers = 'localhost:9092'")
 
     /// Properties of librdkafka, with `_` for each dot. Others run commands, load libraries, or tell whether a file exists

@@ -38,7 +38,11 @@ final class RedisLink: Sendable {
                 channel.eventLoop.makeCompletedFuture {
                     if let tls {
                         try channel.pipeline.syncOperations.addHandler(
-                            NIOSSLClientHandler(context: tls, serverHostname: isAddress ? nil : access.host))
+                            NIOSSLClientHandler._makeSSLClientHandler(
+                                context: tls, serverHostname: isAddress ? nil : access.host
+                            ) {
+                                ServerIdentity.check($1, isFor: access.host)
+                            })
                     }
                     try channel.pipeline.syncOperations.addHandler(Answers())
                 }

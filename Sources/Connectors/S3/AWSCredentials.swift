@@ -178,7 +178,8 @@ actor AWSCredentials {
         request.body = body.map { .bytes(ByteBuffer(string: $0)) }
         let problem: String
         do {
-            let response = try await (route ?? self.route.direct).client.execute(request, timeout: Self.requestLimit)
+            let response = try await (route ?? self.route.direct).client(for: url).execute(
+                request, timeout: Self.requestLimit)
             let text = String(buffer: try await response.body.collect(upTo: 1 << 20))
             if response.status == .ok { return text }
             let code = XMLTree.root(of: text.utf8)?.child("Error")?["Code"] ?? response.status.reasonPhrase

@@ -170,7 +170,8 @@ package struct S3Bucket: SnapshotBucket {
                 (request.method, request.headers) = (method, HTTPHeaders(signed.headers))
                 if let range { request.headers.add(name: "range", value: range) }
                 if body.readableBytes > 0 { request.body = .bytes(body) }
-                let response = try await (client ?? location.route.client).execute(request, timeout: Self.requestLimit)
+                let response = try await (client ?? location.route.client(for: location.server)).execute(
+                    request, timeout: Self.requestLimit)
                 let answer = Answer(
                     headers: response.headers, body: try await response.body.collect(upTo: Self.partBytes))
                 let status = response.status.code

@@ -13,7 +13,7 @@ struct S3Route: Hashable, Sendable {
     private let moreAuthorities: String?
 
     /// A client must not end before the process does.
-    private static let clients = Mutex<[S3Route: HTTPClient]>([:])
+    private static let clients = Mutex<[S3Route: HostClients]>([:])
 
     /// - Parameter usesTLS: whether the files of authorities must be readable now.
     init(_ variables: [String: String], bundle: String?, usesTLS: Bool) throws(ConnectorError) {
@@ -46,19 +46,18 @@ struct S3Route: Hashable, Sendable {
         return route
     }
 
-    var client: HTTPClient {
-        Self.clients.withLock { clients in
+    func client(for url: String) -> HTTPClient {
+        Self.clients.withLock { clients -> HostClients in
             if let client = clients[self] { return client }
             var tls = TLSConfiguration.makeClientConfiguration()
             if let onlyAuthorities { tls.trustRoots = .file(onlyAuthorities) }
             if let moreAuthorities { tls.additionalTrustRoots = [.file(moreAuthorities)] }
-            var configuration = HTTPClient.Configuration(
+            let configuration = HTTPClient.Configuration(
                 tlsConfiguration: tls, redirectConfiguration: .disallow,
                 timeout: .init(connect: .seconds(5), read: .seconds(30)), proxy: proxy)
-            configuration.connectionPool.retryConnectionEstablishment = false
-            let client = HTTPClient(eventLoopGroupProvider: .singleton, configuration: configuration)
+            let client: HostClients = HostClients(configuration)
             clients[self] = client
             return client
-        }
+        }.client(for: url)
     }
 }

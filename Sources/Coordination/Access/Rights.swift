@@ -8,6 +8,8 @@ package enum Demand: Hashable, Sendable {
     case right(Right)
     /// To use the secret that is there.
     case secret(String)
+    /// To use the text of one file, as `file:PATH`.
+    case file(String)
     /// To find the relation in lists and hints.
     case see(RelationID)
     case read(RelationID)
@@ -20,6 +22,8 @@ package enum Demand: Hashable, Sendable {
     case anyChange(RelationID)
     /// To change or drop the relation, and to grant rights on it.
     case own(RelationID)
+    /// The same for a sink of a release that does not exist now, and would have this owner.
+    case ownAs(String?)
     /// To put a relation into the schema with this name.
     case create(schema: String)
     /// To change or drop the schema, and to grant rights on it.
@@ -124,10 +128,24 @@ package struct Rights: Sendable {
 
     private func holds(_ grant: Grant, _ roles: Set<String>) -> Bool { policy.holds(grant, roles) }
 
-    private func owns(_ id: RelationID, _ holder: Holder, _ catalog: Catalog) -> Bool {
-        let owner: String = catalog[id]?.owner ?? Access.admin
+    private func owns(as owner: String?, _ holder: Holder) -> Bool {
+        let owner: String = owner ?? Access.admin
         return holder.roles.contains(owner) || holder.roles.contains(Access.admin)
             || holder.isScope && holder.canOwn && roles.contains(owner)
+    }
+
+    /// All versions of a relation belong to the owner of the one that serves.
+    private func owns(_ id: RelationID, _ holder: Holder, _ catalog: Catalog) -> Bool {
+        owns(as: catalog[catalog.serving(for: id)]?.owner, holder)
+    }
+
+    /// Whether the version only follows others that the holder owns. Its statement is then the one that serves.
+    private func leads(_ id: RelationID, _ holder: Holder, _ catalog: Catalog) -> Bool {
+        let release: Release? = catalog.releases.all.last { release in
+            release.isKept
+                && release.members.contains { $0.change == .follows && [$0.old?.id, $0.new?.id].contains(id) }
+        }
+        return release?.ownership(in: catalog).allSatisfy { lack($0, of: holder, catalog) == nil } == true
     }
 
     /// What the holder would need. nil if it has that.
@@ -137,17 +155,31 @@ package struct Rights: Sendable {
             return [.monitor, .operate, .admin].contains(grant.right)
                 ? "the role \(grant.text(catalog))" : grant.text(catalog)
         }
-        func need(_ right: Right, on given: RelationID) -> String? {
-            // A version that stands by has the same records, so a GRANT or a REVOKE must hold for it too.
-            let id: RelationID = catalog[given]?.standby?.serving.flatMap { catalog[$0]?.id } ?? given
+        /// For the records of a topic, which all versions of its tables share.
+        func need(_ right: Right, onServing given: RelationID) -> String? {
+            let id: RelationID = catalog.serving(for: given)
             return owns(id, holder, catalog) ? nil : need(Grant(right, on: id.rawValue))
+        }
+        func need(_ right: Right, on id: RelationID) -> String? {
+            if catalog[id]?.standby != nil, !owns(id, holder, catalog), !leads(id, holder, catalog) {
+                return "the ownership of \(catalog.name(of: id)), which is a version that does not serve"
+            }
+            if let lack: String = need(right, onServing: id) { return lack }
+            // A transaction may go on with a version that no longer serves. A REVOKE must hold for it too.
+            let heir: RelationID = policy.catalog.serving(for: id)
+            guard heir != id, catalog[id]?.standby == nil,
+                !owns(heir, holder, policy.catalog), !holds(Grant(right, on: heir.rawValue), holder.roles)
+            else { return nil }
+            return Grant(right, on: id.rawValue).text(catalog)
         }
         switch demand {
         case .logIn: return nil
         case .right(let right): return need(Grant(right))
         case .secret(let place): return need(Grant(.secrets, on: place))
+        case .file(let place):
+            return need(Grant(.files)) == nil ? nil : need(Grant(.secrets, on: place)).map { "USAGE ON FILES or \($0)" }
         // A function reads with the rights of its caller, so everybody may call it.
-        case .see(let id) where catalog[id]?.function != nil, .read(let id) where catalog[id]?.function != nil:
+        case .see(let id) where catalog.servesFunction(id), .read(let id) where catalog.servesFunction(id):
             return nil
         case .see(let id):
             let isSeen: Bool =
@@ -158,7 +190,7 @@ package struct Rights: Sendable {
             // Those of a view show values of its inputs, which the view may be there to hide.
             if let lack: String = need(.select, on: id) { return lack }
             let inputs: [RelationID] = policy.sources(ofDeadLettersOf: id, catalog)
-            return inputs.allSatisfy { need(.select, on: $0) == nil }
+            return inputs.allSatisfy { need(.select, onServing: $0) == nil }
                 ? nil : "SELECT on all that the dead letters of \(catalog.name(of: id)) come from"
         case .change(let id, let right): return need(right, on: id)
         case .anyChange(let id):
@@ -176,11 +208,12 @@ package struct Rights: Sendable {
                 // A record with a key replaces the row that has it.
                 let rights: [Right] = table.primaryKey.isEmpty ? [.insert] : [.insert, .update]
                 for right in rights + (deletes ? [.delete] : []) {
-                    if let lack: String = need(right, on: table.id) { return lack }
+                    if let lack: String = need(right, onServing: table.id) { return lack }
                 }
             }
             return nil
         case .own(let id): return owns(id, holder, catalog) ? nil : "the ownership of \(catalog.name(of: id))"
+        case .ownAs(let owner): return owns(as: owner, holder) ? nil : "the role \(owner ?? Access.admin)"
         case .create(let name):
             let namespace: Namespace? = catalog.namespaces[name]
             if holder.roles.contains(namespace?.owner ?? Access.admin) { return nil }
@@ -219,6 +252,28 @@ package struct Rights: Sendable {
     }
 }
 
+extension Catalog {
+    /// The version that serves in the place of this one. If there is none, this one.
+    package func serving(for id: RelationID) -> RelationID { self[id]?.standby?.serving.flatMap { self[$0]?.id } ?? id }
+
+    fileprivate func servesFunction(_ id: RelationID) -> Bool { self[id]?.function != nil && self[id]?.standby == nil }
+}
+
+extension Release {
+    /// To own all that it changes, as things are now. What others have built on that follows, as with CASCADE.
+    package func ownership(in catalog: Catalog) -> [Demand] {
+        members.filter { $0.change != .follows }.map { member in
+            let (serving, other): (Version?, Version?) =
+                state == .switched ? (member.new, member.old) : (member.old, member.new)
+            // Only a sink that serves is known by its name. Anybody may have taken another name meanwhile.
+            let sink: Relation? = serving.flatMap { $0.id == nil ? catalog[named: $0.name] : nil }
+            let found: Relation? = sink ?? [serving, other].compactMap { $0?.id.flatMap { catalog[$0] } }.first
+            if let found, sink == nil || found.kind == .sink { return .own(found.id) }
+            return .ownAs((serving ?? other)?.owner)
+        }
+    }
+}
+
 extension Policy {
     fileprivate func holds(_ grant: Grant, _ roles: Set<String>) -> Bool {
         roles.contains { name in
@@ -231,7 +286,8 @@ extension Policy {
     /// Whether a role has a right on a relation, in any way.
     package func has(_ role: String, _ right: Right, on id: RelationID) -> Bool {
         let roles: Set<String> = access.closure(of: [role, Access.everybody])
-        return roles.contains(catalog[id]?.owner ?? Access.admin) || holds(Grant(right, on: id.rawValue), roles)
+        if roles.contains(catalog[catalog.serving(for: id)]?.owner ?? Access.admin) { return true }
+        return catalog[id]?.standby == nil ? holds(Grant(right, on: id.rawValue), roles) : roles.contains(Access.admin)
     }
 
     /// A view reads with its owner's rights. This is the owner of the relation, or of a view below it, who has lost one.
@@ -245,8 +301,9 @@ extension Policy {
             let roles: Set<String> = access.closure(of: [owner, Access.everybody])
             if holds(Grant(.select), roles) { continue }
             for input in catalog.inputs(of: view) {
-                let isOwn: Bool = catalog[input]?.owner.map(roles.contains) == true
-                guard isOwn || holds(Grant(.select, on: input.rawValue), roles) else { return owner }
+                let serving: RelationID = catalog.serving(for: input)
+                let isOwn: Bool = catalog[serving]?.owner.map(roles.contains) == true
+                guard isOwn || holds(Grant(.select, on: serving.rawValue), roles) else { return owner }
                 open.append(input)
             }
         }

@@ -27,10 +27,12 @@ extension Coordinator {
     /// Close the subscriber when its client has gone.
     ///
     /// - Throws: as a read of the view; `refused` if the token is too old; `conflict` if it is none of this view.
-    package func subscribe(to view: Relation, from start: SubscriptionStart, budget: Int, timeout: Duration)
+    package func subscribe(
+        to view: Relation, from start: SubscriptionStart, budget: Int, timeout: Duration, rights: Rights?
+    )
         async throws(CoordinationError) -> Subscriber
     {
-        try await subscriptions.subscribe(to: view, from: start, budget: budget, timeout: timeout)
+        try await subscriptions.subscribe(to: view, from: start, budget: budget, timeout: timeout, rights)
     }
 }
 
@@ -133,7 +135,7 @@ extension Coordinator {
 
     // MARK: Beginning
 
-    func subscribe(to named: Relation, from start: SubscriptionStart, budget: Int, timeout: Duration)
+    func subscribe(to named: Relation, from start: SubscriptionStart, budget: Int, timeout: Duration, _ rights: Rights?)
         async throws(CoordinationError) -> Subscriber
     {
         // A release may have given its name to another version since the client's statement was bound.
@@ -154,6 +156,11 @@ extension Coordinator {
             guard since != nil else {
                 throw CoordinationError(.conflict, "\"\(token.prefix(60))\" is not a token of \"\(feed.name)\"")
             }
+        }
+        // The difference to another version would show that one's rows.
+        if let other: RelationID = since?.view.id, other != view.id, rights?.allows(.own(view.id)) == false {
+            throw CoordinationError(
+                .refused, "the token is of another version of \"\(feed.name)\", which is its owner's")
         }
         // Another version may have read topics that this one does not.
         let wanted: Frontier = since.map { feed.tokens.lineage.part(of: $0.moment).frontier } ?? Frontier()

@@ -18,11 +18,10 @@ actor OpenIDKeys {
     private static let answerBytesMax: Int = 1 << 20
     private static let keysMax: Int = 100
 
-    private static let http: HTTPClient = {
+    private static let http: HostClients = {
         var configuration: HTTPClient.Configuration = HTTPClient.Configuration(redirectConfiguration: .disallow)
-        configuration.connectionPool.retryConnectionEstablishment = false
         configuration.tlsConfiguration = .ofClients
-        return HTTPClient(eventLoopGroupProvider: .singleton, configuration: configuration)
+        return HostClients(configuration)
     }()
 
     private let issuer: String
@@ -107,6 +106,7 @@ actor OpenIDKeys {
     private static func get(_ url: String, _ deadline: NIODeadline) async throws -> HTTPClient.Response {
         let request: HTTPClient.Request = try HTTPClient.Request(url: url, headers: ["Accept": "application/json"])
         let collected: ResponseAccumulator = ResponseAccumulator(request: request, maxBodySize: answerBytesMax)
-        return try await http.execute(request: request, delegate: collected, deadline: deadline).futureResult.get()
+        return try await http.client(for: url).execute(request: request, delegate: collected, deadline: deadline)
+            .futureResult.get()
     }
 }

@@ -20,12 +20,8 @@ struct NodeClient: Sendable {
 
     /// Tries to connect only once, so that a user knows at once when no node is there. It follows no redirect, which could
     /// lead a secret to another place.
-    private static let http: HTTPClient = {
-        var configuration = HTTPClient.Configuration(
-            redirectConfiguration: .disallow, timeout: .init(connect: .seconds(15)))
-        configuration.connectionPool.retryConnectionEstablishment = false
-        return HTTPClient(eventLoopGroupProvider: .singleton, configuration: configuration)
-    }()
+    private static let http: HostClients = HostClients(
+        HTTPClient.Configuration(redirectConfiguration: .disallow, timeout: .init(connect: .seconds(15))))
 
     struct Answer: Sendable {
         var status: Int
@@ -88,7 +84,7 @@ struct NodeClient: Sendable {
         request.tlsConfiguration = tls
         if let authorization { request.headers.add(name: "Authorization", value: authorization) }
         do {
-            let response: HTTPClientResponse = try await Self.http.execute(request, timeout: timeout)
+            let response: HTTPClientResponse = try await Self.http.client(for: url).execute(request, timeout: timeout)
             if response.status == .unauthorized { throw refusal(try await Answer(response).body) }
             if response.status.code / 100 == 3, let place: String = response.headers.first(name: "location") {
                 throw CommandFailure("\(url) points to \(TableText.printable(place)); give the node's own address")
@@ -133,12 +129,15 @@ struct NodeClient: Sendable {
 
     /// What has gone wrong with TLS, and what to do. nil for other errors.
     private static func tlsReason(_ error: any Error) -> String? {
-        guard error is NIOSSLError || error is NIOSSLExtraError || error is BoringSSLError else { return nil }
+        let isMismatch: Bool = error is ServerIdentity.Mismatch
+        guard isMismatch || error is NIOSSLError || error is NIOSSLExtraError || error is BoringSSLError else {
+            return nil
+        }
         if case .uncleanShutdown? = error as? NIOSSLError { return nil }
         let text: String = "\(error)"
         func has(_ names: String...) -> Bool { names.contains { text.contains($0) } }
         if has("WRONG_VERSION_NUMBER") { return "the node serves plain HTTP, so write http:// instead of https://" }
-        if has("failedToValidateHostname") {
+        if isMismatch || has("failedToValidateHostname") {
             return
                 "its certificate is for other hosts; use one of their names, or add this one with dataprism init --alias"
         }

@@ -8,8 +8,14 @@ package struct ConnectorDescription: Sendable {
     /// The options that `CREATE CONNECTION` keeps: the address, TLS, and how to log in. The registry adds them to those
     /// of the source and the sink.
     package var connection: [ConnectorOption]
+    /// Whether it reaches servers even if no option names one. That is the default, so none is open by accident.
+    package var connects: Bool
 
-    package init(name: String, source: Source? = nil, sink: Sink? = nil, connection: [ConnectorOption] = []) {
+    package init(
+        name: String, connects: Bool = true, source: Source? = nil, sink: Sink? = nil,
+        connection: [ConnectorOption] = []
+    ) {
+        self.connects = connects
         self.connection = connection
         self.name = name
         self.source = source

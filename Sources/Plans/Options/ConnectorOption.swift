@@ -132,7 +132,14 @@ package struct ConnectorOption: Sendable {
 
 /// The possible values of an option.
 package enum OptionType: Sendable {
+    /// A text that names no file, no secret and no server. Those have types of their own, which need rights.
     case text
+    /// A server that the node connects to.
+    case address
+    /// Files or a folder of the node.
+    case path
+    /// A text, or `file:PATH` for that of a file.
+    case textOrFile
     case oneOf([String])
     case integer(ClosedRange<Int64>)
     case number(ClosedRange<Double>)
@@ -150,7 +157,7 @@ package enum OptionType: Sendable {
     /// What the value must be, if it is not valid. For example: `one of json, csv`.
     package func refusal(of value: String) -> String? {
         switch self {
-        case .text: value.isEmpty ? "a name" : nil
+        case .text, .address, .path, .textOrFile: value.isEmpty ? "a name" : nil
         case .oneOf(let allowed): allowed.contains(value) ? nil : "one of \(allowed.joined(separator: ", "))"
         case .integer(let range):
             if let number = Int64(value), range.contains(number) {

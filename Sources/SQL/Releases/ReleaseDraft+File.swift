@@ -32,15 +32,22 @@ extension ReleaseDraft {
 
     /// The catalog with those of its schemas and connections that can be created.
     package func withPrelude(_ given: Catalog, _ connectors: [ConnectorDescription]) -> Catalog {
+        prelude(given, connectors).reduce(into: given) { $0.apply($1) }
+    }
+
+    /// What creates them.
+    package func prelude(_ given: Catalog, _ connectors: [ConnectorDescription]) -> [CatalogOperation] {
         var catalog: Catalog = given
+        var all: [CatalogOperation] = []
         for statement in schemas {
             guard
                 case .success(.change(let operations, _)) = Result(catching: { try statement.bind(catalog, connectors) }
                 )
             else { continue }
             for operation in operations { catalog.apply(operation) }
+            all += operations
         }
-        return catalog
+        return all
     }
 
     /// Two drafts that say the same have the same one.

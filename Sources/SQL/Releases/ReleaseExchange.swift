@@ -1,8 +1,10 @@
 package import Dataflow
 
 /// The change that lets one version of a release serve in the place of the other: a switch, or a rollback.
-package struct ReleaseExchange {
+package struct ReleaseExchange: Sendable {
     package private(set) var operations: [CatalogOperation] = []
+    /// Those of them that are the comments and indexes of its file.
+    package private(set) var additions: [CatalogOperation] = []
     private var release: Release
     /// With the operations so far.
     private var catalog: Catalog
@@ -76,7 +78,9 @@ package struct ReleaseExchange {
         }
         if !unborn.isEmpty { add([.drop(DropBinder.withDependents(unborn, catalog))]) }
         for text in toNew ? release.additions : [] {
-            add(try catalog.additions(of: ReleaseDraft.Statement(text), connectors))
+            let found: [CatalogOperation] = try catalog.additions(of: ReleaseDraft.Statement(text), connectors)
+            add(found)
+            additions += found
         }
         if let reader: Relation = catalog.readerWithOtherExclusions {
             throw SQLError(

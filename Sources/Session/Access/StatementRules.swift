@@ -56,18 +56,28 @@ extension Caller {
     ) async throws(SessionError) -> [Demand] {
         switch operation {
         case .create(var deployment):
-            // A sink that takes another's place has that one's target and owner.
+            defer { operation = .create(deployment) }
             guard let former: Relation = catalog[named: deployment.relation.name] else {
-                defer { operation = .create(deployment) }
                 return try await create(&deployment, rights, catalog)
             }
+            var demands: [Demand] = [.own(former.id)]
+            if let table: TableSchema = deployment.relation.schema, table.topic != former.schema?.topic {
+                // Another topic needs the rights of a new table.
+                demands += try await create(&deployment, rights, catalog)
+            } else {
+                demands += reach(of: deployment, after: former) + Self.sway(of: deployment, catalog)
+            }
+            // What takes another's place has that one's owner.
             deployment.relation.owner = former.owner
-            operation = .create(deployment)
-            return [.own(former.id)] + reach(of: deployment) + Self.sway(of: deployment, catalog)
+            return demands
         case .drop(let ids): return Self.drop(ids, catalog)
         case .dismiss(let id, _), .index(let id, _, _): return [.own(id)]
         case .order(let id, _): return [.steer(id)]
-        case .standBy(let id, _), .setOptions(let id, _, _): return [.own(id)]
+        case .standBy(let id, _): return [.own(id)]
+        case .setOptions(let id, let options, _):
+            guard let table: TableSchema = catalog[id]?.schema else { return [.own(id)] }
+            let known: [Demand] = reach(table.connector, table.options)
+            return [.own(id)] + reach(table.connector, options).filter { !known.contains($0) }
         case .release: return []
         case .deleteTopics, .topicsDeleted: return [.right(.admin)]
         case .own(let id, let owner): return [.own(id), .member(owner ?? Access.admin)]
@@ -145,19 +155,20 @@ extension Caller {
     }
 
     /// An expectation that excludes or holds changes what others read. A target that the catalog lacks comes with the same release.
-    private static func sway(of deployment: Deployment, _ catalog: Catalog) -> [Demand] {
+    static func sway(of deployment: Deployment, _ catalog: Catalog) -> [Demand] {
         guard let own: Expectation = deployment.relation.expectation, own.action != .count else { return [] }
         return own.targets.filter { catalog[$0] != nil }.map(Demand.own)
     }
 
-    /// What a table's or a sink's connector uses outside of Dataprism.
-    private func reach(of deployment: Deployment) -> [Demand] {
+    /// What a table or a sink uses outside of Dataprism. `former` is the version whose place it takes.
+    func reach(of deployment: Deployment, after former: Relation? = nil) -> [Demand] {
         var demands: [Demand] = []
-        if let schema: TableSchema = deployment.relation.schema,
-            coordinator.connectors.descriptions.first(where: { $0.name == schema.connector })?.source?.isPushed != true
-                || schema.options[Connection.option] != nil
-        {
-            demands += reach(schema.connector, schema.options)
+        if let table: TableSchema = deployment.relation.schema {
+            // Other columns would fetch other data from a source. They fetch nothing for pushes.
+            let isSame: Bool =
+                description(of: table.connector)?.source?.isPushed == true
+                && former?.schema?.connector == table.connector && former?.schema?.options == table.options
+            if !isSame { demands += reach(table.connector, table.options) }
         }
         for node in deployment.graph.nodes {
             if case .sink(let sink) = node.kind { demands += reach(sink.connector, sink.options) }
@@ -165,31 +176,27 @@ extension Caller {
         return demands
     }
 
-    /// What a connector with these options uses.
+    /// The one check of files, secrets and addresses: what a connector with these options needs. Require it before the
+    /// node touches any of them.
     func reach(_ connector: String, _ given: [String: String]) -> [Demand] {
-        let description: ConnectorDescription? = coordinator.connectors.descriptions.first { $0.name == connector }
-        var known: [ConnectorOption] = (description?.source?.allOptions ?? []) + (description?.sink?.options ?? [])
-        // The owner of a connection has needed the rights to its address and its secrets.
-        let connection: String? = given[Connection.option]
-        if connection != nil {
-            known.removeAll { own in description?.connection.contains { $0.name == own.name } == true }
+        guard let description: ConnectorDescription = description(of: connector) else { return [.right(.admin)] }
+        // The address may be that of the Kafka which has the log.
+        if description.connects, given.values.contains(where: { $0.contains(Coordinator.reservedPrefix) }) {
+            return [.right(.admin)]
         }
-        let secrets: [Demand] = known.compactMap { option in
-            guard case .secret = option.type else { return nil }
-            return option.key.flatMap { given[$0] }.map(Demand.secret)
+        return description.uses(given).map { use in
+            switch use {
+            case .files: .right(.files)
+            case .file(let place): .file(place)
+            case .secret(let place): .secret(place)
+            case .address: .right(.addresses)
+            case .connection(let name): .useConnection(name)
+            }
         }
-        switch connector {
-        case "generator", "blackhole": return secrets
-        case "file": return [.right(.files)] + secrets
-        // So a new connector is never open by accident.
-        default:
-            // The address may be that of the Kafka which has the log.
-            if given.values.contains(where: { $0.contains(Coordinator.reservedPrefix) }) { return [.right(.admin)] }
-            guard let connection else { return [.right(.addresses)] + secrets }
-            // An address of its own, such as a registry's, is not the connection's.
-            let hasAddress: Bool = known.contains { given[$0.key ?? ""]?.contains("://") == true }
-            return [.useConnection(connection)] + (hasAddress ? [.right(.addresses)] : []) + secrets
-        }
+    }
+
+    private func description(of connector: String) -> ConnectorDescription? {
+        coordinator.connectors.descriptions.first { $0.name == connector }
     }
 }
 

@@ -91,8 +91,17 @@ package struct Releaser: Sendable {
     /// Asks the sources of tables that name no columns.
     private func withColumns(_ given: ReleaseDraft, _ catalog: Catalog) async throws(SessionError) -> ReleaseDraft {
         var draft: ReleaseDraft = given
+        guard !given.lackingColumns.isEmpty else { return draft }
+        // The sources may use connections of the same file.
+        var prelude: [CatalogOperation] = given.prelude(catalog, coordinator.connectors.descriptions)
+        if let rights: Rights = try await platform.caller.rights() {
+            prelude =
+                try await platform.caller.permit(.change(prelude, tag: ""), rights, catalog, replacesRows: false).0
+                .operations ?? []
+        }
+        var known: Catalog = catalog
+        for operation in prelude { known.apply(operation) }
         for (place, statement) in given.lackingColumns {
-            let known: Catalog = given.withPrelude(catalog, coordinator.connectors.descriptions)
             let session: SQLSession = platform.sessions.open(SessionSettings(), for: platform.caller.client)
             draft.statements[place].text = try await session.withColumns(statement, known).text
         }
@@ -349,19 +358,6 @@ package struct Releaser: Sendable {
 
     // MARK: Switching
 
-    /// Whoever owns what a release changes may take its next step.
-    func require(_ release: Release, _ catalog: Catalog) async throws(SessionError) {
-        guard let rights: Rights = try await platform.caller.rights() else { return }
-        let own: [Demand] = release.members.filter { $0.change != .follows }.compactMap { member in
-            let versions: [Release.Version] = [member.old, member.new].compactMap { $0 }
-            return versions.lazy.compactMap { $0.id.flatMap { catalog[$0] } ?? catalog[named: $0.name] }.first.map {
-                .own($0.id)
-            }
-        }
-        let demands: [Demand] = own.isEmpty && rights.user != release.staged.user ? [.right(.admin)] : own
-        try await platform.caller.require(demands, rights, in: catalog, for: "release \(release.number)")
-    }
-
     /// Lets the other version serve, which must have its rows. It asks no gate.
     func exchange(_ number: Int, toNew: Bool, note: String? = nil) async throws(SessionError) -> Release {
         let release: Release = try await retrying { catalog, version async throws(SessionError) in
@@ -379,22 +375,23 @@ package struct Releaser: Sendable {
             }
             var act: Release.Act = try await act()
             if platform.caller.client.identity == .node { act.user = release.staged.user }
-            let operations: [CatalogOperation]
+            let exchange: ReleaseExchange
             do throws(SQLError) {
-                operations = try await SQLCompiler.inBackground(bytes: 0) { [act] () throws(SQLError) in
+                exchange = try await SQLCompiler.inBackground(bytes: 0) { [act] () throws(SQLError) in
                     var exchange: ReleaseExchange = ReleaseExchange(
                         release, catalog, coordinator.connectors.descriptions)
                     try exchange.run(toNew: toNew, by: act, note: note)
-                    return exchange.operations
+                    return exchange
                 }
             } catch { throw SessionError(error) }
+            try await require(exchange, of: release, toNew: toNew, catalog)
             // That may take time, and the switch must not.
             if let other: Release = catalog.releases.all.first(where: { $0.isKept && $0.number != number }) {
                 let ends: Bool = release.keep == 0 && other.keep > 0
                 try await end(other.number, note: ends ? "release \(number) has dropped its other version" : nil)
                 return nil
             }
-            try await change(operations, after: version)
+            try await change(exchange.operations, after: version)
             return await platform.catalog().0.releases[number] ?? release
         }
         await awaitReaders(of: release.members.compactMap { (toNew ? $0.new : $0.old)?.id })

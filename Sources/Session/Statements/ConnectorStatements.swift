@@ -131,31 +131,32 @@ struct CheckConnector: OwnStatement {
         let catalog: Catalog = binder.catalog
         if !options.isEmpty {
             let draft: TableSchema = try binder.draft(options, connection: name)
-            return check(.source(draft), draft.connector, draft.options, needs: nil)
+            return check(.source(draft), draft.connector, draft.options, needs: nil, catalog)
         }
         guard let name else { throw Failure(.syntaxError, "name a connection, a source or a sink, or give options") }
         if let connection: Connection = catalog.connections[name.text] {
-            return check(.connection, connection.connector, connection.options, needs: .useConnection(connection.name))
+            return check(
+                .connection, connection.connector, connection.options, needs: .useConnection(connection.name), catalog)
         }
         let relation: Relation = try binder.relation(name, "connection, source or sink") {
             $0.schema != nil || SinkDefinition($0, catalog) != nil
         }
         if let sink: SinkDefinition = SinkDefinition(relation, catalog) {
-            return check(.sink(sink), sink.connector, sink.options, needs: .steer(relation.id))
+            return check(.sink(sink), sink.connector, sink.options, needs: .steer(relation.id), catalog)
         }
         guard let table: TableSchema = relation.schema.map(catalog.connected) else { return .nothing(notice: "") }
         // It shows records.
-        return check(.source(table), table.connector, table.options, needs: .own(relation.id))
+        return check(.source(table), table.connector, table.options, needs: .own(relation.id), catalog)
     }
 
     /// - Parameter needs: nil stands for what a source with these options needs.
     private func check(
-        _ subject: Probe.Subject, _ connector: String, _ given: [String: String], needs: Demand?
+        _ subject: Probe.Subject, _ connector: String, _ given: [String: String], needs: Demand?, _ catalog: Catalog
     ) -> BoundStatement {
         var action: Action = Action(name: "CHECK CONNECTOR", needs: [needs ?? .logIn], isReadOnly: true) { context in
             if needs == nil {
                 try await context.caller.require(
-                    context.caller.reach(connector, given), context.rights, for: "check a connector")
+                    context.caller.reach(connector, given), context.rights, in: catalog, for: "check a connector")
             }
             let found: CheckResult = await context.coordinator.connectors.check(subject, connector, given)
             let statement: [String] = found.columns.map { [self.statement($0, subject)] } ?? []

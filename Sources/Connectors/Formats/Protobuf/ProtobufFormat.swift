@@ -46,6 +46,8 @@ struct ProtobufFormat: SchemaFormat, SchemaWriting, PackedFormat {
             guard let own: String = options["schema"], own.hasPrefix("file:"), let slash = own.lastIndex(of: "/") else {
                 return nil
             }
+            // A registry's schema must not choose what the node reads.
+            guard try ownSchema(options)?.text == schema.text else { return nil }
             return try reach.secrets.value(own[...slash] + name)
         }
     }

@@ -23,7 +23,7 @@ protocol MessageDecoder: AnyObject {
 
 extension ConnectorOption {
     static let schema: ConnectorOption = ConnectorOption(
-        "schema", .text, "The schema of messages without a registry: its text, or `file:PATH`.")
+        "schema", .textOrFile, "The schema of messages without a registry: its text, or `file:PATH`.")
 
     /// For sinks.
     static let subject: ConnectorOption = ConnectorOption(

@@ -25,7 +25,7 @@ struct SchemaRegistry: Sendable {
     private let reach: Reach
 
     static let options: [ConnectorOption] = [
-        ConnectorOption("schema_registry", .text, "The URL of a [schema registry](formats.md#the-schema-registry)."),
+        ConnectorOption("schema_registry", .address, "The URL of a [schema registry](formats.md#the-schema-registry)."),
         ConnectorOption("schema_registry_user", .text, "The user, or the API key."),
         ConnectorOption("schema_registry_password", .secret, "Where that user's password is."),
     ]

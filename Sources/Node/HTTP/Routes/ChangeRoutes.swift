@@ -22,15 +22,16 @@ struct ChangeRoutes {
 
     private func changes(_ request: Request, _ context: NodeRequestContext) async throws -> Response {
         let name: String = try context.name("view")
-        guard let view: Relation = await coordinator.catalogForQueries()[named: name], view.hasShards else {
+        let catalog: Catalog = await coordinator.catalogForQueries()
+        guard let view: Relation = catalog[named: name], view.hasShards else {
             throw Failure(
                 .notFound, "there is no materialized view or table with a key \"\(name)\"",
                 hint: "GET /views lists the views.")
         }
-        try await context.require(.read(view.id), coordinator, for: "subscribe")
         let (options, caller): (Subscription.Options, Caller) = (
             try Self.options(request), Caller(context.client, coordinator)
         )
+        try await caller.require([.read(view.id)], context.rights, in: catalog, for: "subscribe")
         let subscription: Subscription = try await context.whileConnected {
             try await Subscription(to: view, options, for: caller)
         }

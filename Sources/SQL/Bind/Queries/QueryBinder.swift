@@ -459,7 +459,7 @@ final class QueryBinder {
             case .view: return nil
             }
         }
-        for relation in catalog.ordered {
+        for relation in catalog.ordered.filter({ $0.standby == nil }) + catalog.ordered {
             if case .table(let schema) = relation.kind, schema.topic == name.text {
                 return (.deadLetters(ofTopic: name.text), TableSchema.deadLetterColumns, relation.id)
             }
