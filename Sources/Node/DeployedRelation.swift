@@ -23,17 +23,8 @@ struct DeployedRelation: Sendable, Equatable, Codable {
 
     /// In the order of creation.
     static func all(_ relations: [Relation]? = nil, of catalog: Catalog, _ access: Access?) -> [DeployedRelation] {
-        var rights: [RelationID: [String]] = [:]
-        for role in access?.roleNames ?? [] {
-            for grant in access?[role: role]?.grants ?? [] where Right.ofRelations.contains(grant.right) {
-                guard let relation: Relation = catalog[RelationID(grant.object ?? "")] else { continue }
-                rights[relation.id, default: []].append(
-                    "GRANT \(grant.right.rawValue.uppercased()) ON TABLE \(SQLText.identifier(relation.name)) TO \(SQLText.identifier(role))"
-                )
-            }
-        }
+        var rights: [RelationID: [String]] = access?.statements(catalog) ?? [:]
         for relation in catalog.ordered {
-            rights[relation.id]?.sort()
             guard let owner: String = relation.owner else { continue }
             let subject: String =
                 relation.function != nil

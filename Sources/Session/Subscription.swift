@@ -2,6 +2,7 @@ internal import Actors
 package import Coordination
 package import Dataflow
 internal import Log
+internal import SQL
 internal import Synchronization
 
 /// One client's subscription to a view, for any protocol. It ends when it is released.
@@ -20,13 +21,36 @@ package final class Subscription: Sendable {
     /// Wait and listen with it, but take the changes from here.
     package let subscriber: Subscriber
     private let caller: Caller
+    /// The rows that policies leave to the client, and the same as a condition. Both are nil for all rows.
+    private let rows: Restriction.Rows?
+    private let condition: Expression?
     /// The last token that the client got, and the policy that allowed it until a time.
     private let last: Mutex<(token: String?, policy: Policy?, until: Int64)> = Mutex((nil, nil, .min))
+    /// The version whose rights count.
+    private let followed: Mutex<(id: RelationID, name: String)>
 
-    /// The caller must be allowed to read the view.
+    /// The caller must be allowed to read all columns of the view.
     package init(to view: Relation, _ options: Options, for caller: Caller) async throws(SessionError) {
-        (self.view, self.caller) = (view, caller)
         let rights: Rights? = try await caller.rights()
+        let part: Restriction? = rights.flatMap { rights in
+            let catalog: Catalog = rights.policy.catalog
+            return Self.serving((view.id, view.name), like: view, catalog).flatMap {
+                rights.restriction(on: $0.id, in: catalog)
+            }
+        }
+        var condition: Expression?
+        if let part, part.rows != nil {
+            do throws(SQLError) {
+                let bound: Expression? = try await SQLCompiler.binding { () throws(Failure) -> Expression? in
+                    try part.condition(on: view)
+                }
+                condition = bound
+            } catch { throw SessionError(error) }
+        }
+        (self.view, self.caller) = (view, caller)
+        rows = part?.rows
+        self.condition = condition
+        followed = Mutex((view.id, view.name))
         do throws(CoordinationError) {
             subscriber = try await caller.coordinator.subscribe(
                 to: view, from: options.start, budget: options.budget, timeout: options.timeout, rights: rights)
@@ -46,10 +70,33 @@ package final class Subscription: Sendable {
     /// - Throws: why the subscription has ended, at each call.
     package func take(upTo bytesMax: Int = .max) throws(SessionError) -> ViewChanges? {
         try checkRights()
+        guard let all: ViewChanges = try takeAll(upTo: bytesMax) else { return nil }
+        let changes: ViewChanges = try shown(all)
+        last.withLock { $0.token = changes.token }
+        return changes
+    }
+
+    private func shown(_ changes: ViewChanges) throws(SessionError) -> ViewChanges {
+        guard let condition, !changes.rows.isEmpty else { return changes }
+        var errors: [RowError] = []
+        let test: CompiledExpression
+        do throws(GraphError) { test = try CompiledExpression(condition) } catch {
+            throw SessionError(.execution, .internalError, error.message)
+        }
+        let kept: [Delta] = changes.rows.map { rows in
+            let holds: Column = test.evaluate(rows.columns, count: rows.count, errors: &errors)
+            return holds.withValues(as: UInt8.self) { values in rows.kept { values[$0] != 0 && !holds.isNull($0) } }
+        }
+        guard let error: RowError = errors.first else { return changes.keeping(kept, in: caller.coordinator.memory) }
+        // Its own message may have a value of a hidden row.
+        let failure: SessionError = SessionError(.execution, error.code, "a policy on \"\(view.name)\" fails for a row")
+        subscriber.close(CoordinationError(.stopped, failure.message))
+        throw failure
+    }
+
+    private func takeAll(upTo bytesMax: Int) throws(SessionError) -> ViewChanges? {
         do throws(CoordinationError) {
-            guard let changes: ViewChanges = try subscriber.take(upTo: bytesMax) else { return nil }
-            last.withLock { $0.token = changes.token }
-            return changes
+            return try subscriber.take(upTo: bytesMax)
         } catch {
             var ended: SessionError = SessionError(ofThePast: error)
             if error.code != .relationUnknown, let token: String = last.withLock({ $0.token }) {
@@ -60,6 +107,14 @@ package final class Subscription: Sendable {
             }
             throw ended
         }
+    }
+
+    /// After a release, it is the version that serves that counts, unless the client has named another one.
+    private static func serving(_ known: (id: RelationID, name: String), like view: Relation, _ catalog: Catalog)
+        -> Relation?
+    {
+        guard let own: Relation = catalog[known.id] ?? catalog[named: known.name] else { return nil }
+        return view.standby == nil ? catalog[catalog.serving(for: own.id)] : own
     }
 
     /// A node reads the control log up to an epoch before it serves that. So its last policy holds for all changes here.
@@ -76,12 +131,19 @@ package final class Subscription: Sendable {
                 .statement, .invalidAuthorizationSpecification, reason,
                 hint: "Log in, and subscribe after the last token that you got.")
         }
-        // The end of a dropped view has its own error.
-        let own: Relation? = policy.catalog[view.id] ?? policy.catalog[named: view.name]
-        // After a release, it is the version that serves that counts.
-        guard let id: RelationID = view.standby == nil ? own?.standby?.serving ?? own?.id : own?.id else { return }
-        if let reason: String = rights.refusal(of: .read(id)) {
-            throw SessionError(.statement, .insufficientPrivilege, "permission denied: \(reason)")
+        if !rights.mayDoAll || rows != nil {
+            guard let now: Relation = Self.serving(followed.withLock({ $0 }), like: view, policy.catalog) else {
+                throw SessionError(ofThePast: CoordinationError(.relationUnknown, "\"\(view.name)\" was dropped"))
+            }
+            followed.withLock { $0 = (now.id, now.name) }
+            if let reason: String = rights.refusal(of: .readSome(now.id, column: nil)) {
+                throw SessionError(.statement, .insufficientPrivilege, "permission denied: \(reason)")
+            }
+            guard let part: Restriction = rights.restriction(on: now.id, in: policy.catalog), part.rows == rows else {
+                throw SessionError(
+                    .statement, .insufficientPrivilege, "the policies on \"\(view.name)\" now give you other rows",
+                    hint: "Subscribe without a token to begin with all rows.")
+            }
         }
         last.withLock { ($0.policy, $0.until) = (policy, rights.expires) }
     }

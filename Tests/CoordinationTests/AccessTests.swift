@@ -39,6 +39,18 @@ struct AccessTests {
         #expect(try !counts(OtherBuildsTests.join("old", wire: 6)))
     }
 
+    @Test mutating func finerRightsAndEarlierBuildsExcludeEachOther() throws {
+        let option: [AccessOperation] = [.grant([Grant(.files), Grant(.files).option], to: "ada", isGranted: true)]
+        #expect(try counts(OtherBuildsTests.join("new", wire: WireVersions.finerRights)))
+        #expect(try change(ada, by: 0))
+        var mixed = self
+        #expect(try mixed.counts(OtherBuildsTests.join("old", wire: 9)))
+        #expect(try !mixed.change(option, by: 0))
+        #expect(try mixed.change([.grant([Grant(.files)], to: "ada", isGranted: true)], by: 0))
+        #expect(try change(option, by: 0))
+        #expect(try !counts(OtherBuildsTests.join("old", wire: 9)))
+    }
+
     @Test mutating func rightsSurviveAFoldedStateAndGoWithTheirRelation() throws {
         let table = Fixture.table("t", id: 1)
         #expect(try counts(.change(.init(after: -1, deployments: [table], start: Frontier(), partitions: ["t": 1]))))

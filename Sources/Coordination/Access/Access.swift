@@ -14,8 +14,37 @@ package struct Grant: Hashable, Sendable, Codable {
     package var right: Right
     /// The id of a relation or a schema, or where a secret is. nil for all; for `create`, that is `public` and new schemas.
     package var object: String?
+    /// nil for all columns.
+    package var column: String?
+    /// Set if it is not the right itself, but the option to grant it.
+    package var isOption: Bool?
+    /// The role that has granted it by its grant option. nil for the owner or an administrator.
+    package var grantor: String?
 
-    package init(_ right: Right, on object: String? = nil) { (self.right, self.object) = (right, object) }
+    package init(_ right: Right, on object: String? = nil, column: String? = nil) {
+        (self.right, self.object, self.column) = (right, object, column)
+    }
+
+    /// The option to grant it.
+    package var option: Grant {
+        var option: Grant = self
+        option.isOption = true
+        return option
+    }
+
+    package func given(by grantor: String?) -> Grant {
+        var grant: Grant = self
+        grant.grantor = grantor
+        return grant
+    }
+
+    /// Whether nodes before ``WireVersions/finerRights`` cannot judge it.
+    package var isFiner: Bool { column != nil || isOption != nil || grantor != nil }
+
+    /// The options of which one is needed to grant it.
+    var neededOptions: [Grant] {
+        [Grant(right, on: object, column: column).option, Grant(right, on: object).option]
+    }
 }
 
 /// What all members of a role together may use on one node.
@@ -48,6 +77,20 @@ package enum AccessOperation: Hashable, Sendable, Codable {
     case dropToken(String)
     case createProvider(IdentityProvider)
     case dropProvider(String)
+    /// Revokes all that was granted by options which are gone.
+    case cascade
+    /// Puts a policy in the place of the one with this name, if there is one. nil drops it.
+    case policy(RelationID, name: String, RowPolicy?)
+    case rowSecurity(RelationID, isEnabled: Bool)
+
+    /// Whether nodes before ``WireVersions/finerRights`` cannot judge it.
+    var isFiner: Bool {
+        switch self {
+        case .grant(let grants, _, _): grants.contains(where: \.isFiner)
+        case .cascade, .policy, .rowSecurity: true
+        default: false
+        }
+    }
 }
 
 package struct AccessError: Error, Hashable, Sendable {
@@ -77,6 +120,7 @@ package struct Access: Hashable, Sendable, Codable {
     /// So that one user cannot use up the tokens of all.
     private static let userTokensMax: Int = 200
     private static let providersMax: Int = 16
+    private static let policiesMax: Int = 1_000
 
     /// Ready-made roles are here only once they were changed.
     private var roles: [String: Role] = [:]
@@ -85,6 +129,8 @@ package struct Access: Hashable, Sendable, Codable {
     package private(set) var providers: [IdentityProvider] = []
     /// By topic, who owned its last table. The records stay when that is dropped.
     package private(set) var formerOwners: [String: String] = [:]
+    /// By the relation's id. nil until the first one has any.
+    package private(set) var rowSecurity: [String: RowSecurity]?
 
     package init() {}
 
@@ -109,8 +155,37 @@ package struct Access: Hashable, Sendable, Codable {
         return found
     }
 
-    /// `time` is that of the record, in microseconds since 1970.
-    package mutating func apply(_ operation: AccessOperation, _ catalog: Catalog, time: Int64) throws(AccessError) {
+    /// All steps of one change. `time` is that of the record, in microseconds since 1970.
+    package mutating func apply(_ operations: [AccessOperation], _ catalog: Catalog, time: Int64) throws(AccessError) {
+        for operation in operations { try apply(operation, catalog, time: time) }
+        guard let (name, grant) = abandoned.min(by: { $0.role < $1.role }) else { return }
+        throw AccessError(
+            .dependentObjectsStillExist,
+            "dependent privileges exist: \"\(name)\" has \(Grant(grant.right, on: grant.object, column: grant.column).text(catalog)) by the grant option of \"\(grant.grantor ?? "")\"",
+            hint: "REVOKE … CASCADE takes these away, too.")
+    }
+
+    /// The grants that no chain of grant options leads to from an owner.
+    package var abandoned: [(role: String, grant: Grant)] {
+        var open: [(role: String, grant: Grant)] = roles.flatMap { name, role in
+            role.grants.filter { $0.grantor != nil }.map { (name, $0) }
+        }
+        var reached: [String: Set<Grant>] = [:]
+        while true {
+            let count: Int = open.count
+            open.removeAll { name, grant in
+                let grantor: String = grant.grantor ?? ""
+                let isBacked: Bool = grant.neededOptions.contains {
+                    roles[grantor]?.grants.contains($0) == true || reached[grantor]?.contains($0) == true
+                }
+                if isBacked { reached[name, default: []].insert(grant.given(by: nil)) }
+                return isBacked
+            }
+            if open.count == count { return open }
+        }
+    }
+
+    private mutating func apply(_ operation: AccessOperation, _ catalog: Catalog, time: Int64) throws(AccessError) {
         switch operation {
         case .createRole(let name): try create(name, time: time)
         case .dropRole(let name): try drop(name, catalog)
@@ -136,26 +211,60 @@ package struct Access: Hashable, Sendable, Codable {
                 throw AccessError(.undefinedObject, "identity provider \"\(name)\" does not exist")
             }
             providers.remove(at: place)
+        case .cascade: for (name, grant) in abandoned { roles[name]?.grants.remove(grant) }
+        case .policy(let id, let name, let policy):
+            for name in policy?.roles ?? [] { _ = try role(name) }
+            try secure(id, catalog) { security in
+                security.policies.removeAll { $0.name == name || $0.name == policy?.name }
+                if let policy { security.policies.append(policy) }
+            }
+            guard policy != nil else { return }
+            try Self.check(rowSecurity?.values.reduce(0) { $0 + $1.policies.count } ?? 0, Self.policiesMax, "policies")
+        case .rowSecurity(let id, let isEnabled): try secure(id, catalog) { $0.isEnabled = isEnabled }
         }
     }
 
-    /// Whoever has a right on a relation gets it on another one, too.
-    mutating func copyGrants(on old: RelationID, to new: RelationID) {
-        for (name, role) in roles {
-            for grant in role.grants where grant.object == old.rawValue && Right.ofRelations.contains(grant.right) {
-                roles[name]?.grants.insert(Grant(grant.right, on: new.rawValue))
-            }
+    private mutating func secure(_ id: RelationID, _ catalog: Catalog, _ change: (inout RowSecurity) -> Void)
+        throws(AccessError)
+    {
+        // A switch would overwrite it.
+        guard catalog[id] != nil, catalog.serving(for: id) == id else {
+            throw AccessError(.undefinedTable, "this version of \"\(id.label)\" does not serve; name the one that does")
         }
+        var all: [String: RowSecurity] = rowSecurity ?? [:]
+        change(&all[id.rawValue, default: RowSecurity()])
+        rowSecurity = all
     }
 
-    /// The rights on a relation become the same as on another one.
-    mutating func replaceGrants(on new: RelationID, byThoseOn old: RelationID) {
-        for (name, role) in roles {
-            roles[name]?.grants = role.grants.filter {
-                $0.object != new.rawValue || !Right.ofRelations.contains($0.right)
-            }
+    /// The relations that take the place of others get their grants and policies. `catalog` is that before the change.
+    mutating func follow(_ operations: [CatalogOperation], _ catalog: Catalog) {
+        let created: [Deployment] = operations.deployments
+        let heirs: [(from: RelationID, to: RelationID)] = created.compactMap { new in
+            new.succeeds.map { ($0, new.relation.id) }
         }
-        copyGrants(on: old, to: new)
+        for (old, new) in heirs + operations.handovers {
+            let versions: [Relation] = [old, new].compactMap { id in
+                catalog[id] ?? created.first { $0.relation.id == id }?.relation
+            }
+            let names: [String: String] = versions.count == 2 ? versions[0].columnNames(in: versions[1]) : [:]
+            for (name, role) in roles {
+                var grants: Set<Grant> = role.grants.filter {
+                    $0.object != new.rawValue || !Right.ofRelations.contains($0.right)
+                }
+                for var grant in role.grants
+                where grant.object == old.rawValue && Right.ofRelations.contains(grant.right) {
+                    if let column: String = grant.column {
+                        guard let heir: String = names[column] else { continue }
+                        grant.column = heir
+                    }
+                    grant.object = new.rawValue
+                    grants.insert(grant)
+                }
+                roles[name]?.grants = grants
+            }
+            let security: RowSecurity? = rowSecurity?[old.rawValue]?.renaming(names)
+            rowSecurity?[new.rawValue] = security
+        }
     }
 
     /// Rights go with their relations.
@@ -166,6 +275,7 @@ package struct Access: Hashable, Sendable, Codable {
             roles[name]?.grants = kept ?? []
         }
         for relation in relations {
+            rowSecurity?[relation.id.rawValue] = nil
             guard case .table(let schema) = relation.kind, schema.options["storage"] != "virtual" else { continue }
             formerOwners[schema.topic] = relation.owner
         }
@@ -252,6 +362,9 @@ package struct Access: Hashable, Sendable, Codable {
         tokens = tokens.filter { $0.value.user != name }
         for id in tokens.keys { tokens[id]?.scope?.removeAll { $0 == name } }
         formerOwners = formerOwners.filter { $0.value != name }
+        for (id, security) in rowSecurity ?? [:] {
+            for place in security.policies.indices { rowSecurity?[id]?.policies[place].roles.removeAll { $0 == name } }
+        }
     }
 
     private mutating func set(_ name: String, in group: String, _ isMember: Bool) throws(AccessError) {
@@ -275,7 +388,21 @@ package struct Access: Hashable, Sendable, Codable {
                 throw AccessError(.undefinedTable, "relation \"\(id.label)\" does not exist")
             }
         }
-        try update(name) { if isGranted { $0.grants.formUnion(grants) } else { $0.grants.subtract(grants) } }
+        guard !isGranted || name != Self.everybody || grants.allSatisfy({ $0.isOption == nil }) else {
+            throw AccessError(.invalidParameterValue, "grant options can only be granted to roles, not to PUBLIC")
+        }
+        // A right takes its option with it, and the same right on single columns.
+        let named: Set<Grant> = Set(grants + (isGranted ? [] : grants.map(\.option)))
+        try update(name) { role in
+            role.grants =
+                isGranted
+                ? role.grants.union(named)
+                : role.grants.filter { held in
+                    var whole: Grant = held
+                    whole.column = nil
+                    return !named.contains(held) && !named.contains(whole)
+                }
+        }
         try Self.check(roles.values.reduce(0) { $0 + $1.grants.count }, Self.grantsMax, "grants")
     }
 
@@ -325,6 +452,11 @@ extension AccessOperation {
         case .dropToken(let id): "drop token \(id)"
         case .createProvider(let provider): "create identity provider \(provider.name)"
         case .dropProvider(let name): "drop identity provider \(name)"
+        case .cascade: "cascade"
+        case .policy(let id, let name, let policy):
+            "\(policy == nil ? "drop" : "set") policy \(name) on \(catalog.name(of: id))"
+        case .rowSecurity(let id, let isEnabled):
+            "\(isEnabled ? "enable" : "disable") row level security on \(catalog.name(of: id))"
         }
     }
 }
@@ -337,9 +469,13 @@ extension Grant {
 
     /// As GRANT names it.
     package func text(_ catalog: Catalog) -> String {
+        (isOption == nil ? "" : "GRANT OPTION FOR ") + subject(catalog) + (grantor.map { " GRANTED BY \($0)" } ?? "")
+    }
+
+    private func subject(_ catalog: Catalog) -> String {
         switch right {
         case .select, .insert, .update, .delete:
-            "\(right.rawValue.uppercased()) ON \(object.map { catalog.name(of: RelationID($0)) } ?? "all relations")"
+            "\(right.rawValue.uppercased())\(column.map { " (\($0))" } ?? "") ON \(object.map { catalog.name(of: RelationID($0)) } ?? "all relations")"
         case .create:
             "CREATE ON SCHEMA \(catalog.namespaces.values.first { $0.id == object }?.name ?? Namespace.standard)"
         case .secrets where isOfConnection:

@@ -42,9 +42,33 @@ package final class Policy: Sendable {
     /// See ``Access/hasUsers``.
     package let hasUsers: Bool
     let topics: SortedMap<String, ControlState.Topic>
+    /// By role, the grants that it has from holders of options, without their grantors.
+    private let passedOn: [String: Set<Grant>]
+    /// The ids of the relations with grants on columns.
+    let withColumnGrants: Set<String>
 
     package init(_ state: ControlState) {
         (access, catalog, topics, hasUsers) = (state.access, state.catalog, state.topics, state.access.hasUsers)
+        var passedOn: [String: Set<Grant>] = [:]
+        var withColumnGrants: Set<String> = []
+        for name in state.access.roleNames {
+            for grant in state.access[role: name]?.grants ?? [] where grant.isFiner {
+                if grant.grantor != nil { passedOn[name, default: []].insert(grant.given(by: nil)) }
+                if grant.column != nil { withColumnGrants.insert(grant.object ?? "") }
+            }
+        }
+        self.passedOn = passedOn
+        self.withColumnGrants = withColumnGrants
+    }
+
+    /// Whether the role itself has just this grant, from whomever.
+    func was(_ role: String, granted grant: Grant) -> Bool {
+        access[role: role]?.grants.contains(grant) == true || passedOn[role]?.contains(grant) == true
+    }
+
+    /// The one of these roles that has the option to grant this. nil if none has.
+    package func grantor(of grant: Grant, among roles: Set<String>) -> String? {
+        roles.filter { role in grant.neededOptions.contains { was(role, granted: $0) } }.min()
     }
 
     /// nil if the secret is no token, or has expired.

@@ -12,13 +12,20 @@ package enum Demand: Hashable, Sendable {
     case file(String)
     /// To find the relation in lists and hints.
     case see(RelationID)
+    /// To read all its rows and columns.
     case read(RelationID)
+    /// To read this column, or all columns, in the rows that policies leave.
+    case readSome(RelationID, column: String?)
     case readDeadLetters(RelationID)
     /// To append records. `deletes` says whether some of them delete rows.
     case write(topic: String, deletes: Bool)
     /// To insert, update or delete rows of one table, by a statement that does nothing else.
     case change(RelationID, Right)
-    /// Any of these three.
+    /// The same for a statement that gives values only to these columns.
+    case changeColumns(RelationID, Right, [String])
+    /// To grant or revoke this by a grant option.
+    case pass(Grant)
+    /// To insert, update or delete anything there.
     case anyChange(RelationID)
     /// To change or drop the relation, and to grant rights on it.
     case own(RelationID)
@@ -72,18 +79,48 @@ package struct Rights: Sendable {
             if let lack: String = lack(demand, of: holder, catalog) { return "the scope of this token lacks \(lack)" }
         }
         switch demand {
-        case .read(let id), .readDeadLetters(let id):
-            guard !holds(Grant(.select), roles), let owner: String = policy.ownerWhoCannotRead(below: id, catalog)
-            else {
-                return nil
-            }
+        case .read(let id), .readDeadLetters(let id), .readSome(let id, _):
+            let readsAll: Bool = holds(Grant(.select), roles)
+            guard !readsAll || policy.access.rowSecurity != nil,
+                let owner: String = policy.ownerWhoCannotRead(below: id, catalog, onlyByPolicies: readsAll)
+            else { return nil }
             return "\"\(catalog.name(of: id))\" reads with the rights of \"\(owner)\", which lacks SELECT on an input"
+                + (policy.access.rowSecurity == nil ? "" : ", or on some of its rows")
         default: return nil
         }
     }
 
     package func allows(_ demand: Demand, in catalog: Catalog? = nil) -> Bool {
         refusal(of: demand, in: catalog) == nil
+    }
+
+    /// What its queries may read of a relation. nil if that is nothing.
+    package func restriction(on id: RelationID, in catalog: Catalog) -> Restriction? {
+        var part: Restriction = Restriction(user: user, columns: nil, rows: nil)
+        if !allows(.readSome(id, column: nil), in: catalog) {
+            part.columns = Set(
+                grantable(columnsOf: id, catalog).filter { allows(.readSome(id, column: $0), in: catalog) })
+            if part.columns?.isEmpty == true { return nil }
+        }
+        guard let security: RowSecurity = security(of: id, catalog) else { return nil }
+        part.rows = security.rows(.select, for: roles)
+        return part
+    }
+
+    /// The columns of a relation, if there are grants on any.
+    private func grantable(columnsOf id: RelationID, _ catalog: Catalog) -> [String] {
+        policy.withColumnGrants.contains(id.rawValue) ? catalog[id]?.columns.map(\.name) ?? [] : []
+    }
+
+    /// The policies that hold for the user. nil if they are not known for this version of the relation.
+    private func security(of id: RelationID, _ catalog: Catalog) -> RowSecurity? {
+        guard let all: [String: RowSecurity] = policy.access.rowSecurity,
+            !owns(id, Holder(roles: roles, canOwn: true), catalog)
+        else { return RowSecurity() }
+        let serving: RelationID = policy.catalog.serving(for: catalog.serving(for: id))
+        guard policy.catalog[serving] != nil else { return nil }
+        guard let own: RowSecurity = all[serving.rawValue], own.isEnabled else { return RowSecurity() }
+        return own == all[id.rawValue] ? own : nil
     }
 
     /// Who owns what it creates. nil stands for `admin`. A provider's user has no role of its own, so that is the first
@@ -155,22 +192,42 @@ package struct Rights: Sendable {
             return [.monitor, .operate, .admin].contains(grant.right)
                 ? "the role \(grant.text(catalog))" : grant.text(catalog)
         }
-        /// For the records of a topic, which all versions of its tables share.
-        func need(_ right: Right, onServing given: RelationID) -> String? {
-            let id: RelationID = catalog.serving(for: given)
-            return owns(id, holder, catalog) ? nil : need(Grant(right, on: id.rawValue))
+        func isGranted(_ right: Right, _ column: String?, on id: RelationID) -> Bool {
+            holds(Grant(right, on: id.rawValue), holder.roles)
+                || column != nil && holds(Grant(right, on: id.rawValue, column: column), holder.roles)
         }
-        func need(_ right: Right, on id: RelationID) -> String? {
+        /// Row policies do not count here.
+        func need(_ right: Right, column: String?, on id: RelationID) -> String? {
             if catalog[id]?.standby != nil, !owns(id, holder, catalog), !leads(id, holder, catalog) {
                 return "the ownership of \(catalog.name(of: id)), which is a version that does not serve"
             }
-            if let lack: String = need(right, onServing: id) { return lack }
+            let serving: RelationID = catalog.serving(for: id)
             // A transaction may go on with a version that no longer serves. A REVOKE must hold for it too.
-            let heir: RelationID = policy.catalog.serving(for: id)
-            guard heir != id, catalog[id]?.standby == nil,
-                !owns(heir, holder, policy.catalog), !holds(Grant(right, on: heir.rawValue), holder.roles)
-            else { return nil }
-            return Grant(right, on: id.rawValue).text(catalog)
+            let heir: RelationID = policy.catalog.serving(for: serving)
+            let isAllowed: Bool =
+                (owns(serving, holder, catalog) || isGranted(right, column, on: serving))
+                && (heir == serving || owns(heir, holder, policy.catalog) || isGranted(right, column, on: heir))
+            return isAllowed ? nil : Grant(right, on: serving.rawValue, column: column).text(catalog)
+        }
+        func hasAny(_ rights: [Right], on id: RelationID) -> Bool {
+            rights.contains { right in
+                need(right, column: nil, on: id) == nil
+                    || grantable(columnsOf: id, catalog).contains { need(right, column: $0, on: id) == nil }
+            }
+        }
+        /// Policies go by the user's roles, whatever the scope.
+        func needAllRows(_ right: Right, of id: RelationID) -> String? {
+            if holder.isScope { return nil }
+            if let own: RowSecurity = security(of: id, catalog), own.rows(right, for: roles) == nil { return nil }
+            return "a policy that allows \(right.rawValue.uppercased()) on all rows of \(catalog.name(of: id))"
+        }
+        func need(_ right: Right, on id: RelationID) -> String? {
+            need(right, column: nil, on: id) ?? needAllRows(right, of: id)
+        }
+        /// For the records of a topic, which all versions of its tables share.
+        func need(_ right: Right, onServing given: RelationID) -> String? {
+            let id: RelationID = catalog.serving(for: given)
+            return owns(id, holder, catalog) ? nil : need(Grant(right, on: id.rawValue)) ?? needAllRows(right, of: id)
         }
         switch demand {
         case .logIn: return nil
@@ -183,9 +240,17 @@ package struct Rights: Sendable {
             return nil
         case .see(let id):
             let isSeen: Bool =
-                holds(Grant(.operate), holder.roles) || Right.ofRelations.contains { need($0, on: id) == nil }
+                holds(Grant(.operate), holder.roles) || hasAny(Right.ofRelations, on: id)
             return isSeen ? nil : "a right on \(catalog.name(of: id))"
         case .read(let id): return need(.select, on: id)
+        case .readSome(let id, let column): return need(.select, column: column, on: id)
+        case .changeColumns(let id, let right, let columns):
+            guard need(right, column: nil, on: id) != nil, hasAny([right], on: id) else { return need(right, on: id) }
+            for column in columns { if let lack: String = need(right, column: column, on: id) { return lack } }
+            return needAllRows(right, of: id)
+        case .pass(let grant):
+            let mayPass: Bool = holder.isScope && holder.canOwn || policy.grantor(of: grant, among: holder.roles) != nil
+            return mayPass ? nil : grant.option.text(catalog)
         case .readDeadLetters(let id):
             // Those of a view show values of its inputs, which the view may be there to hide.
             if let lack: String = need(.select, on: id) { return lack }
@@ -194,7 +259,7 @@ package struct Rights: Sendable {
                 ? nil : "SELECT on all that the dead letters of \(catalog.name(of: id)) come from"
         case .change(let id, let right): return need(right, on: id)
         case .anyChange(let id):
-            return [Right.insert, .update, .delete].contains { need($0, on: id) == nil }
+            return hasAny([.insert, .update, .delete], on: id)
                 ? nil : "UPDATE, DELETE and INSERT ON \(catalog.name(of: id))"
         case .write(let topic, let deletes):
             // A statement's catalog may have tables that are still to be created.
@@ -221,7 +286,7 @@ package struct Rights: Sendable {
             if name == Namespace.standard || holder.isScope && holder.canOwn { return need(Grant(.create)) }
             let grant: Grant = Grant(.create, on: namespace?.id ?? "")
             let isGranted: Bool = holder.roles.contains {
-                $0 == Access.admin || policy.access[role: $0]?.grants.contains(grant) == true
+                $0 == Access.admin || policy.was($0, granted: grant)
             }
             return isGranted ? nil : "CREATE ON SCHEMA \(name)"
         case .ownSchema(let name):
@@ -232,7 +297,7 @@ package struct Rights: Sendable {
         case .useConnection(let name):
             guard let connection: Connection = catalog.connections[name] else { return nil }
             let grant: Grant = Grant(using: connection)
-            let isGranted: Bool = holder.roles.contains { policy.access[role: $0]?.grants.contains(grant) == true }
+            let isGranted: Bool = holder.roles.contains { policy.was($0, granted: grant) }
             return isGranted || lack(.ownConnection(name), of: holder, catalog) == nil ? nil : grant.text(catalog)
         case .ownConnection(let name):
             let owner: String = catalog.connections[name]?.owner ?? Access.admin
@@ -278,20 +343,20 @@ extension Policy {
     fileprivate func holds(_ grant: Grant, _ roles: Set<String>) -> Bool {
         roles.contains { name in
             if name == Access.admin || Access.readyMade[name]?.contains(grant.right) == true { return true }
-            guard let grants: Set<Grant> = access[role: name]?.grants, !grants.isEmpty else { return false }
-            return grants.contains(grant) || grants.contains(Grant(grant.right))
+            return was(name, granted: grant) || was(name, granted: Grant(grant.right))
         }
     }
 
     /// Whether a role has a right on a relation, in any way.
-    package func has(_ role: String, _ right: Right, on id: RelationID) -> Bool {
+    package func has(_ role: String, _ right: Right, on id: RelationID, column: String? = nil) -> Bool {
         let roles: Set<String> = access.closure(of: [role, Access.everybody])
         if roles.contains(catalog[catalog.serving(for: id)]?.owner ?? Access.admin) { return true }
-        return catalog[id]?.standby == nil ? holds(Grant(right, on: id.rawValue), roles) : roles.contains(Access.admin)
+        guard catalog[id]?.standby == nil else { return roles.contains(Access.admin) }
+        return [nil, column].contains { holds(Grant(right, on: id.rawValue, column: $0), roles) }
     }
 
     /// A view reads with its owner's rights. This is the owner of the relation, or of a view below it, who has lost one.
-    package func ownerWhoCannotRead(below id: RelationID, _ catalog: Catalog) -> String? {
+    package func ownerWhoCannotRead(below id: RelationID, _ catalog: Catalog, onlyByPolicies: Bool = false) -> String? {
         var (open, seen): ([RelationID], Set<RelationID>) = ([id], [])
         while let next: RelationID = open.popLast() {
             guard let view: Relation = catalog[next], !view.dependencies.isEmpty, view.function == nil,
@@ -299,11 +364,14 @@ extension Policy {
                 seen.insert(next).inserted
             else { continue }
             let roles: Set<String> = access.closure(of: [owner, Access.everybody])
-            if holds(Grant(.select), roles) { continue }
+            if roles.contains(Access.admin) || access.rowSecurity == nil && holds(Grant(.select), roles) { continue }
             for input in catalog.inputs(of: view) {
                 let serving: RelationID = catalog.serving(for: input)
                 let isOwn: Bool = catalog[serving]?.owner.map(roles.contains) == true
-                guard isOwn || holds(Grant(.select, on: serving.rawValue), roles) else { return owner }
+                let isGranted: Bool = onlyByPolicies || holds(Grant(.select, on: serving.rawValue), roles)
+                let hasAllRows: Bool =
+                    access.rowSecurity?[self.catalog.serving(for: serving).rawValue]?.rows(.select, for: roles) == nil
+                guard isOwn || isGranted && hasAllRows else { return owner }
                 open.append(input)
             }
         }

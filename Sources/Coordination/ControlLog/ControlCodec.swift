@@ -36,7 +36,7 @@ package enum ControlCodec {
         case .trim(let body): try encode(Envelope(version: version, kind: Kind.trim.rawValue, body: body))
         case .trap(let body): try encode(Envelope(version: version, kind: Kind.trap.rawValue, body: body))
         case .access(let body):
-            try encode(Envelope(version: WireVersions.access, kind: Kind.access.rawValue, body: body))
+            try encode(Envelope(version: body.wire, kind: Kind.access.rawValue, body: body))
         case .cluster(let record): try encode(record)
         case .state(let body):
             // The first release would pass over what is suspended.

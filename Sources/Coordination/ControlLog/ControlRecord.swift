@@ -75,6 +75,9 @@ package enum ControlRecord: Hashable, Sendable {
         package init(operations: [AccessOperation], author: Incarnation? = nil) {
             (self.operations, self.author) = (operations, author)
         }
+
+        /// See ``Change/wire``.
+        var wire: Int { operations.contains(where: \.isFiner) ? WireVersions.finerRights : WireVersions.access }
     }
 
     /// Views that a node has no memory for. They stay in the catalog, but neither they nor their readers have

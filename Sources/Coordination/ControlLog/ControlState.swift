@@ -282,13 +282,18 @@ package struct ControlState: Sendable {
         if let member: NodeID = member(below: WireVersions.access) {
             return .rejected("\(member) runs a build that lets everybody in: upgrade that node first")
         }
+        if let member: NodeID = member(below: change.wire) {
+            return .rejected(
+                "\(member) runs a build without grant options, rights on columns and row policies: upgrade that node first"
+            )
+        }
         var next: Access = access
         do throws(AccessError) {
-            for operation in change.operations { try next.apply(operation, catalog, time: time) }
+            try next.apply(change.operations, catalog, time: time)
         } catch {
             return .rejected(error.message)
         }
-        (access, wire) = (next, max(wire, WireVersions.access))
+        (access, wire) = (next, max(wire, change.wire))
         return .accepted
     }
 
@@ -319,10 +324,7 @@ package struct ControlState: Sendable {
         }
         var next = self
         next.wire = max(wire, change.wire)
-        for deployment in change.operations.deployments {
-            if let old: RelationID = deployment.succeeds { next.access.copyGrants(on: old, to: deployment.relation.id) }
-        }
-        for (old, new) in change.operations.handovers { next.access.replaceGrants(on: new, byThoseOn: old) }
+        next.access.follow(change.operations, catalog)
         for (index, operation) in change.operations.enumerated() {
             // One record may have up to 65 536 operations.
             let sequence = offset << 16 + Int64(index)

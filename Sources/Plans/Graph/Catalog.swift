@@ -36,6 +36,8 @@ package struct Catalog: Sendable {
 
     /// Says why the client who is binding a statement may not use a relation so. nil if the client may do everything.
     package var refusal: (@Sendable (Use, RelationID) -> String?)?
+    /// What that client's queries may read of a relation that it may not read whole. nil if there is no such part.
+    package var restriction: (@Sendable (RelationID) -> Restriction?)?
 
     /// The relations and functions of the node itself. A session sets them for binding.
     package var system: SystemObjects = SystemObjects()

@@ -23,6 +23,12 @@ struct Scope {
         var label: TypeLabel = TypeLabel()
         /// The schema of its relation, which may stand before the table's name. nil if the element has an alias.
         var schema: String?
+        /// Why the client may not read it. nil if it may.
+        var refusal: String?
+
+        func check(at location: Int?) throws(Failure) {
+            if let refusal { throw Failure(.insufficientPrivilege, "permission denied: \(refusal)", at: location) }
+        }
 
         /// Whether `qualifier.column` can mean it.
         func belongs(to qualifier: String) -> Bool {
@@ -54,7 +60,10 @@ struct Scope {
             guard column.name == name else { return false }
             return qualifier.map(column.belongs) ?? !column.isMerged
         }
-        if matches.count == 1 { return matches[0] }
+        if matches.count == 1 {
+            try columns[matches[0]].check(at: location)
+            return matches[0]
+        }
         let shown = qualifier.map { "\($0).\(name)" } ?? name
         if matches.count > 1 {
             throw Failure(.ambiguousColumn, "column reference \"\(name)\" is ambiguous", at: location)
@@ -91,10 +100,12 @@ struct Scope {
         if qualifier == nil, columns.isEmpty {
             throw Failure(.syntaxError, "SELECT * with no tables specified is not valid", at: location)
         }
-        return columns.indices.filter { index in
+        let all: [Int] = columns.indices.filter { index in
             let column = columns[index]
             if let qualifier { return column.belongs(to: qualifier) && (!column.isHidden || column.isMerged) }
             return !column.isHidden
         }
+        for index in all { try columns[index].check(at: location) }
+        return all
     }
 }

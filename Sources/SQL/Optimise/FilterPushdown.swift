@@ -21,6 +21,15 @@ enum FilterPushdown {
         case .join(let left, let right, let join): return try JoinPushdown.push(conditions, left, right, join)
         case .asOf(let left, let right, let join): return try push(conditions, left, right, join)
         case .repeated(let input): return .repeated(try push(conditions, into: input))
+        case .shared(let input, true) where input.onlySelects:
+            // They cannot fail on a hidden row, and a look-up needs them.
+            let (below, above) = split(conditions) { condition in
+                guard let (first, second, _) = JoinSides.equality(condition) else { return false }
+                return [first, second].allSatisfy {
+                    $0.columnIndex != nil || $0.literalValue != nil || $0.parameterIndex != nil
+                }
+            }
+            return .filtered(.shared(try push(below, into: input)), above)
         case .shared(let input, _): return .filtered(.shared(try push([], into: input)), conditions)
         case .aggregate(let input, let groupBy, let calls):
             let types = input.types
@@ -68,5 +77,18 @@ enum FilterPushdown {
         _ conditions: [Expression], _ isBelow: (Expression) -> Bool
     ) -> (below: [Expression], above: [Expression]) {
         (conditions.filter(isBelow), conditions.filter { !isBelow($0) })
+    }
+}
+
+extension Plan {
+    /// Whether it only leaves out rows and columns of one relation.
+    fileprivate var onlySelects: Bool {
+        switch self {
+        case .leaf: true
+        case .filter(let input, _): input.onlySelects
+        case .project(let input, let values):
+            values.allSatisfy { $0.columnIndex != nil || $0.literalValue != nil } && input.onlySelects
+        default: false
+        }
     }
 }

@@ -27,7 +27,7 @@ extension Action.Context {
         try await caller.require(needs, rights, for: text)
         var after: Access = before.access
         do throws(AccessError) {
-            for operation in operations { try after.apply(operation, before.catalog, time: WallClock.microseconds) }
+            try after.apply(operations, before.catalog, time: WallClock.microseconds)
         } catch {
             throw SessionError(error)
         }

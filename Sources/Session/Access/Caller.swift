@@ -99,6 +99,7 @@ extension Catalog {
                 }
             return rights.refusal(of: demand, in: self)
         }
+        limited.restriction = { rights.restriction(on: $0, in: self) }
         return limited
     }
 }

@@ -3,7 +3,7 @@ internal import Dataflow
 internal import SQL
 
 struct GrantStatement: OwnStatement {
-    static let form: String = "GRANT \(Granting.form) TO role, …"
+    static let form: String = "GRANT \(Granting.form) TO role, … [WITH GRANT OPTION]"
     private let granting: Granting
 
     init(_ parser: inout StatementParser) throws(Failure) { granting = try Granting(isGranted: true, &parser) }
@@ -12,7 +12,7 @@ struct GrantStatement: OwnStatement {
 }
 
 struct RevokeStatement: OwnStatement {
-    static let form: String = "REVOKE \(Granting.form) FROM role, …"
+    static let form: String = "REVOKE [GRANT OPTION FOR] \(Granting.form) FROM role, … [CASCADE]"
     private let granting: Granting
 
     init(_ parser: inout StatementParser) throws(Failure) { granting = try Granting(isGranted: false, &parser) }
@@ -22,14 +22,15 @@ struct RevokeStatement: OwnStatement {
 
 private struct Granting: Sendable {
     static let form: String =
-        "{role, … | {SELECT | INSERT | UPDATE | DELETE | ALL}, … ON relation, … | CREATE ON SCHEMA name"
+        "{role, … | {SELECT | INSERT | UPDATE | DELETE | ALL} [(column, …)], … ON relation, … | CREATE ON SCHEMA name"
         + " | USAGE ON {FILES | ADDRESSES | SECRETS | SECRET '…' | CONNECTION name}}"
 
     private enum Subject {
         case roles([String])
-        case relations([Right], [NameSyntax])
+        /// The grants lack their object.
+        case relations([Grant], [NameSyntax])
         /// All relations that these schemas have now.
-        case members([Right], [String])
+        case members([Grant], [String])
         /// CREATE on these schemas. Everybody may use every schema.
         case schemas([String], hasCreate: Bool)
         case others([Grant])
@@ -39,32 +40,41 @@ private struct Granting: Sendable {
     private let isGranted: Bool
     private let subject: Subject
     private let grantees: [String]
+    /// WITH GRANT OPTION, or GRANT OPTION FOR.
+    private let namesOption: Bool
+    private let cascades: Bool
 
     init(isGranted: Bool, _ parser: inout StatementParser) throws(Failure) {
         self.isGranted = isGranted
+        let revokesOption: Bool = !isGranted && parser.take("GRANT OPTION FOR")
         let location: Int = parser.location
-        var words: [String] = []
-        repeat { words.append(try parser.identifier(allowsKeywords: true)) } while parser.take(",")
-        _ = words == ["all"] && parser.take("PRIVILEGES")
-        if parser.sees("(") {
-            throw .unsupported(
-                "a right on columns", at: parser.location,
-                hint: "Create a view of these columns, and grant SELECT on it.")
-        }
-        subject = parser.take("ON") ? try Self.subject(words, at: location, &parser) : .roles(words)
+        var items: [(word: String, columns: [String]?)] = []
+        repeat {
+            let word: String = try parser.identifier(allowsKeywords: true)
+            _ = word == "all" && parser.take("PRIVILEGES")
+            let columns: [String]? = parser.take("(") ? try parser.roles() : nil
+            if columns != nil { try parser.expect(")") }
+            items.append((word, columns))
+        } while parser.take(",")
+        subject = parser.take("ON") ? try Self.subject(items, at: location, &parser) : .roles(items.map(\.word))
         try parser.expect(isGranted ? "TO" : "FROM")
         grantees = try parser.roles()
-        if parser.sees("WITH") {
+        if case .roles = subject, revokesOption || parser.sees("WITH") {
             throw .unsupported(
-                "passing on the right to grant", at: parser.location,
-                hint: "Owners and administrators grant. Several users can own a relation through one role.")
+                "passing on the right to grant a role", at: location, hint: "Administrators grant roles.")
         }
-        _ = !isGranted && (parser.take("CASCADE") || parser.take("RESTRICT"))
+        namesOption = revokesOption || isGranted && parser.take("WITH GRANT OPTION")
+        cascades = !isGranted && !parser.take("RESTRICT") && parser.take("CASCADE")
+        if case .relations = subject { return }
+        guard items.allSatisfy({ $0.columns == nil }) else {
+            throw Failure(.invalidParameterValue, "a right on columns needs the name of a relation", at: location)
+        }
     }
 
-    private static func subject(_ words: [String], at location: Int, _ parser: inout StatementParser) throws(Failure)
-        -> Subject
-    {
+    private static func subject(
+        _ items: [(word: String, columns: [String]?)], at location: Int, _ parser: inout StatementParser
+    ) throws(Failure) -> Subject {
+        let words: [String] = items.map(\.word)
         func check(_ allowed: [String], _ object: String) throws(Failure) {
             guard let other: String = words.first(where: { $0 != "all" && !allowed.contains($0) }) else { return }
             throw Failure(
@@ -111,7 +121,16 @@ private struct Granting: Sendable {
             return .schemas(try parser.roles(), hasCreate: words != ["usage"])
         }
         try check(Right.ofRelations.map(\.rawValue), "a relation")
-        let rights: [Right] = Right.ofRelations.filter { words.contains("all") || words.contains($0.rawValue) }
+        if items.contains(where: { $0.word == "delete" && $0.columns != nil }) {
+            throw Failure(.invalidParameterValue, "there is no right DELETE on a column", at: location)
+        }
+        var rights: [Grant] = []
+        for right in Right.ofRelations {
+            for (word, columns) in items where word == right.rawValue || word == "all" {
+                if columns != nil, right == .delete { continue }
+                rights += columns?.map { Grant(right, column: $0) } ?? [Grant(right)]
+            }
+        }
         if parser.take("ALL TABLES") {
             try parser.expect("IN SCHEMA")
             return .members(rights, try parser.roles())
@@ -123,67 +142,116 @@ private struct Granting: Sendable {
     }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
-        var (operations, needs): ([AccessOperation], [Demand]) = ([], [.right(.admin)])
-        func give(_ rights: [Right], on ids: [RelationID]) {
-            let grants: [Grant] = ids.flatMap { id in rights.map { Grant($0, on: id.rawValue) } }
-            (operations, needs) = (grantees.map { .grant(grants, to: $0, isGranted: isGranted) }, ids.map(Demand.own))
+        let tag: String = isGranted ? "GRANT" : "REVOKE"
+        /// Each with what is needed to grant it without an option.
+        var wanted: [(grant: Grant, owning: Demand)] = []
+        var needs: [Demand] = []
+        func give(_ grants: [Grant], on relations: [Relation]) throws(Failure) {
+            for relation in relations {
+                for var grant in grants {
+                    if let column: String = grant.column {
+                        try binder.check(column: column, of: relation)
+                    }
+                    grant.object = relation.id.rawValue
+                    wanted.append((grant, .own(relation.id)))
+                }
+            }
         }
         switch subject {
         case .roles(let groups):
-            operations = grantees.flatMap { name in groups.map { .member(name, of: $0, isMember: isGranted) } }
-        case .others(let grants): operations = grantees.map { .grant(grants, to: $0, isGranted: isGranted) }
-        case .connection(let name):
-            let grant: Grant = Grant(using: try binder.catalog.connection(name, at: nil))
-            (operations, needs) = (
-                grantees.map { .grant([grant], to: $0, isGranted: isGranted) }, [.ownConnection(name)]
-            )
-        case .relations(let rights, let names):
-            give(rights, on: try names.map { name throws(Failure) in try binder.relation(name).id })
-        case .members(let rights, let schemas):
-            for name in schemas { _ = try binder.catalog.namespace(name, at: nil) }
-            give(rights, on: binder.catalog.shown.filter { schemas.contains($0.schemaName) }.map(\.id))
-        case .schemas(let names, let hasCreate):
-            let grants: [Grant] = try names.map { name throws(Failure) in
-                Grant(.create, on: name == Namespace.standard ? nil : try binder.catalog.namespace(name, at: nil).id)
+            let operations: [AccessOperation] = grantees.flatMap { name in
+                groups.map { .member(name, of: $0, isMember: isGranted) }
             }
-            operations = grantees.map { .grant(hasCreate ? grants : [], to: $0, isGranted: isGranted) }
-            // CREATE on `public` also allows new schemas.
-            needs = names.map { $0 == Namespace.standard ? .right(.admin) : .ownSchema($0) }
+            return .access(tag) { try await run(operations, needs: [.right(.admin)], [], tag, $0) }
+        case .others(let grants): wanted = grants.map { ($0, .right(.admin)) }
+        case .connection(let name):
+            wanted = [(Grant(using: try binder.catalog.connection(name, at: nil)), .ownConnection(name))]
+        case .relations(let grants, let names):
+            try give(grants, on: try names.map { name throws(Failure) in try binder.relation(name) })
+        case .members(let grants, let schemas):
+            for name in schemas { _ = try binder.catalog.namespace(name, at: nil) }
+            try give(grants, on: binder.catalog.shown.filter { schemas.contains($0.schemaName) })
+        case .schemas(let names, let hasCreate):
+            for name in names {
+                // CREATE on `public` also allows new schemas.
+                let isPublic: Bool = name == Namespace.standard
+                let grant: Grant = Grant(.create, on: isPublic ? nil : try binder.catalog.namespace(name, at: nil).id)
+                let owning: Demand = isPublic ? .right(.admin) : .ownSchema(name)
+                if hasCreate { wanted.append((grant, owning)) } else { needs.append(owning) }
+            }
         }
-        let tag: String = isGranted ? "GRANT" : "REVOKE"
-        return .access(tag) { [operations, needs] context in
-            let before: Policy = try context.policy
-            var result: StatementResult = try await context.change(operations, needs: needs, tag: tag)
-            if !isGranted { result.notice = result.notice ?? remark(context, needs, before) }
-            return result
+        return .access(tag) { [wanted, needs] context in
+            var needs: [Demand] = needs
+            var grants: [Grant] = []
+            for (grant, owning) in wanted {
+                let grantor: String? =
+                    context.allows(owning)
+                    ? nil : context.rights.flatMap { $0.policy.grantor(of: grant, among: $0.roles) }
+                needs.append(grantor == nil ? owning : .pass(grant))
+                let own: Grant = grant.given(by: grantor)
+                grants += !namesOption ? [own] : isGranted ? [own, own.option] : [own.option]
+            }
+            let operations: [AccessOperation] = grantees.map { .grant(grants, to: $0, isGranted: isGranted) }
+            return try await run(operations, needs: needs, wanted.map(\.grant), tag, context)
         }
     }
 
+    private func run(
+        _ operations: [AccessOperation], needs: [Demand], _ named: [Grant], _ tag: String, _ context: Action.Context
+    ) async throws -> StatementResult {
+        await context.coordinator.readAccessNews()
+        let before: Policy = try context.coordinator.lastPolicy ?? context.policy
+        // Nodes of earlier builds may be members as long as nobody has an option.
+        let hasOptions: Bool = before.access.roleNames.contains { name in
+            before.access[role: name]?.grants.contains { $0.isOption != nil } == true
+        }
+        var result: StatementResult = try await context.change(
+            operations + (cascades && hasOptions ? [.cascade] : []), needs: needs, tag: tag)
+        if !isGranted { result.notice = result.notice ?? remark(context, namesOption ? [] : named, before) }
+        return result
+    }
+
     /// What a REVOKE has not ended.
-    private func remark(_ context: Action.Context, _ needs: [Demand], _ before: Policy) -> String? {
+    private func remark(_ context: Action.Context, _ named: [Grant], _ before: Policy) -> String? {
         guard let policy: Policy = context.coordinator.lastPolicy else { return nil }
         let catalog: Catalog = policy.catalog.limited(to: context.rights)
-        let sinks: [RelationID] = catalog.ordered.filter {
-            $0.kind == .sink && policy.ownerWhoCannotRead(below: $0.id, policy.catalog) != nil
-                && before.ownerWhoCannotRead(below: $0.id, before.catalog) == nil
-        }.map(\.id)
-        if !sinks.isEmpty {
-            return "these sinks go on, although their owners may not read their inputs: "
-                + catalog.names(of: sinks).joined(separator: ", ")
-        }
-        let rights: [Right]
-        switch subject {
-        case .relations(let named, _), .members(let named, _): rights = named
-        case .schemas(_, hasCreate: false): return "everybody may use every schema; revoke the rights on its relations"
-        default: return nil
+        if let sinks: String = context.sinksThatGoOn(since: before) { return sinks }
+        if case .schemas(_, hasCreate: false) = subject {
+            return "everybody may use every schema; revoke the rights on its relations"
         }
         for name in grantees {
-            for case .own(let id) in needs {
-                guard let right: Right = rights.first(where: { policy.has(name, $0, on: id) }) else { continue }
-                return
-                    "\"\(name)\" still has \(Grant(right, on: id.rawValue).text(catalog)), as its owner or through a role"
+            for grant in named where Right.ofRelations.contains(grant.right) {
+                guard policy.has(name, grant.right, on: RelationID(grant.object ?? ""), column: grant.column) else {
+                    continue
+                }
+                return "\"\(name)\" still has \(grant.text(catalog)), as its owner or through a role or another grant"
             }
         }
         return nil
+    }
+}
+
+extension StatementBinder {
+    fileprivate func check(column: String, of relation: Relation) throws(Failure) {
+        // Whoever has no right on it must not learn its columns. The statement is refused anyway.
+        guard catalog.refusal?(.see, relation.id) == nil, !relation.columns.contains(where: { $0.name == column })
+        else {
+            return
+        }
+        throw Failure(.undefinedColumn, "column \"\(column)\" of relation \"\(relation.localName)\" does not exist")
+    }
+}
+
+extension Action.Context {
+    /// Names the sinks whose owners have just lost a right to their inputs. nil if there are none.
+    func sinksThatGoOn(since before: Policy) -> String? {
+        guard let policy: Policy = coordinator.lastPolicy else { return nil }
+        let sinks: [RelationID] = policy.catalog.ordered.filter {
+            $0.kind == .sink && policy.ownerWhoCannotRead(below: $0.id, policy.catalog) != nil
+                && before.ownerWhoCannotRead(below: $0.id, before.catalog) == nil
+        }.map(\.id)
+        guard !sinks.isEmpty else { return nil }
+        return "these sinks go on, although their owners may not read their inputs: "
+            + policy.catalog.limited(to: rights).names(of: sinks).joined(separator: ", ")
     }
 }

@@ -48,6 +48,9 @@ extension Caller {
         if rights == [.insert], replacesRows, plan.conflict == nil, !target.schema.primaryKey.isEmpty {
             rights.append(.update)
         }
+        if rights == [.insert] || rights == [.update], let assigned: [Int] = plan.rewrite?.assigned {
+            return [.changeColumns(target.schema.id, rights[0], assigned.map { target.schema.columns[$0].name })]
+        }
         return rights.map { .change(target.schema.id, $0) }
     }
 

@@ -19,6 +19,17 @@ struct AlterTable: OwnStatement {
 extension KeyedCopy {
     /// The table stays as it is until the copy is whole, so a failure at any step loses nothing.
     fileprivate func run(_ context: Action.Context) async throws(SessionError) -> StatementResult {
+        let access: Access = try context.policy.access
+        let hasFinerGrants: Bool = access.roleNames.contains { name in
+            access[role: name]?.grants.contains { $0.isFiner && $0.object == table.id.rawValue } == true
+        }
+        let security: RowSecurity? = access.rowSecurity?[table.id.rawValue]
+        guard !hasFinerGrants, security?.isEnabled != true, security?.policies.isEmpty != false else {
+            throw SessionError(
+                .statement, .featureNotSupported,
+                "ADD PRIMARY KEY copies \"\(table.name)\", and cannot copy its policies, grant options and rights on columns",
+                hint: "Remove them first, and add them again afterwards.")
+        }
         var settings: SessionSettings = SessionSettings()
         settings.statementLimit = .seconds(86_400)
         let session: SQLSession = context.sessions.open(settings, for: context.caller.client)

@@ -7,13 +7,15 @@ extension SQLSession {
             PlanRelease.self, StageRelease.self, ApplyRelease.self, DiffRelease.self, SwitchRelease.self,
             RollbackRelease.self, DiscardRelease.self, FinishRelease.self, ShowReleases.self,
             Replay.self, Backfill.self, RetryLetters.self, CorrectLetters.self, DismissLetters.self, UndoAmendment.self,
-            ResumeView.self, Rename.self, ColumnAlteration.self, SetDeadLetters.self, OrderSink.self, Subscribe.self,
+            SetRowSecurity.self, ResumeView.self, Rename.self, ColumnAlteration.self, SetDeadLetters.self,
+            OrderSink.self, Subscribe.self,
             ExplainWhy.self, ExplainStop.self, Verify.self, Erase.self,
             Vacuum.self, Analyze.self, Analyse.self, Checkpoint.self, RefreshView.self, LockTables.self,
             CreateRole.self, AlterRole.self, DropRole.self, AlterOwner.self, ReassignOwned.self, GrantStatement.self,
             RevokeStatement.self, CreateToken.self, DropToken.self, CreateIdentityProvider.self,
             DropIdentityProvider.self, ShowAccess.self, SetSchema.self, ShowCreate.self, SetConstraints.self,
             OrderSource.self, CheckConnector.self, ShowConnections.self, DropTopic.self, DropUnreadTopics.self,
+            CreatePolicy.self, AlterPolicy.self, DropPolicy.self,
             AlterTable.self,
         ]
 }

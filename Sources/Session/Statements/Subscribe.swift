@@ -31,7 +31,8 @@ struct Subscribe: OwnStatement {
         }
         let options: Subscription.Options = try self.options()
         let columns: [ColumnSchema] = ChangeRows.columns + view.columns
-        var action: Action = Action(name: "SUBSCRIBE", needs: [.read(view.id)], isReadOnly: true) { context in
+        var action: Action = Action(name: "SUBSCRIBE", needs: [.readSome(view.id, column: nil)], isReadOnly: true) {
+            context in
             let rows: ChangeRows = ChangeRows(try await Subscription(to: view, options, for: context.caller))
             let stream: Rows = Rows(
                 QueryResult(columns: columns, batches: []), hasNews: { rows.hasNews },

@@ -54,7 +54,7 @@ extension OwnState {
     private static let privileges: SystemTable = table(
         "privileges", of: Of<RelationID>.self,
         Of.names + [
-            .flag("may_read") { $0.context.allows(.read($0.part)) },
+            .flag("may_read") { $0.context.allows(.readSome($0.part, column: nil)) },
             .flag("may_read_dead_letters") { $0.context.allows(.readDeadLetters($0.part)) },
             .flag("may_steer") { $0.context.allows(.steer($0.part)) },
             .flag("owns") { $0.context.allows(.own($0.part)) },

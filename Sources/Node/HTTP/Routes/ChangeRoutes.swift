@@ -31,7 +31,7 @@ struct ChangeRoutes {
         let (options, caller): (Subscription.Options, Caller) = (
             try Self.options(request), Caller(context.client, coordinator)
         )
-        try await caller.require([.read(view.id)], context.rights, in: catalog, for: "subscribe")
+        try await caller.require([.readSome(view.id, column: nil)], context.rights, in: catalog, for: "subscribe")
         let subscription: Subscription = try await context.whileConnected {
             try await Subscription(to: view, options, for: caller)
         }

@@ -5,6 +5,13 @@ extension ExpressionBinder {
     /// nil if ``SystemObjects`` has no function with this name.
     func systemCall(_ call: CallSyntax, _ location: Int) throws(Failure) -> Bound? {
         if let row: ExpressionSyntax = RecordCalls.numbered(call, at: location) { return try bind(row) }
+        if let user, ["current_user", "session_user", "user", "current_role"].contains(call.name) {
+            return Bound(expression: .literal(.text(user), type: .text), location: location)
+        }
+        if user != nil, ["current_setting", "pg_has_role"].contains(call.name) {
+            throw .unsupported(
+                "\(call.name) in a policy", at: location, hint: "Use current_user, or give each role a policy with TO.")
+        }
         if queries == nil,
             ["current_user", "session_user", "user", "current_role", "current_setting"].contains(call.name)
         {

@@ -35,6 +35,8 @@ final class ExpressionBinder {
     var values: [Expression]?
     /// Whether its expressions may need other rows: those of sub-queries, or of outer queries.
     var readsOtherRows: Bool = true
+    /// In a row policy, what `current_user` stands for.
+    var user: String?
     /// Binds sub-queries. nil if none are allowed.
     let queries: QueryBinder?
     /// The query around this one.
@@ -134,11 +136,12 @@ final class ExpressionBinder {
         do throws(Failure) {
             index = try scope.find(qualifier: qualifier, name: name, at: location)
         } catch {
-            let isMine = error.code == .ambiguousColumn || qualifier.map(scope.has) ?? false
+            let isMine =
+                [.ambiguousColumn, .insufficientPrivilege].contains(error.code) || qualifier.map(scope.has) ?? false
             guard let outer, !isMine else { throw error }
             let found: Bound
             do throws(Failure) { found = try outer.column(qualifier, name, location) } catch let further {
-                throw further.code == .ambiguousColumn ? further : error
+                throw [.ambiguousColumn, .insufficientPrivilege].contains(further.code) ? further : error
             }
             guard readsOtherRows || found.expression.isConstant else {
                 throw .unsupported(

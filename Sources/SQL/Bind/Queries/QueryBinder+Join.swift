@@ -184,7 +184,10 @@ extension QueryBinder {
 
     private static func common(_ name: String, _ side: Scope, _ word: String) throws(Failure) -> Int {
         let found = side.columns.indices.filter { side.columns[$0].name == name && !side.columns[$0].isMerged }
-        if found.count == 1 { return found[0] }
+        if found.count == 1 {
+            try side.columns[found[0]].check(at: nil)
+            return found[0]
+        }
         if found.isEmpty {
             throw Failure(
                 .undefinedColumn, "column \"\(name)\" specified in USING clause does not exist in \(word) table")

@@ -292,7 +292,8 @@ final class QueryBinder {
         if let relation = relation(named: name) {
             // An inlined view reads with its owner's rights, which the check of the view itself has covered.
             // A function reads with those of its caller.
-            if views.allSatisfy({ $0.function != nil }) { try catalog.check(.read, relation.id, at: name.location) }
+            let isOwn: Bool = views.allSatisfy { $0.function != nil }
+            let part: Restriction? = isOwn ? try restriction(on: relation, at: name.location) : nil
             note(relation.id, as: bindingKey(name, relation))
             if views.count == 1 { mentions.append((name, relation)) }
             var (plan, columns): (Plan, [Scope.Column]) = try rows(of: relation, at: name.location)
@@ -301,6 +302,7 @@ final class QueryBinder {
                 columns[place].label.origin = oid.map { ColumnSchema.Origin(relation: $0, number: Int16(place + 1)) }
             }
             plan = try excluding(from: plan, columns, of: relation, in: views.last)
+            if let part { plan = try part.apply(to: plan, &columns, of: relation) }
             return (plan, columns)
         }
         if let system = try systemRelation(name) { return system }
@@ -354,7 +356,7 @@ final class QueryBinder {
         return mentions
     }
 
-    private static func scopeColumn(_ column: ColumnSchema) -> Scope.Column {
+    static func scopeColumn(_ column: ColumnSchema) -> Scope.Column {
         Scope.Column(name: column.name, type: column.type, isNullable: column.isNullable, label: TypeLabel(column))
     }
 

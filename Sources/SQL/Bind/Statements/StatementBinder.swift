@@ -11,6 +11,7 @@ extension Catalog {
     fileprivate var forPlans: Catalog {
         guard let refusal else { return self }
         var catalog: Catalog = self
+        catalog.restriction = nil
         catalog.refusal = { use, id in
             if let reason: String = refusal(use, id) { return reason }
             var (open, seen): ([RelationID], Set<RelationID>) = (use == .read ? [id] : [], [])

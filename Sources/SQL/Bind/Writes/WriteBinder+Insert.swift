@@ -65,6 +65,7 @@ extension WriteBinder {
             row: columns.map { $0.writtenDefault ?? .literal(.null, type: $0.type) })
         for (index, value) in zip(named, values) { rewrite.row[index] = value }
         let given: Set<Int> = Set(named.prefix(values.count))
+        rewrite.assigned = given.sorted()
         rewrite.numbered = columns.indices.filter { !given.contains($0) && columns[$0].identity != nil }
         let defaulted: [Int] = columns.indices.filter {
             columns[$0].writtenDefault != nil || columns[$0].identity != nil

@@ -179,6 +179,7 @@ struct WriteBinder {
             rewrite.row[index] = .column(start + place, type: columns[index].type)
         }
         (rewrite.query, rewrite.carried) = (source, columns.count..<start)
+        rewrite.assigned = assigned
         rewrite.movesKey = assigned.contains(where: target.schema.primaryKey.contains)
         return (rewrite, scope)
     }

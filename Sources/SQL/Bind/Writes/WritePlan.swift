@@ -23,6 +23,8 @@ package struct WritePlan: Sendable {
         package var row: [Expression] = []
         /// The columns that the records have.
         package var written: [Int] = []
+        /// Those that the statement gives a value.
+        package var assigned: [Int] = []
         /// The columns in which NULL stands for the next number.
         package var numbered: [Int] = []
         /// The source's columns that RETURNING gets after the new row.

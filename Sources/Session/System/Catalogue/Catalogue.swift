@@ -128,15 +128,27 @@ struct Catalogue: Sendable {
 
     func role(titled title: String) -> String? { roles.values.first { self.title(ofRole: $0) == title } }
 
-    /// For each relation's id, who was granted what. The client sees its own grants, and all on its own relations.
+    /// The grants on relations. The client sees its own, and all on its own relations.
+    var shownGrants: [(role: String, grant: Grant)] {
+        policy.access.roleNames.flatMap { name -> [(role: String, grant: Grant)] in
+            let isOwn: Bool = context.rights?.roles.contains(name) ?? true
+            return (policy.access[role: name]?.grants ?? []).filter { grant in
+                Right.ofRelations.contains(grant.right)
+                    && (isOwn || context.allows(.own(RelationID(grant.object ?? ""))))
+            }.map { (name, $0) }
+        }
+    }
+
+    func security(of own: Class) -> RowSecurity? {
+        own.hasRows ? own.relation.flatMap { policy.access.rowSecurity?[$0.id.rawValue] } : nil
+    }
+
+    /// For each relation's id, who was granted what on all its columns.
     var grants: [String: [String: [Right]]] {
         var grants: [String: [String: [Right]]] = [:]
-        for name in policy.access.roleNames {
-            let isOwn: Bool = context.rights?.roles.contains(name) ?? true
-            for grant in policy.access[role: name]?.grants ?? [] where Right.ofRelations.contains(grant.right) {
-                guard let id: String = grant.object, isOwn || context.allows(.own(RelationID(id))) else { continue }
-                grants[id, default: [:]][name, default: []].append(grant.right)
-            }
+        for (name, grant) in shownGrants where grant.column == nil {
+            guard let id: String = grant.object, grants[id]?[name]?.contains(grant.right) != true else { continue }
+            grants[id, default: [:]][name, default: []].append(grant.right)
         }
         return grants
     }

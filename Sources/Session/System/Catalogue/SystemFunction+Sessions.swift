@@ -67,8 +67,15 @@ extension SystemFunction {
 
     /// A first argument may name another user.
     static let ofRights: [SystemFunction] = [
-        right("has_table_privilege", 2, onRelation), right("has_any_column_privilege", 2, onRelation),
-        right("has_column_privilege", 3, onRelation), right("has_sequence_privilege", 2, onRelation),
+        onRelation("has_table_privilege", 2) { _, _ in [nil] },
+        onRelation("has_sequence_privilege", 2) { _, _ in [nil] },
+        onRelation("has_any_column_privilege", 2) { names, _ in names },
+        onRelation("has_column_privilege", 3) { names, given in
+            let named: [String] = names.enumerated().filter { $1 == given.string || $0 + 1 == given.givenOID }.map {
+                $1
+            }
+            return named.isEmpty ? [nil] : named
+        },
         right("has_schema_privilege", 2) { (seen, role, object, word) throws(RowFailure) in
             let oid: Int = try seen.oid(
                 of: object.givenOID == nil ? .text(SQLText.identifier(object.string)) : object, as: "regnamespace")
@@ -101,6 +108,13 @@ extension SystemFunction {
 
     /// `count` is the number of arguments without the user. The last one lists rights, of which one is enough.
     private static func right(_ name: String, _ count: Int, _ test: @escaping Test) -> SystemFunction {
+        right(name, count, choosing: { _, _ in test })
+    }
+
+    /// `choose` gets the argument before the last one, and whether the grant option is asked for.
+    private static func right(_ name: String, _ count: Int, choosing choose: @escaping @Sendable (Datum, Bool) -> Test)
+        -> SystemFunction
+    {
         reading("\(name)(\(String(repeating: "any, ", count: count))any?) bool") { (seen, given) throws(RowFailure) in
             var role: String?
             if given.count > count {
@@ -117,6 +131,7 @@ extension SystemFunction {
                 separator: ",", omittingEmptySubsequences: false)
             {
                 let word: String = String(part.split(separator: " ").first ?? "")
+                let test: Test = choose(given[given.count - 2], part.split(separator: " ").last == "OPTION")
                 guard let found: Bool = try test(seen, role, given[given.count - count], word) else {
                     return Datum.null
                 }
@@ -133,7 +148,23 @@ extension SystemFunction {
         return true
     }
 
-    private static func onRelation(_ seen: Catalogue, _ role: String?, _ object: Datum, _ word: String)
+    /// `columns` chooses among the relation's. A right on one of them is enough. nil stands for the whole relation.
+    private static func onRelation(
+        _ name: String, _ count: Int, columns: @escaping @Sendable ([String], Datum) -> [String?]
+    ) -> SystemFunction {
+        right(
+            name, count,
+            choosing: { given, asksOption in
+                { (seen, role, object, word) throws(RowFailure) in
+                    try has(seen, role, object, word, asksOption: asksOption) { columns($0, given) }
+                }
+            })
+    }
+
+    private static func has(
+        _ seen: Catalogue, _ role: String?, _ object: Datum, _ word: String, asksOption: Bool,
+        columns: ([String]) -> [String?]
+    )
         throws(RowFailure) -> Bool?
     {
         guard let found: Catalogue.Class = try seen.relation(object) else { return nil }
@@ -144,15 +175,25 @@ extension SystemFunction {
         let right: Right? = rights[word]
         if right == nil, word != "TRIGGER" { _ = try known(word, "REFERENCES") }
         guard let relation: Relation = found.relation else { return right == .select }
-        guard let right else {
-            guard let role else { return seen.context.allows(.own(relation.id)) }
-            return !seen.policy.access.closure(of: [role]).isDisjoint(with: [
-                Access.admin, relation.owner ?? Access.admin,
-            ])
-        }
+        let roles: Set<String> =
+            role.map { seen.policy.access.closure(of: [$0]) } ?? seen.context.rights?.roles ?? [Access.admin]
+        let owns: Bool =
+            role == nil
+            ? seen.context.allows(.own(relation.id))
+            : !roles.isDisjoint(with: [Access.admin, relation.owner ?? Access.admin])
+        guard let right else { return owns }
         guard right == .select || relation.schema != nil else { return false }
-        if let role { return seen.policy.has(role, right, on: relation.id) }
-        return seen.context.allows(right == .select ? .read(relation.id) : .change(relation.id, right))
+        return owns
+            || columns(relation.columns.map(\.name)).contains { column in
+                if asksOption {
+                    return seen.policy.grantor(of: Grant(right, on: relation.id.rawValue, column: column), among: roles)
+                        != nil
+                }
+                if let role { return seen.policy.has(role, right, on: relation.id, column: column) }
+                if right == .select { return seen.context.allows(.readSome(relation.id, column: column)) }
+                return seen.context.allows(
+                    column.map { .changeColumns(relation.id, right, [$0]) } ?? .change(relation.id, right))
+            }
     }
 }
 

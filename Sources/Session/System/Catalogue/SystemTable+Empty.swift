@@ -88,9 +88,6 @@ extension SystemTable {
             partcollation oidvector, partexprs text
             """),
         catalogued(
-            "pg_policies",
-            "schemaname, tablename, policyname, permissive text, roles name[], cmd text, qual text, with_check text"),
-        catalogued(
             "pg_policy", oid: 3256,
             """
             oid oid, polname, polrelid oid, polcmd char, polpermissive bool, polroles oid[], polqual text,

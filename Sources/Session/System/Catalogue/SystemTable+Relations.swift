@@ -13,7 +13,7 @@ extension SystemTable {
             oid oid, relname, relnamespace oid, reltype oid=0, reloftype oid=0, relowner oid, relam oid, relfilenode oid=0,
             reltablespace oid=0, relpages int4, reltuples float4, relallvisible int4=0, reltoastrelid oid=0,
             relhasindex bool, relisshared bool=f, relpersistence char=p, relkind char, relnatts int2, relchecks int2,
-            relhasrules bool, relhastriggers bool, relhassubclass bool=f, relrowsecurity bool=f,
+            relhasrules bool, relhastriggers bool, relhassubclass bool=f, relrowsecurity bool,
             relforcerowsecurity bool=f, relispopulated bool=t, relreplident char, relispartition bool=f, relrewrite oid=0,
             relfrozenxid int8=0, relminmxid int8=0, relacl text[], reloptions text[]=, relpartbound text=
             """, rows: classes),
@@ -69,9 +69,13 @@ extension SystemTable {
             "pg_tables",
             """
             schemaname, tablename, tableowner, tablespace=, hasindexes bool, hasrules bool=f, hastriggers bool=f,
-            rowsecurity bool=f
+            rowsecurity bool
             """
-        ) { seen in seen.listed(.table) { [$0.hasIndex] } },
+        ) { seen in seen.listed(.table) { [$0.hasIndex, seen.security(of: $0)?.isEnabled == true] } },
+        catalogued(
+            "pg_policies",
+            "schemaname, tablename, policyname, permissive text, roles name[], cmd text, qual text, with_check text",
+            rows: policies),
         catalogued("pg_views", "schemaname, viewname, viewowner, definition text") { seen in
             seen.listed(.view) { [seen.query(of: $0)] }
         },
@@ -119,6 +123,24 @@ extension SystemTable {
         seen.objects.schemas.map { [$0.oid, $0.name, Catalogue.oid(ofRole: $0.owner)] }
     }
 
+    /// Like a view's query, they are for the owner and for operators.
+    private static func policies(_ seen: Catalogue) -> [[any Cell]] {
+        var rows: [[any Cell]] = []
+        for own in seen.classes {
+            guard let policies: [RowPolicy] = seen.security(of: own)?.policies, let id: RelationID = own.relation?.id,
+                seen.context.allows(.steer(id))
+            else { continue }
+            for policy in policies {
+                let (using, check): (String?, String?) = (policy.using?.presentText, policy.check?.presentText)
+                rows.append([
+                    own.schema.name, own.name, policy.name, policy.kindText, policy.roles, policy.commandText, using,
+                    check,
+                ])
+            }
+        }
+        return rows
+    }
+
     private static func classes(_ seen: Catalogue) -> [[any Cell]] {
         let grants: [String: [String: [Right]]] = seen.grants
         var (checks, linked): ([Int: Int], Set<Int>) = ([:], [])
@@ -136,11 +158,12 @@ extension SystemTable {
             let granted: [String: [Right]]? = own.hasRows ? own.relation.flatMap { grants[$0.id.rawValue] } : nil
             let list: [String]? = granted.map { seen.accessList($0, owner: own.relation?.owner) }
             let (pages, rows): (Int, Int) = (((size?.bytes ?? 0) + 8191) / 8192, size?.rows ?? (own.hasRows ? -1 : 0))
+            let isSecured: Bool = seen.security(of: own)?.isEnabled == true
             let (checkCount, identity): (Int, String) = (checks[own.oid] ?? 0, isStored ? "d" : "n")
             return [
                 own.oid, own.name, own.schema.oid, Catalogue.oid(ofRole: own.relation?.owner), method, pages, rows,
                 own.hasIndex, own.kind.rawValue, own.columns.count, checkCount, own.isView, linked.contains(own.oid),
-                identity, list,
+                isSecured, identity, list,
             ]
         }
     }

@@ -113,7 +113,11 @@ extension SystemTable {
             parameter_name, data_type varchar, udt_catalog, udt_schema, udt_name, parameter_default varchar
             """
         ) { seen in seen.ownRoutines.filter { $0.kind == "f" }.flatMap(seen.standardParameters) },
-        // Users have no triggers, domains or rights on columns.
+        standard(
+            "column_privileges",
+            "grantor, grantee, \(table), column_name, privilege_type varchar, is_grantable varchar",
+            rows: columnPrivileges),
+        // Users have no triggers or domains.
         standard(
             "triggers",
             """
@@ -123,9 +127,6 @@ extension SystemTable {
             """),
         standard(
             "domains", "domain_catalog, domain_schema, domain_name, data_type varchar, domain_default varchar, udt_name"
-        ),
-        standard(
-            "column_privileges", "grantor, grantee, \(table), column_name, privilege_type varchar, is_grantable varchar"
         ),
     ]
 
@@ -257,23 +258,41 @@ extension SystemTable {
         }
     }
 
+    /// Calls `add` for each right that was granted, with the first cells of its row.
+    private static func eachGrant(_ seen: Catalogue, _ add: (_ first: [any Cell], Grant, _ isGrantable: Bool) -> Void) {
+        for (role, grant) in seen.shownGrants where grant.isOption == nil {
+            guard let own: Catalogue.Class = seen[id: grant.object.map { RelationID($0) }],
+                grant.column != nil || role != own.relation?.owner
+            else { continue }
+            let grantor: String = seen.title(ofRole: grant.grantor ?? own.relation?.owner)
+            let isGrantable: Bool = seen.policy.access[role: role]?.grants.contains(grant.option) == true
+            add([grantor, role == Access.everybody ? "PUBLIC" : role, own.schema.name, own.name], grant, isGrantable)
+        }
+    }
+
+    private static func columnPrivileges(_ seen: Catalogue) -> [[any Cell]] {
+        var rows: [[any Cell]] = []
+        eachGrant(seen) { first, grant, isGrantable in
+            guard let column: String = grant.column else { return }
+            let rest: [any Cell] = [column, grant.right.rawValue.uppercased(), isGrantable]
+            rows.append(first + rest)
+        }
+        return rows
+    }
+
     private static func privileges(_ seen: Catalogue) -> [[any Cell]] {
-        let grants: [String: [String: [Right]]] = seen.grants
         var rows: [[any Cell]] = []
         for own in seen.classes where own.hasRows {
             guard let relation: Relation = own.relation else { continue }
             let owner: String = seen.title(ofRole: relation.owner)
-            var words: [String: [String]] = (grants[relation.id.rawValue] ?? [:]).mapValues {
-                $0.map { $0.rawValue.uppercased() }
+            for word in Catalogue.letters.map(\.word) {
+                let isSelect: Bool = word == "SELECT"
+                rows.append([owner, owner, own.schema.name, own.name, word, true, isSelect])
             }
-            words[owner] = Catalogue.letters.map(\.word)
-            for (role, granted) in words {
-                let (grantee, isOwner): (String, Bool) = (role == Access.everybody ? "PUBLIC" : role, role == owner)
-                for word in granted {
-                    let isSelect: Bool = word == "SELECT"
-                    rows.append([owner, grantee, own.schema.name, own.name, word, isOwner, isSelect])
-                }
-            }
+        }
+        eachGrant(seen) { first, grant, isGrantable in
+            let rest: [any Cell] = [grant.right.rawValue.uppercased(), isGrantable, grant.right == .select]
+            if grant.column == nil { rows.append(first + rest) }
         }
         return rows
     }

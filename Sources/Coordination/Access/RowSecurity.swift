@@ -1,0 +1,50 @@
+package import Dataflow
+
+/// Which rows of a relation some roles may use. This is a stored format.
+package struct RowPolicy: Hashable, Sendable, Codable {
+    package var name: String
+    /// nil for all.
+    package var command: Right?
+    /// Whether it takes rows away that other policies allow.
+    package var isRestrictive: Bool = false
+    package var roles: [String] = [Access.everybody]
+    package var using: RowCondition?
+    package var check: RowCondition?
+
+    package init(name: String) { self.name = name }
+
+    /// Writes are not judged row by row, so only such a policy allows any.
+    package var allowsAllWrites: Bool { (using ?? check) != nil && using?.isTrue != false && check?.isTrue != false }
+}
+
+/// The policies of one relation. They hold for all but its owner and administrators.
+package struct RowSecurity: Hashable, Sendable, Codable {
+    package var isEnabled: Bool = false
+    package var policies: [RowPolicy] = []
+
+    /// The rows that these roles may use. nil for all.
+    func rows(_ right: Right, for roles: Set<String>) -> Restriction.Rows? {
+        guard isEnabled else { return nil }
+        let own: [RowPolicy] = policies.filter { ($0.command ?? right) == right && !roles.isDisjoint(with: $0.roles) }
+        let (any, all): ([RowPolicy], [RowPolicy]) = (own.filter { !$0.isRestrictive }, own.filter(\.isRestrictive))
+        guard right == .select else {
+            let isAllowed: Bool = any.contains(where: \.allowsAllWrites) && all.allSatisfy(\.allowsAllWrites)
+            return isAllowed ? nil : Restriction.Rows(any: [], all: [])
+        }
+        let rows: Restriction.Rows = Restriction.Rows(any: any.compactMap(\.using), all: all.compactMap(\.using))
+        return rows.any.contains(where: \.isTrue) && rows.all.allSatisfy(\.isTrue) ? nil : rows
+    }
+
+    /// For another version of its relation. A policy on a column that is gone refuses all its readers.
+    func renaming(_ names: [String: String]) -> RowSecurity {
+        func renamed(_ given: RowCondition) -> RowCondition {
+            RowCondition(text: given.text, table: given.table, columns: given.columns.mapValues { names[$0] ?? $0 })
+        }
+        var security: RowSecurity = self
+        for (place, policy) in policies.enumerated() {
+            security.policies[place].using = policy.using.map(renamed)
+            security.policies[place].check = policy.check.map(renamed)
+        }
+        return security
+    }
+}

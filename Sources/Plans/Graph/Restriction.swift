@@ -1,0 +1,49 @@
+/// The condition of a row policy.
+package struct RowCondition: Hashable, Sendable, Codable {
+    package var text: String
+    /// The name that its relation had when it was written.
+    package var table: String
+    /// For each column that the text names, its present name.
+    package var columns: [String: String]
+
+    package init(text: String, table: String, columns: [String: String]) {
+        (self.text, self.table, self.columns) = (text, table, columns)
+    }
+
+    package var isTrue: Bool { text.lowercased() == "true" }
+}
+
+/// The part of a relation that a client may read, if it may not read all of it.
+package struct Restriction: Hashable, Sendable {
+    /// A row is shown if it meets one of `any`, and each of `all`.
+    package struct Rows: Hashable, Sendable {
+        package var any: [RowCondition]
+        package var all: [RowCondition]
+
+        package init(any: [RowCondition], all: [RowCondition]) { (self.any, self.all) = (any, all) }
+    }
+
+    /// What `current_user` stands for.
+    package var user: String
+    /// nil for all columns.
+    package var columns: Set<String>?
+    /// nil for all rows.
+    package var rows: Rows?
+
+    package init(user: String, columns: Set<String>?, rows: Rows?) {
+        (self.user, self.columns, self.rows) = (user, columns, rows)
+    }
+}
+
+extension Relation {
+    /// For each of its columns that another version has too, the name there.
+    package func columnNames(in other: Relation) -> [String: String] {
+        func first(_ name: String, _ version: Relation) -> String { version.schema?.lineage?.firstNames?[name] ?? name }
+        var names: [String: String] = [:]
+        for name in columns.map(\.name) {
+            let heirs: [String] = other.columns.map(\.name).filter { first($0, other) == first(name, self) }
+            names[name] = heirs.contains(name) ? name : heirs.first
+        }
+        return names
+    }
+}

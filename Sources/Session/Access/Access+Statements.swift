@@ -1,0 +1,42 @@
+package import Coordination
+package import Dataflow
+internal import SQL
+
+extension Access {
+    /// For each relation, the statements that give it its policies and then its grants. All grants become the owner's.
+    package func statements(_ catalog: Catalog) -> [RelationID: [String]] {
+        var grants: [RelationID: Set<String>] = [:]
+        for role in roleNames {
+            for grant in self[role: role]?.grants ?? [] where Right.ofRelations.contains(grant.right) {
+                guard let relation: Relation = catalog[RelationID(grant.object ?? "")] else { continue }
+                let column: String = grant.column.map { " (\(SQLText.identifier($0)))" } ?? ""
+                grants[relation.id, default: []].insert(
+                    "GRANT \(grant.right.rawValue.uppercased())\(column) ON TABLE \(SQLText.identifier(relation.name)) TO \(SQLText.identifier(role))"
+                        + (grant.isOption == nil ? "" : " WITH GRANT OPTION"))
+            }
+        }
+        var all: [RelationID: [String]] = grants.mapValues { $0.sorted() }
+        for (id, security) in rowSecurity ?? [:] {
+            guard let relation: Relation = catalog[RelationID(id)] else { continue }
+            let name: String = SQLText.identifier(relation.name)
+            let policies: [String] = security.policies.filter { !$0.roles.isEmpty }.map { $0.statement(on: name) }
+            let enabling: [String] = security.isEnabled ? ["ALTER TABLE \(name) ENABLE ROW LEVEL SECURITY"] : []
+            all[relation.id] = enabling + policies + (all[relation.id] ?? [])
+        }
+        return all
+    }
+}
+
+extension RowPolicy {
+    var kindText: String { isRestrictive ? "RESTRICTIVE" : "PERMISSIVE" }
+    var commandText: String { command?.rawValue.uppercased() ?? "ALL" }
+
+    fileprivate func statement(on relation: String) -> String {
+        let head: String = "CREATE POLICY \(SQLText.identifier(name)) ON \(relation) AS \(kindText) FOR \(commandText)"
+        let parts: [String?] = [
+            head, "TO " + roles.map { SQLText.identifier($0) }.joined(separator: ", "),
+            using.map { "USING (\($0.presentText))" }, check.map { "WITH CHECK (\($0.presentText))" },
+        ]
+        return parts.compactMap { $0 }.joined(separator: " ")
+    }
+}
