@@ -89,14 +89,14 @@ package struct SnapshotOrigin: Sendable {
             epoch: manifest.epoch, frontier: frontier, controlVersion: state.version, generation: 1, term: manifest.term
         )
         (offsets[PlatformTopic.control], offsets[PlatformTopic.epochs]) = (state.nextOffset, 0)
-        var records = [
-            PlatformTopic.control: (try ControlCodec.encode(.state(folded)), now),
+        var records: [TopicPartition: ([[UInt8]], Int64)] = [
+            PlatformTopic.control: (try StatePieces.records(of: folded, at: state.nextOffset), now),
             // Its time says how many epochs the lost log can have reached.
-            PlatformTopic.epochs: (try ControlCodec.encode(epoch), manifest.time),
+            PlatformTopic.epochs: ([try ControlCodec.encode(epoch)], manifest.time),
         ]
         if let clock = manifest.clock, tick > 0 {
             offsets[PlatformTopic.clock] = tick - 1
-            records[PlatformTopic.clock] = (Array("\(clock)".utf8), clock)
+            records[PlatformTopic.clock] = ([Array("\(clock)".utf8)], clock)
         }
         let emptied = state.orderedTopics.filter(\.plan.origin.isStored).flatMap { topic in
             topic.tables.map(\.schema).filter {

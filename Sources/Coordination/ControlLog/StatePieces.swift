@@ -17,11 +17,6 @@ package enum StatePieces {
         /// Of the state before it.
         package var version: Int64
         package var hash: UInt64
-
-        package init(_ state: ControlState) {
-            version = state.version
-            hash = state.hash
-        }
     }
 
     /// As a record, it is ``start``, a line with the header, and the bytes.
@@ -87,12 +82,13 @@ package enum StatePieces {
         return text
     }
 
-    /// The same at once.
-    static func text(of folded: FoldedState) throws(CoordinationError) -> [UInt8] {
+    /// The mark and the pieces with which a new log begins at this offset.
+    static func records(of folded: FoldedState, at offset: Int64) throws(CoordinationError) -> [[UInt8]] {
         let (head, parts): (FoldedState, [Part]) = split(folded)
         var text: [UInt8] = try line(head)
         for part in parts { text += try line(part) }
-        return text
+        let mark: [UInt8] = try record(of: Mark(version: folded.version, hash: folded.hash))
+        return try [mark] + records(of: text, mark: offset)
     }
 
     private static func split(_ folded: FoldedState) -> (head: FoldedState, parts: [Part]) {
@@ -264,4 +260,8 @@ extension ControlState {
         isComplete && pieces.excess(relations: catalog.relations.count) >= bytes
             && member(below: WireVersions.statePieces) == nil
     }
+}
+
+extension StatePieces.Mark {
+    package init(_ state: ControlState) { self.init(version: state.version, hash: state.hash) }
 }

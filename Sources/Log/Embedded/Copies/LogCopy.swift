@@ -109,9 +109,9 @@ package final class LogCopy {
 extension LogCut {
     /// A new log whose partitions begin at these offsets. Its writers go on behind these numbers.
     ///
-    /// - Parameter records: the one record of some of Dataprism's own topics, and its append time.
+    /// - Parameter records: the records of some of Dataprism's own topics, and their append time.
     package init(
-        beginningAt offsets: [TopicPartition: Int64], with records: [TopicPartition: ([UInt8], Int64)],
+        beginningAt offsets: [TopicPartition: Int64], with records: [TopicPartition: ([[UInt8]], Int64)],
         writers: [String: Int64]
     ) throws(LogError) {
         var head = LogPiece()
@@ -125,7 +125,10 @@ extension LogCut {
                 var place = BatchCodec.Place(
                     topic: id, partition: Int64(partition.partition), firstOffset: offsets[partition] ?? 0, count: 0,
                     appendTime: 0)
-                if let (value, time) = records[partition] {
+                let (values, time): ([[UInt8]], Int64) = records[partition] ?? ([], 0)
+                let first: Int64 = place.firstOffset
+                for value in values {
+                    place.firstOffset += place.count
                     var set = RecordSet()
                     set.append(value: value)
                     (place.count, place.appendTime) = (1, time)
@@ -133,7 +136,7 @@ extension LogCut {
                     BatchCodec.seal(&content, place)
                     head.add(LogScan.Batch(place: place, content: content))
                 }
-                let row = [id, place.partition, place.firstOffset, place.firstOffset + place.count, place.appendTime]
+                let row = [id, place.partition, first, place.firstOffset + place.count, place.appendTime]
                 head.add(.partitions, row.map(SQLiteValue.integer))
             }
         }
