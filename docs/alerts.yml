@@ -87,6 +87,13 @@ groups:
         annotations:
           summary: "The table {{ $labels.source }} has records that are older than its retention."
 
+      - alert: DataprismUnreadTopic
+        expr: max by (job, topic) (dataprism_unread_topic_bytes) > 0
+        for: 1d
+        labels: {severity: ticket}
+        annotations:
+          summary: "No table reads the topic {{ $labels.topic }}, which takes {{ $value | humanize1024 }}B."
+
       - alert: DataprismSinkBehind
         expr: dataprism_sink_lag_seconds > 300
         for: 5m

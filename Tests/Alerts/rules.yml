@@ -146,3 +146,17 @@ tests:
         eval_time: 30m
         exp_samples:
           - {labels: '{alertname="DataprismCertificateExpires",setting="http-cert"}', value: 1}
+
+  - interval: 1m
+    name: two nodes tell of a topic that no table reads, and of an empty one
+    input_series:
+      - {series: 'dataprism_unread_topic_bytes{job="dataprism",instance="a",topic="staging"}', values: '2097152x1500'}
+      - {series: 'dataprism_unread_topic_bytes{job="dataprism",instance="b",topic="staging"}', values: '2097152x1500'}
+      - {series: 'dataprism_unread_topic_bytes{job="dataprism",instance="a",topic="empty"}', values: '0x1500'}
+    alert_rule_test:
+      - {eval_time: 23h, alertname: DataprismUnreadTopic}
+      - eval_time: 25h
+        alertname: DataprismUnreadTopic
+        exp_alerts:
+          - exp_labels: {job: dataprism, topic: staging, severity: ticket}
+            exp_annotations: {summary: "No table reads the topic staging, which takes 2MiB."}

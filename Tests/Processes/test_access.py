@@ -105,6 +105,7 @@ STATEMENTS = {
     "CREATE FUNCTION {n}() RETURNS int RETURN 1": "deployer", "CREATE OR REPLACE FUNCTION own() RETURNS text RETURN '{n}'": "",
     "CREATE FUNCTION {n}() RETURNS bigint RETURN (SELECT count(*) FROM staff)": "", "ALTER FUNCTION own OWNER TO admin": "",
     "COMMENT ON FUNCTION own IS '{n}'": "", "DROP FUNCTION IF EXISTS nothing": EVERYBODY,
+    "DROP TOPIC IF EXISTS nothing": "", "DROP UNREAD TOPICS": "",
     "DROP EXPECTATION IF EXISTS nothing": EVERYBODY, "DROP ALERT IF EXISTS nothing": EVERYBODY,
     "CREATE OR REPLACE MATERIALIZED VIEW {n} AS SELECT 1 AS a": "deployer",
     "SELECT 1": EVERYBODY, "TABLE teams": "reader", "SELECT n FROM teams WHERE team = 'sales'": "reader", "TABLE sales": "reader",
