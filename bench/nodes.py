@@ -45,7 +45,8 @@ def measure(count, pushes, workers):
         with watched(*members):
             for member in members:
                 member.workers = workers
-                member.start()
+                # One after the other, so that a small machine is not too busy to answer probes.
+                member.start().wait_ready(300)
             until("work for all nodes", 300, lambda: shared(members))
             driver = next(member for member in members if member.name == members[0].cluster()["coordinator"])
             until("the pipeline", 120, lambda: driver.sql(PIPELINE) or True)
