@@ -152,6 +152,22 @@ struct LargeCatalogTests {
         #expect(late == .stale(expected: 0) && log.state.wire < WireVersions.statePieces)
     }
 
+    @Test func nodesWithNewNamesMayComeAndGoForEver() async throws {
+        var log: Journal = Journal()
+        for piece in try await log.mark() { log.append(piece) }
+        let description: NodeDescription = NodeDescription(cluster: Endpoint(host: "127.0.0.1", port: 1), workers: 1)
+        for number in 0...ClusterState.namesMax {
+            let name: NodeName = try #require(NodeName("n\(number)"))
+            let join: ClusterRecord = .join(
+                .init(name: name, directory: "d", nonce: "\(number)", after: nil, description: description))
+            let verdict: ControlState.Verdict = log.append(try ControlCodec.encode(.cluster(join)))
+            try #require(verdict == .accepted)
+            let leave: ClusterRecord = .leave(.init(author: Incarnation(log.state.version), reason: "done"))
+            log.append(try ControlCodec.encode(.cluster(leave)))
+        }
+        #expect(log.state.cluster.lives.isEmpty && log.state.cluster.past.count == ClusterState.pastMax + 1)
+    }
+
     @Test func aChangeWithTooManyStepsIsRefused() {
         let steps: [CatalogOperation] = Array(
             repeating: .limit("t", memory: nil), count: ControlRecord.Change.operationsMax + 1)

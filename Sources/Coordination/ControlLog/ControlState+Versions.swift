@@ -38,11 +38,12 @@ extension ControlState {
 
     /// A new version that has history from these relations, which neither the log nor the newest snapshot has.
     func heirWithoutSnapshot(of gone: Set<RelationID>) -> Relation? {
-        catalog.ordered.first { relation in
+        guard !gone.isEmpty else { return nil }
+        return catalog.ordered.first { relation in
             guard relation.sharesState == true || relation.inheritance != nil, !gone.contains(relation.id),
                 snapshots.last?.has(relation) != true, readsCutTable(relation.id)
             else { return false }
-            let givers: [RelationID] = feeders { $0.owner == relation.id }.map(\.owner)
+            let givers: [RelationID] = catalog.nodes(upTo: Set(nodes(of: relation.id).map(\.id))).map(\.owner)
             return !gone.isDisjoint(with: givers + (relation.inheritance.map { [$0.from] } ?? []))
         }
     }

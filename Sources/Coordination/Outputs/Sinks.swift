@@ -301,7 +301,7 @@ internal import Logging
     func adding(_ facts: MemberFacts?, to connectors: [String: ConnectorStatus]) -> [String: ConnectorStatus] {
         guard let facts else { return connectors }
         var connectors: [String: ConnectorStatus] = connectors
-        for sink in state.catalog.ordered where sink.kind == .sink {
+        for sink in state.catalog.relations(with: .sink) {
             guard let status: ConnectorStatus = connectors[sink.name], status.behind == nil else { continue }
             let waiting: Int = status.lag == 0 ? 0 : facts.backlogs?[sink.id]?.rows ?? 0
             connectors[sink.name]?.behind = SourceLag(records: Int64(waiting), microseconds: status.lag)
