@@ -60,7 +60,8 @@ def options(page):
     """The options of each connector, with the values that the reference lists. Those that all tables have are under `http`."""
     found = {}
     tables, sinks = page[page.index("<!-- connectors"):page.index("<!-- end of connectors")].split("### Connectors of sinks")
-    for kind, text in (("table", tables), ("sink", sinks)):
+    sinks, _, formats = sinks.partition("### Formats")
+    for kind, text in (("table", tables), ("sink", sinks), ("format", formats)):
         connector = "http"
         for line in text.splitlines():
             if heading := re.match(r"\*\*`(\w+)`", line):
@@ -87,6 +88,11 @@ def functions(page):
     return rows
 
 
+def pipeline(guide: str) -> list[str]:
+    """The examples that are whole, and can stand in one pipeline file."""
+    return [text for text in re.findall(r"```sql\n(CREATE .*?)```", guide, re.DOTALL) if not re.search(r"…|^SELECT \*|CREATE USER", text, re.MULTILINE)]
+
+
 def words(page):
     """The words that the page names as code before its list of differences from PostgreSQL, except in examples."""
     spans = re.findall(r"`([^`]+)`", re.sub(r"```.*?```", "", page[:page.index("## Differences")], flags=re.DOTALL))
@@ -100,7 +106,7 @@ def main():
     told = json.loads(subprocess.run([binary(), "--experimental-dump-help"], capture_output=True, text=True, check=True).stdout)
     promise = {"routes": routes(), "commands": commands(told["command"]), "flags": sorted(set(re.findall(r"`(--[a-z-]+)", guide))),
                "settings": sorted(set(re.findall(r"DATAPRISM_[A-Z_]+", guide))), "options": options(read(release, "docs/connectors.md")),
-               "statements": re.findall(r"```sql\n(CREATE .*?)```", guide, re.DOTALL), "words": [" ".join(words(read(release, "docs/sql.md")))],
+               "statements": pipeline(guide), "words": [" ".join(words(read(release, "docs/sql.md")))],
                "functions": functions(read(release, "docs/functions.md"))}
     with open(os.path.join(HERE, f"{release}-interface.json"), "w", encoding="utf-8") as file:
         parts = []

@@ -1,10 +1,13 @@
 """Takes a node through the steps that a release has stored beside a data directory, and compares each answer with that of the release.
 
 An archive has `data`, `pipeline.sql`, the folder `sinks`, and `steps.json`: the steps with their answers, and the requests that the sinks had sent.
+If its sources read something, `sides` has that (`sides.py`).
 """
 
 import collections
+import contextlib
 import csv
+import http.client
 import http.server
 import json
 import os
@@ -15,24 +18,34 @@ import tarfile
 import tempfile
 import threading
 import time
+from collections.abc import Iterator
 
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent.parent / "chaos"))
+from clock import Clock
 from node import Node, binary, watched
+from sides import Side, side
 from snapshots import order
 
 WAIT_SECONDS = 120
 # The address of a sink is stored, but a test needs a free port. So a preloaded library leads this address to the test's own server.
+# The ports of sources lead to those of their sides.
 STORED_SERVER = "http://127.59.29.4:32594"
 DETOUR = """
 #define _GNU_SOURCE
 #include <arpa/inet.h>
 #include <dlfcn.h>
+#include <stdio.h>
 #include <stdlib.h>
 int connect(int socket, const struct sockaddr *address, socklen_t size) {
-    struct sockaddr_in own = {AF_INET, htons(atoi(getenv("TEST_SERVER_PORT"))), {htonl(INADDR_LOOPBACK)}};
+    struct sockaddr_in own = {AF_INET, 0, {htonl(INADDR_LOOPBACK)}};
     const struct sockaddr_in *asked = (const void *)address;
-    if (address->sa_family == AF_INET && asked->sin_addr.s_addr == inet_addr("127.59.29.4")) address = (const void *)&own;
+    if (address->sa_family == AF_INET && asked->sin_addr.s_addr == inet_addr("127.59.29.4")) {
+        char name[32];
+        snprintf(name, sizeof name, "TEST_PORT_%d", ntohs(asked->sin_port));
+        own.sin_port = htons(atoi(getenv(name) ?: getenv("TEST_SERVER_PORT")));
+        address = (const void *)&own;
+    }
     return ((int (*)(int, const struct sockaddr *, socklen_t))dlsym(RTLD_NEXT, "connect"))(socket, address, size);
 }
 """
@@ -43,7 +56,8 @@ class Mismatch(Exception):
 
 
 def library(path: pathlib.Path, source: str) -> str:
-    subprocess.run(["cc", "-shared", "-fPIC", "-o", path, "-x", "c", "-"], input=source, text=True, check=True)
+    subprocess.run(["cc", "-shared", "-fPIC", "-o", path, "-I", HERE.parent.parent / "Sources" / "CPlugin", "-x", "c", "-"],
+                   input=source, text=True, check=True)
     return str(path)
 
 
@@ -130,6 +144,41 @@ class Player(Node):
             "DATAPRISM_SNAPSHOT_INTERVAL": "3600", "LD_PRELOAD": preload, "TEST_SERVER_PORT": str(server.server_port)})
         self.folder, self.server, self.tokens = folder, server, list(tokens)
         self.binary = os.path.abspath(binary())
+        self.sides: dict[str, Side] = {}
+        if (token := folder / "data" / "admin.token").exists():
+            self.token = token.read_text().strip()
+
+    @contextlib.contextmanager
+    def beside(self, names: list[str]) -> Iterator[None]:
+        """Runs these sides of its sources."""
+        with contextlib.ExitStack() as stack:
+            for name in names:
+                self.sides[name] = other = side(name, self.folder)
+                stack.enter_context(other.running())
+                self.environment |= other.environment | {f"TEST_PORT_{other.stored_port}": str(other.port)}
+            yield
+
+    def load(self, plugin: str) -> None:
+        """Its next start has the plug-in of this C file."""
+        self.environment["DATAPRISM_PLUGINS"] = library(self.folder / "plugin.so", (HERE / plugin).read_text())
+
+    def set_clock(self, seconds: float) -> None:
+        """From its next start on, its clock goes on from this time."""
+        clock = Clock(self.folder)
+        clock.shift(int(seconds - time.time()))
+        self.environment |= clock.environment | {"LD_PRELOAD": f"{self.environment['LD_PRELOAD']}:{clock.environment['LD_PRELOAD']}"}
+
+    def events(self, view: str, token: str = "") -> Iterator[tuple[str, list[dict]]]:
+        """The token and the changes of each event of a subscription."""
+        with contextlib.closing(http.client.HTTPConnection(self.host, self.port, timeout=WAIT_SECONDS)) as connection:
+            connection.request("GET", f"/views/{view}/changes", headers={"Last-Event-ID": token} if token else {})
+            answer, fields, end = connection.getresponse(), collections.defaultdict(str), time.monotonic() + WAIT_SECONDS
+            while answer.status == 200 and time.monotonic() < end and (line := answer.readline()):
+                name, _, value = line.decode().rstrip("\n").partition(": ")
+                fields[name] += value
+                if line == b"\n" and fields["data"] and not fields["event"]:
+                    yield fields.pop("id"), json.loads(fields.pop("data"))["changes"]
+            raise Mismatch(f"the subscription has ended: {answer.status} {dict(fields) or answer.read()}")
 
     def begin(self, *command: str, wait: bool = True) -> None:
         with open(self.log_path, "ab") as log:
@@ -185,6 +234,33 @@ class Player(Node):
 
     def query(self, query: str) -> list[str]:
         return self.rows(query)
+
+    def becomes(self, query: str, rows: list[str]) -> None:
+        wait_for(lambda: difference(rows, self.rows(query)))
+
+    def after(self, token: str, query: str) -> list[str]:
+        return sorted(self.post(f"/sql?after={token}", query).splitlines())
+
+    def as_user(self, authorization: str, statement: str) -> list[str]:
+        self.rows("SELECT 1")
+        status, _, answer = self.request("POST", "/sql", statement.encode(), {"Authorization": authorization})
+        return [f"status: {status}", *(sorted(answer.decode().splitlines()) if status == 200 else [])]
+
+    def resumes(self, view: str, token: str, rows: list[str]) -> None:
+        """The changes after a subscription's token lead from the rows that it had to those of the view, which are others."""
+        had, wanted = (collections.Counter(json.dumps(json.loads(row)) for row in some) for some in (rows, self.rows(f"TABLE {view}")))
+        for _, changes in self.events(view, token):
+            for change in changes:
+                had[json.dumps(change["row"])] += change["diff"]
+            if had == wanted:
+                return
+
+    def write(self, name: str, ids: list[int]) -> None:
+        self.sides[name].write(ids)
+
+    def logged(self, topic: str, text: str) -> list[str]:
+        """How many records of a topic with one partition have this text."""
+        return [str(self.command("log", "read", topic, "--limit", 100_000, "--log", f"embedded:{self.data}/log").count(text))]
 
     def snapshot(self) -> None:
         self.rows("SELECT 1")
@@ -243,7 +319,11 @@ def play(archive: pathlib.Path, workers: int, corrections: dict) -> int:
         wrong = []
         with Server(story["requests"]) as server:
             player = Player(folder, server, library(folder / "detour.so", DETOUR), workers, story["tokens"])
-            with watched(player):
+            if "plugin" in story:
+                player.load(story["plugin"])
+            if "time" in story:
+                player.set_clock(story["time"])
+            with player.beside(story.get("sides", [])), watched(player):
                 # The file of the pipeline must still count as unchanged.
                 player.begin("dev", "pipeline.sql")
                 for number, step in enumerate(story["steps"]):
@@ -258,3 +338,7 @@ def play(archive: pathlib.Path, workers: int, corrections: dict) -> int:
         if wrong:
             raise Mismatch("\n  ".join([f"{len(wrong)} answers differ", *wrong[:10]]))
         return sum(step["answer"] is not None for step in story["steps"])
+
+
+if __name__ == "__main__":
+    print(f"compatibility: {play(pathlib.Path(sys.argv[1]), 3, {})} answers compared")

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Writes data directories with a released build. Then it goes on with each, and stores these steps and their answers beside it.
 
-  DATAPRISM=/path/to/that/dataprism Tests/Compatibility/stories.py d059294 [tables] [sinks] [suspended] [suspended_trimmed]
+  DATAPRISM=/path/to/that/dataprism Tests/Compatibility/stories.py COMMIT [NAME…]
 
 What is committed here is never made again. `run` takes the steps from the archives, so a change of this file concerns only later releases.
 """
@@ -12,17 +12,17 @@ import io
 import json
 import pathlib
 import random
-import shutil
 import sys
 import tarfile
 import tempfile
 import uuid
 
+from later_stories import LATER_STORIES
 from steps import DETOUR, HERE, STORED_SERVER, Mismatch, Player, Server, library, wait_for
+from story import Story
 
 # isort: split
 from node import watched
-from snapshots import order, snapshots
 from traps import FAULT
 
 # While the file hold/SINK exists, a sink stands still: `recorded…` before its file gets its name, `prepared…` before the log hears of the file.
@@ -50,75 +50,6 @@ int fsync(int file) {
     return ((typeof(&fsync))dlsym(RTLD_NEXT, "fsync"))(file);
 }
 """
-
-
-class Story:
-    """Drives the release. From `freeze` on, it notes each step with its answer."""
-
-    def __init__(self, player: Player, kept: pathlib.Path) -> None:
-        self.player, self.kept, self.random = player, kept, random.Random(1)
-        self.stored, self.pushes, self.queries = None, [], []
-
-    def do(self, step: str, *arguments: object) -> list[str] | None:
-        answer = getattr(self.player, step)(*arguments)
-        if self.stored:
-            self.stored["steps"].append({"do": step, "with": arguments, "answer": answer})
-        return answer
-
-    def open(self, pipeline: str) -> None:
-        (self.player.folder / "pipeline.sql").write_text(pipeline)
-        self.player.begin("dev", "pipeline.sql")
-        self.watch(pipeline)
-
-    def watch(self, statements: str) -> None:
-        """From now on, `ask` reads the tables and views of these statements, and the dead letters of the tables."""
-        for words in map(str.split, statements.splitlines()):
-            if words[:2] == ["CREATE", "TABLE"]:
-                self.queries += [f"SELECT * FROM {words[2]}", f'SELECT reason, record FROM "{words[2]}.dead"']
-            elif words[:2] == ["CREATE", "MATERIALIZED"]:
-                self.queries.append(f"SELECT * FROM {words[3]}")
-
-    def create(self, statements: str) -> None:
-        self.do("execute", statements)
-        self.watch(statements)
-
-    def ask(self) -> None:
-        for query in self.queries:
-            self.do("query", query)
-
-    def push(self, topic: str, rows: list[dict] | str) -> None:
-        text = rows if isinstance(rows, str) else "".join(json.dumps(row, ensure_ascii=False) + "\n" for row in rows)
-        self.pushes.append((topic, text, f"push-{len(self.pushes)}"))
-        self.do("push", *self.pushes[-1])
-
-    def trim(self) -> None:
-        """Deletes all records that were pushed."""
-        for _ in range(3):
-            self.do("snapshot")
-        topics = {topic for topic, _, _ in self.pushes}
-        oldest, *_, newest = (
-            [part.rsplit(".", 2) for part in snapshot["frontier"].split("~")[1:] if part.split(".")[0] in topics]
-            for snapshot in snapshots(self.player))
-        if oldest != newest or {topic for topic, _, _ in oldest} != topics:
-            raise Mismatch(f"the snapshots do not cover all records: {oldest}, {newest}")
-        for topic, partition, offset in oldest:
-            order(self.player, f"topics/{topic}/trim?partition={partition}&below={offset}")
-
-    def freeze(self) -> None:
-        """Kills the node, keeps what it has left, and starts it again without faults."""
-        player = self.player
-        before = {query: player.rows(query) for query in self.queries}
-        player.kill()
-        for name in ("data", "sinks"):
-            shutil.copytree(player.folder / name, self.kept / name)
-        shutil.copy(player.folder / "pipeline.sql", self.kept)
-        self.stored = {"tokens": list(player.tokens), "requests": list(player.server.requests), "steps": []}
-        player.server.room.clear()
-        player.environment["LD_PRELOAD"] = library(player.folder / "detour.so", DETOUR)
-        player.begin("dev", "pipeline.sql")
-        for query, rows in before.items():
-            if self.do("query", query) != rows:
-                raise Mismatch(f"the release itself answers otherwise after a start: {query}")
 
 
 # MARK: Tables
@@ -476,7 +407,8 @@ def suspended(story: Story, is_trimmed: bool = False) -> None:
     story.do("delivered", "files", "SELECT * FROM hashes", ["id"])
 
 
-STORIES = {"tables": tables, "sinks": sinks, "suspended": suspended, "suspended_trimmed": lambda story: suspended(story, True)}
+STORIES = {"tables": tables, "sinks": sinks, "suspended": suspended, "suspended_trimmed": lambda story: suspended(story, True),
+           **LATER_STORIES}
 
 
 def neutral(member: tarfile.TarInfo) -> tarfile.TarInfo:
@@ -486,16 +418,16 @@ def neutral(member: tarfile.TarInfo) -> tarfile.TarInfo:
 
 def main() -> None:
     release, *names = sys.argv[1:]
-    (HERE / release).mkdir(exist_ok=True)
     for name in names or STORIES:
         with tempfile.TemporaryDirectory(prefix="dataprism-compatibility-") as place, Server([]) as server:
             folder = pathlib.Path(place)
             for inner in ("sinks", "kept"):
                 (folder / inner).mkdir()
-            story = Story(Player(folder, server, "", 2, []), folder / "kept")
+            story = Story(Player(folder, server, library(folder / "detour.so", DETOUR), 2, []), folder / "kept")
             with watched(story.player):
                 STORIES[name](story)
             (story.kept / "steps.json").write_text(json.dumps(story.stored, indent=1, ensure_ascii=False) + "\n")
+            (HERE / release / name).parent.mkdir(parents=True, exist_ok=True)
             with tarfile.open(HERE / release / f"{name}.tar.xz", "x:xz") as archive:
                 for path in sorted(story.kept.iterdir()):
                     archive.add(path, path.name, filter=neutral)

@@ -1,0 +1,110 @@
+"""The other sides of sources. Each keeps in a folder of the archive what makes it the same again. `servers.py` has those that are real servers."""
+
+import contextlib
+import importlib
+import json
+import pathlib
+import sys
+import urllib.parse
+from collections.abc import Iterator
+
+sys.path += [str(pathlib.Path(__file__).resolve().parents[2] / folder) for folder in ("chaos", "Tests/Processes")]
+from stand_ins import Answer, Request, Server
+
+# Where the stored sources lead. `DETOUR` in steps.py takes them to the ports of the sides.
+STORED_HOST = "127.59.29.4"
+COLUMNS = "(id bigint, note text)"
+
+
+def lines(ids: list[int]) -> list[str]:
+    return [json.dumps({"id": number, "note": f"note {number}"}) for number in ids]
+
+
+class Side:
+    # The port in the stored statements, and the one that it has while it runs.
+    stored_port: int = 0
+    port: int = 0
+    # What creates its sources.
+    statements: str
+    # Whether the source leaves out ids that come again.
+    knows_ids: bool = False
+
+    def __init__(self, folder: pathlib.Path) -> None:
+        folder.mkdir(parents=True, exist_ok=True)
+        self.folder: pathlib.Path = folder
+        self.history: pathlib.Path = folder / "batches.json"
+        self.batches: list[list[int]] = json.loads(self.history.read_text()) if self.history.exists() else []
+        self.environment: dict[str, str] = {}
+
+    @contextlib.contextmanager
+    def running(self) -> Iterator[None]:
+        yield
+
+    def write(self, ids: list[int]) -> None:
+        self.batches.append(ids)
+        self.history.write_text(json.dumps(self.batches))
+        self.send(ids)
+
+    def send(self, ids: list[int]) -> None:
+        """Nothing, for a side that answers from `batches`."""
+
+
+class Files(Side):
+    statements = f"""CREATE SOURCE grown {COLUMNS} WITH (connector = 'file', path = 'sides/Files/grown.ndjson', follow = 'true');
+        CREATE SOURCE parts {COLUMNS} WITH (connector = 'file', path = 'sides/Files/part-*.csv', follow = 'true', tasks = 2);"""
+
+    def send(self, ids: list[int]) -> None:
+        with open(self.folder / "grown.ndjson", "a") as file:
+            file.write("".join(f"{line}\n" for line in lines(ids)))
+        draft = self.folder / "draft"
+        draft.write_text("id,note\n" + "".join(f"{number},note {number}\n" for number in ids))
+        draft.rename(self.folder / f"part-{ids[0]}.csv")
+
+
+class Served(Side):
+    def answer(self, path: str, query: dict[str, str]) -> Answer:
+        raise NotImplementedError
+
+    @contextlib.contextmanager
+    def running(self) -> Iterator[None]:
+        def answer(request: Request) -> Answer:
+            url = urllib.parse.urlsplit(request.path)
+            return self.answer(url.path, dict(urllib.parse.parse_qsl(url.query, True)))
+
+        with Server(answer) as server:
+            self.port = server.server_port
+            try:
+                yield
+            finally:
+                server.shutdown()
+
+
+class API(Served):
+    stored_port = 8001
+    statements = f"""CREATE SOURCE polled {COLUMNS} WITH (connector = 'api', url = 'http://{STORED_HOST}:{stored_port}/{{parameter}}',
+        parameters = '0, 1', tasks = 2, interval = '100 milliseconds', id_field = 'id', cursor_field = 'id', cursor_parameter = 'since', overlap = '5');"""
+
+    def answer(self, path: str, query: dict[str, str]) -> Answer:
+        return 200, "[" + ",".join(lines([n for ids in self.batches for n in ids if n % 2 == int(path[1:]) and n >= int(query.get("since", 0))])) + "]"
+
+
+class Bucket(Served):
+    """An object for each batch, an hour after the one before. So the source has a floor, and the positions of some objects."""
+
+    stored_port = 8002
+    statements = f"""CREATE SOURCE objects {COLUMNS} WITH (connector = 's3', endpoint = 'http://{STORED_HOST}:{stored_port}', path = 's3://lake/in',
+        interval = '100 milliseconds', overlap = '90 minutes');"""
+
+    def answer(self, path: str, query: dict[str, str]) -> Answer:
+        objects = {f"in/{number:02}.ndjson": "\n".join(lines(ids)) + "\n" for number, ids in enumerate(list(self.batches))}
+        if "list-type" not in query:
+            body = objects[path.removeprefix("/lake/")]
+            return 206, body, {"Content-Range": f"bytes 0-{len(body) - 1}/{len(body)}"}
+        entries = [f"<Contents><Key>{name}</Key><LastModified>2024-01-01T{hour:02}:00:00.000Z</LastModified><ETag>&quot;{hour}&quot;</ETag>"
+                   f"<Size>{len(body)}</Size></Contents>" for hour, (name, body) in enumerate(objects.items())]
+        return 200, f"<ListBucketResult><IsTruncated>false</IsTruncated>{''.join(entries)}</ListBucketResult>"
+
+
+def side(name: str, folder: pathlib.Path) -> Side:
+    kind = globals().get(name) or getattr(importlib.import_module("servers"), name)
+    return kind(folder / "sides" / name)
