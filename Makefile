@@ -77,7 +77,7 @@ mutants: setup ## plants each mistake of Mutant.swift in the simulated clusters,
 	@set -o pipefail; scripts/swift build -c release --product Simulate $(QUIET)
 	@SWIFT_BACKTRACE=enable=no $(BIN)/Simulate --mutants $(SEEDS)
 
-chaos: build ## kills, stops, loads and restarts clusters of real processes for about an hour, and prints what it took; with OPTIONS, runs only chaos/run
+chaos: build ## kills, stops, loads, restarts and ages clusters of real processes for some hours, and prints what it took; with OPTIONS, runs only chaos/run
 ifdef OPTIONS
 	@chaos/run $(OPTIONS)
 else
@@ -90,6 +90,7 @@ else
 	@chaos/scaling.py
 	@chaos/move_series.py --rounds 60
 	@chaos/snapshots.py --rounds 40 --cluster-rounds 12
+	@chaos/age
 endif
 
 oracle: setup ## compares everything with PostgreSQL at length: 100 000 expressions, 5 000 queries, TPC-H at scale 0.1

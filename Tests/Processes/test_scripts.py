@@ -26,11 +26,12 @@ SCRIPTS = [
     script("demo", 45, "scripts/demo --once --data {folder}/demo --http 0", UP),
     script("package-in-a-fresh-system", 120, "Tests/Package/run", BUILT, ALONE, LONG),
     # Earlier releases
-    script("compatibility-of-stored-data", 50, "Tests/Compatibility/run"),
+    script("compatibility-of-stored-data", 110, "Tests/Compatibility/run"),
     script("compatibility-of-the-interface", 60, "Tests/Compatibility/interface"),
     script("two-wire-versions", 40, "chaos/rolling.py --mixed --nodes 2"),
-    # It builds the earlier release first, once in a clone.
-    script("upgrade-of-a-cluster", 1400, "Tests/Compatibility/upgrade", ALONE, LONG),
+    # Each builds the earlier release first, once in a clone.
+    script("upgrade-of-a-cluster", 1400, "Tests/Compatibility/upgrade --release d059294", ALONE, LONG),
+    script("upgrade-of-a-cluster-of-e899b76", 2400, "Tests/Compatibility/upgrade --release e899b76", ALONE, LONG),
     # Views and their state
     script("nexmark", 15, "bench/oracle/check.py --events 5000"),
     script("nexmark-long", 40, "bench/oracle/check.py --events 20000", LONG),
@@ -49,6 +50,7 @@ SCRIPTS = [
     script("sinks-of-a-cluster", 30, "chaos/sinks.py --rounds 3 --nodes 2", UP),
     # Clusters
     script("up-and-down", 45, "chaos/updown.py", UP),
+    script("age", 120, "chaos/age --days 12 --nodes 2 --untimed"),
     script("races", 20, "chaos/races.py"),
     script("moves", 50, "chaos/moves.py"),
     script("series-of-moves", 25, "chaos/move_series.py --rounds 1"),
