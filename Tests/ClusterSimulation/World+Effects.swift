@@ -4,8 +4,8 @@ internal import Coordination
 extension World {
     var settings: ClusterNode.Settings {
         var settings = ClusterNode.Settings()
-        // A run is short.
-        settings.decisions.foldInterval = 40
+        // A run is short. One that measures a ``Scale`` folds as rarely as a real cluster.
+        if plan.workers == nil { settings.decisions.foldInterval = 40 }
         switch mutant {
         case .hastySuspicion:
             settings.membership.suspicionMin = 1_000

@@ -18,8 +18,8 @@ import Testing
         func compare(_ name: String, _ few: Cost, _ many: Cost, longer: Double = 1) {
             let messages: Double = Double(many.messages) / Double(few.messages) / longer
             let bytes: Double = Double(many.bytes) / Double(few.bytes) / longer
-            #expect(messages > 2 && messages <= 4.6, "messages of \(name)")
-            #expect(bytes > 2 && bytes <= 5.6, "bytes of \(name)")
+            #expect(messages > 1 && messages <= 5, "messages of \(name)")
+            #expect(bytes > 1 && bytes <= 5.6, "bytes of \(name)")
         }
         func work(_ bill: Bill) -> Cost { bill.calls + bill.exchange + bill.log }
         compare("an epoch", work(small.epoch), work(large.epoch))
