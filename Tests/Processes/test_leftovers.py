@@ -150,7 +150,7 @@ def test_a_table_that_another_node_creates_meanwhile_keeps_its_records(cluster):
     with ThreadPoolExecutor(1) as pool:
         for turn in range(12):
             creator, deleter = (a, b) if turn % 2 else (b, a)
-            creator.sql("SET recreated_tables = 'keep'; CREATE TABLE t (a int); INSERT INTO t VALUES (-1); DROP TABLE t")
+            creator.sql("CREATE TABLE t (a int); INSERT INTO t VALUES (-1); DROP TABLE t")
             deletion = pool.submit(deleter.sql, "DROP UNREAD TOPICS")
             creator.sql(f"CREATE TABLE t (a int); INSERT INTO t VALUES ({turn})")
             deletion.result()
@@ -162,19 +162,22 @@ FOREIGN = """
 import sys
 from confluent_kafka.admin import AdminClient, NewTopic
 admin = AdminClient({"bootstrap.servers": sys.argv[1]})
-for made in admin.create_topics([NewTopic(name, 1, 1) for name in sys.argv[2:]]).values() if sys.argv[2:] else []:
+for made in admin.create_topics([NewTopic(name, 1, 1, config={"retention.ms": "-1"}) for name in sys.argv[2:]]).values() if sys.argv[2:] else []:
     made.result()
 print(*admin.list_topics(timeout=30).topics)
 """
 
 
+def topics(broker, *new):
+    """Makes these topics as another system would, and lists all."""
+    return succeed(os.path.join(kafka.VENV, "bin", "python"), "-c", FOREIGN, broker.address, *new).split()
+
+
 @pytest.mark.seconds(40)
 def test_on_kafka_topics_of_others_stay(broker, cluster, bare, folder, monkeypatch):
-    topics = lambda *new: succeed(os.path.join(kafka.VENV, "bin", "python"), "-c", FOREIGN, broker.address, *new).split()
-    topics("orders", "test.foreign")
+    topics(broker, "orders", "test.foreign")
     a, b = cluster.start(2, "--snapshots", str(folder / "snapshots"))
     monkeypatch.setenv("TEST_LOG", broker.log("test.inner"))
-    bare.environment = a.environment | {"TEST_LOG": broker.log("test.inner")}
     bare.start().sql("CREATE TABLE theirs (a int)")
     lives_again(a, b)
     a.sql("CREATE TABLE target (a int); DROP TABLE target; CREATE TABLE gone (a int); INSERT INTO gone VALUES (1); DROP TABLE gone")
@@ -183,23 +186,22 @@ def test_on_kafka_topics_of_others_stay(broker, cluster, bare, folder, monkeypat
     for name in "foreign", "inner.theirs", "target":
         assert "another system" in refusal(a, f'DROP TOPIC "{name}"')
     b.sql("DROP UNREAD TOPICS")
-    assert {name for name in topics() if "_dataprism" not in name and not name.startswith("__")} == {
+    assert {name for name in topics(broker) if "_dataprism" not in name and not name.startswith("__")} == {
         "orders", "test.foreign", "test.inner.theirs", "test.target", "test.t"}
 
 
 def test_dropped_virtual_topics_leave_no_threads(broker, bare, monkeypatch):
     monkeypatch.delenv("TEST_LOG")
-    bare.environment["LD_LIBRARY_PATH"] = kafka.install()
+    topics(broker, "k")
     bare.start().sql(f"CREATE TABLE t (a int); INSERT INTO t VALUES (1); CREATE SINK s FROM t WITH (connector = 'kafka', brokers = '{broker.address}', topic = 'k')")
     for turn in range(9):
-        until("the topic", lambda: not bare.sql(
-            f"CREATE TABLE k (a int) WITH (connector = 'kafka', brokers = '{broker.address}', storage = 'virtual')"))
+        bare.sql(f"CREATE TABLE k (a int) WITH (connector = 'kafka', brokers = '{broker.address}', storage = 'virtual')")
         bare.sql("CREATE MATERIALIZED VIEW v AS TABLE k")
         until("the row", lambda: count(bare, "v") == 1)
         bare.sql("DROP TABLE k CASCADE")
         if turn == 0:
             first = held(bare)
-    until("as few as at first", lambda: all(now <= then + 4 for now, then in zip(held(bare), first)))
+    until(f"as few as the first {first}", lambda: all(now <= then + 4 for now, then in zip(held(bare), first)))
 
 
 def test_dropped_relations_leave_no_metrics(bare, folder):

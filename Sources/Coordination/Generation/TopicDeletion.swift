@@ -46,6 +46,7 @@ internal import Logging
         var left: Set<String>?
         var conflicts: Int = 0
         var hasShrunk: Bool = true
+        try await awaitFormerVersions()
         while true {
             try served.check()
             try await control.readOn()
@@ -81,6 +82,17 @@ internal import Logging
         let kept: String =
             "The log's file keeps its size, and new records will use the room. `dataprism log compact` makes it smaller."
         return notices + (hasShrunk ? [] : [kept])
+    }
+
+    /// The version of a table that an amendment has replaced is dropped a moment later. Until then, it reads the topic.
+    private func awaitFormerVersions() async throws(CoordinationError) {
+        let end: ContinuousClock.Instant = .now + Self.patience
+        while true {
+            try await control.readOn()
+            let times: [Int64] = control.state.catalog.releases.all.compactMap(\.keptUntil)
+            guard let first: Int64 = times.min(), first <= WallClock.microseconds, .now < end else { return }
+            try await context.pause(.milliseconds(50))
+        }
     }
 
     /// Refuses names that are no unread topics. Returns notices about those that may be missing.

@@ -38,7 +38,12 @@ package final class KafkaLog: EventLog {
         /// Where this process' last transactions ended, and until when ``bounds(_:)`` waits for them.
         var committed: [TopicPartition: (end: Int64, until: ContinuousClock.Instant)] = [:]
 
+        /// See ``KafkaLog/life(of:)``.
+        var lives: [String: Int] = [:]
+        var lastLife: Int = 0
+
         mutating func forget(_ topic: String) {
+            lives[topic] = nil
             partitionCounts[topic] = nil
             ends = ends.filter { $0.key.topic != topic }
             trimmed = trimmed.filter { $0.key.topic != topic }
@@ -119,6 +124,16 @@ package final class KafkaLog: EventLog {
         tail.seen.withLock { seen in
             for topic in seen.created { known.withLock { $0.forget(topic) } }
             seen.created = []
+        }
+    }
+
+    /// A number that changes when the topic is deleted or made again.
+    func life(of topic: String) -> Int {
+        known.withLock { known in
+            if let life: Int = known.lives[topic] { return life }
+            known.lastLife += 1
+            known.lives[topic] = known.lastLife
+            return known.lastLife
         }
     }
 

@@ -350,19 +350,10 @@ final class KafkaTransactions: @unchecked Sendable {
     /// About how many bytes of a partition librdkafka puts into one request, and how many it adds to each record.
     private static let (requestBytes, recordOverhead) = (950_000, 14)
 
-    /// So many topics are kept open.
-    private static let topicsMax: Int = 4_096
-
     /// Passes records of one append to librdkafka while there is `room` for their bytes.
     private func enqueue(_ append: KafkaAppend, _ number: Int, _ rest: inout Rest, _ room: inout Int) throws(LogError) {
         guard room > 0 else { return }
-        if topics[append.topic] == nil {
-            // Some may be deleted. Records on their way keep their topics, and the others are opened again.
-            if topics.count >= Self.topicsMax {
-                for topic in exchange(&topics, with: [:]).values { rd_kafka_topic_destroy(topic) }
-            }
-            topics[append.topic] = rd_kafka_topic_new(client.pointer, append.topic, nil)
-        }
+        if topics[append.topic] == nil { topics[append.topic] = rd_kafka_topic_new(client.pointer, append.topic, nil) }
         guard let topic = topics[append.topic] else {
             throw client.error(rd_kafka_last_error(), "cannot append to \(append.topic)")
         }

@@ -14,10 +14,19 @@ final class KafkaWriter: LogWriter {
         var end: LogError?
         /// The idempotency keys of the appends that are under way.
         var keys: Set<[String]> = []
+        /// The topics that the producer has written, and their lives then.
+        var written: [String: Int] = [:]
+        /// How many appends producers have.
+        var running: Int = 0
+        /// A producer that is being replaced. It finishes its appends before the next one fences it.
+        var former: KafkaProducer?
     }
 
     /// How often one append is tried. Each earlier try was given up because of another append.
     private static let triesMax = 20
+
+    /// A producer keeps each topic that it has written, also a deleted one. After so many, it is replaced.
+    private static let topicsMax: Int = 10_000
 
     init(log: KafkaLog, id: String, epoch: Int64, producer: KafkaProducer) {
         self.log = log
@@ -69,8 +78,35 @@ final class KafkaWriter: LogWriter {
         }
     }
 
+    /// A producer numbers its records in each partition. A new topic with the same name would refuse these numbers.
+    private func replaceProducer(ifNeededFor appends: [PartitionAppend]) {
+        let lives: [String: Int] = Dictionary(appends.map { ($0.partition.topic, log.life(of: $0.partition.topic)) }) {
+            $1
+        }
+        state.withLock { state in
+            var isStale: Bool = state.written.count >= Self.topicsMax
+            for (topic, life) in lives where state.written[topic, default: life] != life { isStale = true }
+            if isStale { state.written = [:] }
+            if isStale, let producer: KafkaProducer = state.producer.take() { state.former = producer }
+            for (topic, life) in lives { state.written[topic] = life }
+        }
+    }
+
+    private func run(
+        _ records: [KafkaAppend], on producer: KafkaProducer,
+        following: @escaping @Sendable ([KafkaPlaces]) throws(LogError) -> [KafkaAppend]
+    ) async throws(LogError) -> [KafkaPlaces] {
+        state.withLock { $0.running += 1 }
+        defer { state.withLock { $0.running -= 1 } }
+        return try await producer.append(records, following: following)
+    }
+
     private func reopen() async -> Result<KafkaProducer, LogError> {
         do throws(LogError) {
+            while state.withLock({ $0.former != nil && $0.running > 0 }) {
+                try await KafkaConsumer.pause(.milliseconds(2))
+            }
+            state.withLock { $0.former = nil }
             return .success(try await log.register(id, epoch: epoch).producer)
         } catch {
             return .failure(error)
@@ -121,12 +157,13 @@ final class KafkaWriter: LogWriter {
             }
             return try claim?.following(places) ?? []
         }
+        replaceProducer(ifNeededFor: appends)
         var tries = 0
         while true {
             tries += 1
             let producer = try await producer()
             do throws(LogError) {
-                let places = try await producer.append(records, following: following)
+                let places = try await run(records, on: producer, following: following)
                 log.noteCommitted(appends, places)
                 await log.trimUnneeded(appends, places)
                 return AppendResult(appends: Array(places.prefix(appends.count)))
