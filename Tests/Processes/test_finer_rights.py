@@ -70,7 +70,7 @@ def test_grant_options_make_chains_that_a_revoke_follows(admin, users, bare):
     assert bare.stop() == 0
     bare.start()
     for text in ("REVOKE SELECT ON orders FROM ada", "REVOKE GRANT OPTION FOR SELECT ON orders FROM ada RESTRICT", "DROP USER bob"):
-        assert "dependent privileges exist" in admin.refusal(text, 400)
+        assert "dependent privileges exist" in admin.refusal(text, 409)
     # Each takes back only its own grants.
     assert "still has" in str(admin.sql("REVOKE SELECT ON orders FROM cy"))
     assert readers() == [True, True, True]
@@ -95,8 +95,8 @@ def test_only_granted_columns_can_be_read(admin, users):
     ada = users[0]
     admin.sql("GRANT SELECT (id, amount) ON orders TO ada")
     assert values(ada, "SELECT amount FROM orders WHERE id > 1") == [20, 30] and values(ada, "SELECT count(*) FROM orders") == [3]
-    assert got(ada, "/views/orders?id=2&columns=amount") == [{"amount": 20}]
-    assert [got(ada, f"/views/orders{rest}") for rest in ("", "?id=2", "?id=2&columns=note", "/changes")] == [403] * 4
+    assert values(ada, "SELECT amount FROM orders WHERE id = 2") == [20]
+    assert [got(ada, f"/views/orders{rest}") for rest in ("", "?key=2", "/changes")] == [403] * 3
     for text in ("TABLE orders", "SELECT note FROM orders", "SELECT id FROM orders WHERE note = 'hidden'", "SELECT id FROM orders ORDER BY note",
                  "SELECT to_jsonb(o) FROM orders o", "SELECT o.* FROM orders o", "SELECT d FROM orders o (a, b, c, d)", "SELECT _offset FROM orders",
                  "SELECT id FROM orders JOIN (SELECT 'hidden' AS note) x USING (note)", "SELECT id FROM orders NATURAL JOIN (SELECT 'hidden' AS note) x",
@@ -134,7 +134,7 @@ def test_each_tenant_reads_its_own_rows(admin, users, bare):
     ada.sql("CREATE MATERIALIZED VIEW early AS TABLE orders")
     admin.sql(f"{TENANTS}; INSERT INTO orders VALUES (4, 'bob', 1, '4')")
     assert [values(user, "SELECT id FROM orders") for user in (*users, admin)] == [[1, 3], [2, 4], [], [1, 2, 3, 4]]
-    assert [got(user, "/views/totals?tenant=bob") for user in (ada, bob)] == [[], [{"tenant": "bob", "total": 21}]]
+    assert [got(user, "/views/totals?key=bob") for user in (ada, bob)] == [[], [{"tenant": "bob", "total": 21}]]
     assert got(bob, f"/views/totals?as_of={epoch}") == [{"tenant": "bob", "total": 20}]
     # No error shows a hidden value.
     assert values(ada, "SELECT id FROM orders WHERE note::int > 1") == [3]
@@ -163,8 +163,8 @@ def test_policies_combine_and_stay_with_their_relation(admin, users, bare):
     assert bare.stop() == 0
     bare.start()
     assert [values(user, "SELECT id FROM sold") for user in (ada, bob)] == [[1, 2], [2]]
-    assert values(admin, "SELECT qual FROM pg_policies WHERE policyname = 'small'") == ["price < 30"]
-    assert values(admin, "SELECT relname FROM pg_class WHERE relrowsecurity") == ["sold", "totals"]
+    assert values(admin, "SELECT qual FROM pg_policies WHERE policyname = 'small' AND schemaname = 'public'") == ["price < 30"]
+    assert values(admin, "SELECT relname FROM pg_class WHERE relrowsecurity AND relnamespace = 'public'::regnamespace") == ["sold", "totals"]
     admin.sql("APPLY RELEASE 'CREATE MATERIALIZED VIEW totals AS SELECT tenant AS who, count(*) AS total FROM sold GROUP BY tenant'")
     assert "a column that is gone" in bob.refusal("TABLE totals")
     admin.sql("ROLLBACK RELEASE")

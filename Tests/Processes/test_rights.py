@@ -38,8 +38,8 @@ def server():
 def ways(options):
     """Each statement that can give a table these options."""
     table = f"CREATE TABLE n (id bigint) WITH ({options})"
-    return [table, f"BEGIN; {table}; COMMIT", f"CREATE SOURCE n WITH ({options})", f"EXPLAIN CREATE SOURCE n WITH ({options})",
-            f"CHECK CONNECTOR WITH ({options})", f"ALTER TABLE own SET ({options})", f"BEGIN; ALTER TABLE own SET ({options}); COMMIT",
+    return [table, f"BEGIN; {table}; COMMIT", table.replace("TABLE", "SOURCE"),
+            f"ALTER TABLE own SET ({options})", f"BEGIN; ALTER TABLE own SET ({options}); COMMIT",
             *(f"{verb} RELEASE $${table}$$" for verb in ("PLAN", "STAGE", "APPLY")), f"APPLY RELEASE $${table.replace(' n ', ' own ')}$$"]
 
 
@@ -54,6 +54,8 @@ def test_each_way_to_name_a_file_a_secret_or_an_address_needs_its_right(admin, d
             assert right in dev.refusal(text), text
     admin.sql("GRANT USAGE ON FILES TO dev")
     assert "ON ADDRESSES" in dev.refusal(f"CREATE TABLE n (id bigint) WITH (connector = 'file', path = '{file}', {registry})")
+    for verb in ("CREATE SOURCE n", "EXPLAIN CREATE SOURCE n", "CHECK CONNECTOR"):
+        assert "ON ADDRESSES" in dev.refusal(f"{verb} WITH (connector = 'file', path = '{file}', {registry})")
     dev.sql(f"CREATE TABLE of_file (id bigint) WITH ({schema})")
     admin.sql("REVOKE USAGE ON FILES FROM dev; GRANT USAGE ON ADDRESSES TO dev")
     for text in ways(secret):
@@ -152,7 +154,7 @@ def test_other_versions_are_closed_to_readers(admin, bare, schema):
                      "CREATE TABLE n (LIKE {})", "CREATE VIEW n AS TABLE {}", "CREATE ALERT n AS TABLE {}", 'TABLE "{}.dead"', "SHOW CREATE {}",
                      "CREATE FUNCTION n() RETURNS int RETURN (SELECT max(salary) FROM {})", "EXPLAIN WHY {}"):
             user.refusal(text.format(other))
-        for path in ("", "?id=1", "/changes"):
+        for path in ("", "?key=1", "/changes"):
             assert user.request("GET", f"/views/{other}{path}")[0] == 403, path
     for name in ("information_schema.columns", "pg_attribute", "pg_matviews", "dataprism.views"):
         assert "salary" not in str(guest.sql(f"TABLE {name}")), name

@@ -16,15 +16,13 @@ package enum ServerIdentity {
         package var description: String { "its certificate is not for the host \(host)" }
     }
 
-    /// Call it after the handshake, and before anything is sent. It closes the channel if it fails.
+    /// Call it after the handshake, and before anything is sent.
     static func check(_ channel: any Channel, isFor host: String) -> EventLoopFuture<Void> {
         channel.nioSSL_peerCertificate().flatMapThrowing { certificate in
             guard let certificate, try fits(certificate, host) else { throw Mismatch(host: host) }
         }.flatMapErrorThrowing { error in
             // It is without TLS.
-            if error as? ChannelPipelineError == .notFound { return }
-            channel.close(promise: nil)
-            throw error
+            guard error as? ChannelPipelineError == .notFound else { throw error }
         }
     }
 
@@ -51,7 +49,11 @@ extension HTTPClient {
         configuration.connectionPool.retryConnectionEstablishment = false
         configuration.httpVersion = .http1Only
         configuration.connectionPool.concurrentHTTP1ConnectionsPerHostSoftLimit = 128
-        configuration.http1_1ConnectionDebugInitializer = { ServerIdentity.check($0, isFor: host) }
+        configuration.http1_1ConnectionDebugInitializer = { channel in
+            let checked: EventLoopFuture<Void> = ServerIdentity.check(channel, isFor: host)
+            checked.whenFailure { _ in channel.close(promise: nil) }
+            return checked
+        }
         return HTTPClient(eventLoopGroupProvider: .singleton, configuration: configuration)
     }
 }

@@ -65,11 +65,15 @@ struct QueryRoutes {
         {
             return response
         }
-        let relation: Relation? = await coordinator.catalogForQueries()[named: name]
+        let catalog: Catalog = await coordinator.catalogForQueries()
+        let relation: Relation? = catalog[named: name]
         guard relation?.hasShards ?? name.hasSuffix(".dead") else {
             throw Failure(.notFound, "there is no materialized view \"\(name)\"", hint: "GET /views lists them.")
         }
-        if let relation { try await context.require(.read(relation.id), coordinator, for: "query") }
+        if let relation {
+            try await Caller(context.client, coordinator).require(
+                [.readSome(relation.id, column: nil)], context.rights, in: catalog, for: "query")
+        }
         try parameters.check(
             single: ["where", "order", "limit", "timeout", "query_timeout", "as_of"], repeated: ["after", "key"])
         var query = RowQuery(relation: name)
