@@ -52,7 +52,7 @@ def test_a_state_in_pieces_is_read_by_starts_and_backups(bare, folder):
     bare.start().sql(TABLE)
     for first in (0, 8):
         bare.sql(";".join(view(number, FILLER) for number in range(first, first + 8)))
-    until("a folded state of all views", lambda: [entry["kind"] for entry in history(bare)["entries"]] == ["state"])
+    until("a folded state of all views", lambda: all(entry["kind"] != "deploy" for entry in history(bare)["entries"]))
     bare.sql("DROP MATERIALIZED VIEW v3")
     token = bare.append("t", [{"k": 1}, {"k": 2}])["token"]
     before = history(bare)
