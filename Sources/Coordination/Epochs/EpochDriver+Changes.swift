@@ -173,8 +173,7 @@ extension EpochDriver {
             activeSince[id] = atNextEpoch ? clock.epoch + 1 : clock.epoch
             (stale[id], misfits[id]) = (nil, nil)
         }
-        // A start from an older snapshot would have to build them again.
-        snapshots.isDue = true
+        snapshots.add(relations: ids.count, among: activeSince.count)
         if atNextEpoch {
             lastActivation = clock.epoch + 1
             isForced = true

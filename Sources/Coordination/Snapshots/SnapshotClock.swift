@@ -25,6 +25,8 @@ struct SnapshotClock: Sendable {
     /// When one may begin because of a change.
     private var soon = Instant(microseconds: 0)
     private var failures: Int64 = 0
+    /// How many relations have come since the last one began.
+    private var added: Int = 0
 
     /// So many files of a worker at most. A start reads them all.
     private static let filesMax = 64
@@ -39,11 +41,21 @@ struct SnapshotClock: Sendable {
     /// A generation begins, and its workers have nothing written yet.
     mutating func begin(now: Instant, interval: Int64) { next = now + interval }
 
+    /// A snapshot visits all relations. So it is due only once one in so many is new.
+    private static let relationsPerChange: Int = 200
+
+    /// New relations run. A start from an older snapshot would have to build them again.
+    mutating func add(relations new: Int, among all: Int) {
+        added += new
+        if added * Self.relationsPerChange >= all { isDue = true }
+    }
+
     /// What the step of an epoch does for a snapshot. nil for nothing.
     mutating func order(_ epoch: Epoch, now: Instant, interval: Int64) -> SnapshotOrder? {
         guard self.epoch == nil, isWanted || now >= next || isDue && now >= soon && failures == 0 else { return nil }
         self.epoch = epoch
         (isDue, isWanted) = (false, false)
+        added = 0
         next = now + interval << min(failures, Self.delayMost)
         soon = now + Self.changeInterval
         // So that at most twice the state is written, and read by a start.
