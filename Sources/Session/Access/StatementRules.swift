@@ -137,7 +137,7 @@ extension Caller {
             demands.append(.right(.admin))
         }
         // A table shows all records of its topic, whoever has written them.
-        let others: [Demand] = catalog.ordered.filter { $0.schema?.topic == topic }.map { .own($0.id) }
+        let others: [Demand] = catalog.relations(with: .topic(topic)).map { .own($0.id) }
         demands += others
         do throws(CoordinationError) {
             guard others.isEmpty, rights.allows(create, in: catalog), try await coordinator.hasTopic(topic) else {
@@ -147,7 +147,7 @@ extension Caller {
             throw SessionError(error)
         }
         // The same transaction may drop its tables.
-        let last: Relation? = rights.policy.catalog.ordered.last { $0.schema?.topic == topic }
+        let last: Relation? = rights.policy.catalog.relations(with: .topic(topic)).last
         let owner: String = (last == nil ? rights.policy.access.formerOwners[topic] : last?.owner) ?? Access.admin
         guard !rights.roles.contains(owner) || owner == Access.admin else { return demands }
         throw await refused(

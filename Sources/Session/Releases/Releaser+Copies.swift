@@ -89,7 +89,7 @@ extension Releaser {
         // It would take the way back from somebody's release.
         guard !catalog.releases.all.contains(where: \.isKept) else { return }
         if tried.version != version { tried = (version, []) }
-        let tables: [Relation] = catalog.ordered.filter {
+        let tables: [Relation] = catalog.relations(with: .connector).filter {
             $0.schema.map(coordinator.connectors.copiesTables) == true && !$0.key.isEmpty && $0.hasFoundColumns
                 && !tried.tables.contains($0.id)
         }
@@ -131,7 +131,7 @@ extension Platform {
     func checkSources(of operations: [CatalogOperation], _ before: Catalog) async throws(SessionError) {
         let connectors: ConnectorRegistry = coordinator.connectors
         let tables: [TableSchema] = operations.deployments.compactMap(\.relation.schema).filter { table in
-            connectors.copiesTables(table) && !before.ordered.contains { $0.schema?.topic == table.topic }
+            connectors.copiesTables(table) && before.relations(with: .topic(table.topic)).isEmpty
         }
         guard !tables.isEmpty else { return }
         var (catalog, silent): (Catalog, Set<[String?]>) = (before, [])
