@@ -113,3 +113,13 @@ def test_snapshot_is_refused_when_even_the_reserve_is_gone(bare, disk):
     (disk / "ballast").unlink()
     until("a snapshot", lambda: node.command("snapshot", "create"))
     assert counts(node, 500)
+
+
+def test_dropping_a_topic_gives_the_room_back(bare, disk):
+    fill(start(bare))
+    take_the_rest(disk)
+    bare.sql("DROP TABLE t CASCADE")
+    bare.sql("DROP TOPIC t")
+    assert os.path.getsize(disk / "log" / "log.sqlite") < 1 << 20
+    bare.sql("CREATE TABLE t (pad text)")
+    until("room for records", lambda: push(bare, 500))

@@ -252,3 +252,20 @@ def test_old_amendments_are_merged(bare):
     bare.kill()
     bare.start().sql("CREATE MATERIALIZED VIEW again AS SELECT count(*) AS n, sum(a) AS total FROM t")
     assert bare.sql("TABLE v") == bare.sql("TABLE again") == [{"n": len(rows), "total": sum(rows)}]
+
+
+def test_indexes_that_a_start_has_sorted_find_the_same_rows(bare):
+    keys = {"a": "a", "b": "b DESC, a", "u": "u", "d": "d, b", "s": "s NULLS FIRST"}
+    bare.start().sql("""CREATE TABLE t (id int PRIMARY KEY, a bigint, b text, u uuid, d numeric, s interval);
+        INSERT INTO t SELECT n, nullif(n * 7919 % 3001, 5), 'a long common beginning ' || n * 31 % 401, md5((n % 5000)::text)::uuid, n % 7 / 3.0,
+            nullif(n % 90, 3) * interval '1 day' FROM generate_series(1, 12000) AS n""")
+    queries = [f"SELECT id FROM t ORDER BY {order}, id LIMIT 40 OFFSET {offset}" for order in keys.values() for offset in (0, 3000)]
+    scanned = [bare.sql(query) for query in queries]
+    bare.sql("; ".join(f"CREATE INDEX by_{name} ON t ({order})" for name, order in keys.items()))
+    bare.kill()
+    bare.start()
+    assert all("by_" in json.dumps(bare.sql(f"EXPLAIN {query}")) for query in queries)
+    assert [bare.sql(query) for query in queries] == scanned
+    # A row that is not in its place cannot be taken out.
+    bare.sql("DELETE FROM t WHERE id > 1")
+    assert [bare.sql(query) for query in queries[::2]] == [[{"id": 1}]] * len(keys)
