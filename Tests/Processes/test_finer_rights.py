@@ -6,7 +6,7 @@ import psycopg
 import pytest
 from events import Ended, Events
 from node import Refused
-from postgres_client import connect
+from postgres_client import address
 from users import User
 
 pytestmark = pytest.mark.seconds(10)
@@ -41,12 +41,21 @@ def got(user, path):
     return [json.loads(line) for line in body.splitlines()] if status == 200 else status
 
 
-def subscribe(user, view, query=""):
+def by(user, ask, *arguments, **options):
+    """For helpers that take a node, and log in with its token."""
     user.node.token = user.authorization.split()[1]
     try:
-        return Events(user.node, view, query)
+        return ask(user.node, *arguments, **options)
     finally:
         user.node.token = None
+
+
+def subscribe(user, view, query=""):
+    return by(user, Events, view, query)
+
+
+def session_of_ada(admin):
+    return psycopg.connect(by(admin, address, "ada"), password="lovelace", autocommit=True)
 
 
 def test_grant_options_make_chains_that_a_revoke_follows(admin, users, bare):
@@ -127,7 +136,7 @@ def test_only_granted_columns_can_be_written(admin, users):
     assert values(admin, "SELECT note FROM orders WHERE id = 1") == ["new"]
 
 
-def test_each_tenant_reads_its_own_rows(admin, users, bare):
+def test_each_tenant_reads_its_own_rows(admin, users):
     ada, bob, cy = users
     epoch = admin.request("GET", "/views/totals")[1]["dataprism-epoch"]
     admin.sql("GRANT SELECT ON orders TO ada; GRANT reader TO cy")
@@ -141,7 +150,7 @@ def test_each_tenant_reads_its_own_rows(admin, users, bare):
     assert values(ada, "SELECT o.id FROM orders o JOIN (VALUES (3)) v (n) ON o.note::int = n") == [3]
     ada.sql("CREATE FUNCTION how_many() RETURNS bigint RETURN (SELECT count(*) FROM orders); CREATE TABLE mine AS TABLE orders")
     assert values(ada, "SELECT how_many() AS a, count(*) AS b FROM mine") == [2, 2]
-    with connect(bare, user="ada", password="lovelace") as db:
+    with session_of_ada(admin) as db:
         for _ in range(3):
             assert [db.execute("SELECT amount FROM orders WHERE id = %s", [key], prepare=True).fetchall() for key in (1, 2)] == [[(10,)], []]
         with db.cursor().copy("COPY orders (id) TO STDOUT") as copy:
@@ -189,7 +198,7 @@ def test_writes_need_a_policy_for_all_rows(admin, users):
     ada.refusal("INSERT INTO orders VALUES (2) ON CONFLICT (id) DO UPDATE SET amount = orders.note::int")
 
 
-def test_subscribers_get_their_own_rows(admin, users, bare):
+def test_subscribers_get_their_own_rows(admin, users):
     ada, bob, _ = users
     admin.sql(TENANTS)
     with subscribe(ada, "totals") as first, subscribe(bob, "totals") as second, subscribe(admin, "totals") as whole:
@@ -201,7 +210,7 @@ def test_subscribers_get_their_own_rows(admin, users, bare):
             assert resumed.next() == [(-1, "ada", 40), (1, "ada", 30)]
         admin.sql("APPLY RELEASE 'CREATE MATERIALIZED VIEW totals AS SELECT tenant, sum(amount) + 1 AS total FROM orders GROUP BY tenant'")
         assert first.change() == [(-1, "ada", 30), (1, "ada", 31)]
-        with connect(bare, user="ada", password="lovelace") as db, db.transaction():
+        with session_of_ada(admin) as db, db.transaction():
             db.execute("DECLARE c CURSOR FOR SUBSCRIBE TO totals")
             assert [row[3:] for row in db.execute("FETCH 2 FROM c")] == [("ada", 31), (None, None)]
         admin.sql("ALTER POLICY own ON totals USING (false)")

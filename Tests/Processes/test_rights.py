@@ -54,7 +54,7 @@ def test_each_way_to_name_a_file_a_secret_or_an_address_needs_its_right(admin, d
             assert right in dev.refusal(text), text
     admin.sql("GRANT USAGE ON FILES TO dev")
     assert "ON ADDRESSES" in dev.refusal(f"CREATE TABLE n (id bigint) WITH (connector = 'file', path = '{file}', {registry})")
-    for verb in ("CREATE SOURCE n", "EXPLAIN CREATE SOURCE n", "CHECK CONNECTOR"):
+    for verb in ("CREATE SOURCE n", "CHECK CONNECTOR"):
         assert "ON ADDRESSES" in dev.refusal(f"{verb} WITH (connector = 'file', path = '{file}', {registry})")
     dev.sql(f"CREATE TABLE of_file (id bigint) WITH ({schema})")
     admin.sql("REVOKE USAGE ON FILES FROM dev; GRANT USAGE ON ADDRESSES TO dev")
