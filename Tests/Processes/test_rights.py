@@ -60,7 +60,7 @@ def test_each_way_to_name_a_file_a_secret_or_an_address_needs_its_right(admin, d
     admin.sql("REVOKE USAGE ON FILES FROM dev; GRANT USAGE ON ADDRESSES TO dev")
     for text in ways(secret):
         assert "ON SECRET" in dev.refusal(text), text
-    assert "ON FILES" in dev.refusal(f"CREATE SINK s FROM staff WITH (connector = 'http', url = '{server.url}', {schema})")
+    assert "ON FILES" in dev.refusal(f"CREATE SINK s FROM staff WITH (connector = 'http', url = '{server.url}', format = 'protobuf', schema = 'file:{file}')")
     assert server.requests == []
     admin.sql(f"GRANT USAGE ON SECRET 'file:{file}' TO dev")
     for place, options in enumerate((secret, hook, schema)):
