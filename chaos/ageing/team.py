@@ -263,5 +263,5 @@ class Team:
         self.do(self.trade)
         if changes_nodes:
             self.do(self.change_nodes, spares_first)
-        for chore in (self.release, self.amend, self.hire, self.load, self.take_files, self.take_reports, self.back_up, self.check):
+        for chore in (self.take_files, self.release, self.amend, self.hire, self.load, self.take_reports, self.back_up, self.check):
             self.do(chore)
