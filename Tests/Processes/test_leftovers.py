@@ -105,9 +105,8 @@ def test_a_table_of_the_same_name_begins_empty_also_from_an_older_snapshot(bare,
     bare.extra = ["--snapshots", str(folder / "snapshots")]
     lives_again(bare.start(), bare)
     bare.kill()
-    # Only the snapshots of the first two tables are left.
-    bare.start()
-    assert bare.sql("TABLE v") == [{"n": 9}]
+    assert bare.start().sql("TABLE v") == [{"n": 9}]
+    # Only the oldest snapshot stays.
     for line in bare.sql("SELECT epoch FROM dataprism.snapshots ORDER BY epoch")[1:]:
         bare.command("snapshot", "delete", line["epoch"])
     bare.kill()

@@ -1,7 +1,6 @@
 // An index that is built while its rows change: finds rows that the sort loses, keeps too long, or puts in the wrong place.
+import Dataflow
 import Testing
-
-@testable import Dataflow
 
 @Suite struct IndexSortTests {
     /// Few different values, so that the next bytes and the next key have to tell rows apart.
@@ -15,42 +14,53 @@ import Testing
         }
     }
 
+    /// Reads an index in its order.
+    private func reader(_ keys: [SortKey], _ types: [DataType]) -> IndexScan? {
+        var fragment: QueryFragment = QueryFragment.columns(Array(types.indices), of: types, limit: 1)
+        let top: OperatorKind.TopN = OperatorKind.TopN(
+            partitionBy: [], orderBy: keys, limit: 1, emitsRowNumber: false, inputIsAppendOnly: true)
+        fragment.nodes[2].kind = .topN(top)
+        fragment.indexes = [keys]
+        return if case .index(let scan) = RowAccess(fragment, key: []).path { scan } else { nil }
+    }
+
     @Test(arguments: DataType.allCases.enumerated().map { ($0, $1) })
     func hasTheOrderOfOneThatGotItsRowsSingly(seed: Int, type: DataType) throws {
         var rng: EngineRandom = EngineRandom(seed: UInt64(seed))
-        let types: [DataType] = [type, [.text, .bigint, .numeric, .uuid][seed % 4]]
+        let types: [DataType] = [type, [.text, .bigint, .numeric, .uuid][seed % 4], .bigint]
         let keys: [SortKey] = (0..<(type == .integer ? 1 : 2)).map {
             SortKey(column: $0, descending: rng.chance(50), nullsFirst: rng.chance(50))
         }
-        let (sorted, single): (RowIndex, RowIndex) = (
-            RowIndex(keys: keys, types: types), RowIndex(keys: keys, types: types)
-        )
-        for index in [sorted, single] { index.slotEnd = .max }
-        single.sortOn()
-        try #require(single.isComplete)
-        func put(_ slots: [Int32]) {
-            let rows: Delta = Values.delta(slots.map { _ in types.map { value($0, &rng) } }, types)
-            for index in [sorted, single] {
-                slots.withUnsafeBufferPointer { index.add($0, keys: keys.map { rows.columns[$0.column] }) }
+        let sorted: ViewTable = ViewTable(types: types, key: [2])
+        let single: ViewTable = ViewTable(types: types, key: [2])
+        try #require(single.index(keys) != nil)
+        var rows: [Int: Row] = [:]
+        /// Adds the rows with these numbers that are missing, and removes the others.
+        func change(_ numbers: [Int]) {
+            let weights: [Int64] = numbers.map { rows[$0] == nil ? 1 : -1 }
+            let changed: [Row] = numbers.map { number in
+                if let old: Row = rows.removeValue(forKey: number) { return old }
+                let new: Row = [value(types[0], &rng), value(types[1], &rng), .bigint(Int64(number))]
+                rows[number] = new
+                return new
             }
+            for table in [sorted, single] { table.adopt(Values.delta(changed, types, weights: weights)) }
         }
-        for first in stride(from: Int32(0), to: 5_000, by: 1_000) { put(Array(first..<first + 1_000)) }
+        for first in stride(from: 0, to: 5_000, by: 1_000) { change(Array(first..<first + 1_000)) }
         var steps: Int = 0
-        while steps == 0 || !sorted.isComplete {
-            let changed: [Int32] = Set((0..<40).map { _ in Int32(rng.below(5_200)) }).sorted()
-            for slot in changed { for index in [sorted, single] { index.remove(slot) } }
-            put(changed.filter { _ in rng.chance(70) })
-            sorted.sortOn()
+        while sorted.index(keys) == nil {
+            change(Set((0..<40).map { _ in rng.below(6_000) }).sorted())
             steps += 1
         }
-        func slots(_ index: RowIndex) -> [Int32]? {
-            let end: RowIndex.End = RowIndex.End(values: [])
-            return index.slots(from: end, to: end, isReversed: false, count: .max, tied: 0, most: .max)?.slots
+        let scan: IndexScan = try #require(reader(keys, types))
+        func slots(_ table: ViewTable) -> [Int32]? {
+            table.index(keys).flatMap { scan.slots(of: $0, first: .max) }?.slots
         }
-        let all: [Int32] = try #require(slots(sorted))
-        #expect(steps > 1 && all.count > 4_000 && all == slots(single))
+        #expect(steps > 2 && slots(sorted)?.count == rows.count && slots(sorted) == slots(single))
         // Each is found where it is looked for.
-        for slot in all { sorted.remove(slot) }
-        #expect(slots(sorted) == [] && sorted.values.count == 0)
+        for first in stride(from: 0, to: 6_000, by: 1_000) {
+            change((first..<first + 1_000).filter { rows[$0] != nil })
+        }
+        #expect(slots(sorted) == [])
     }
 }
