@@ -238,16 +238,16 @@ def test_files_that_were_read_and_deleted_leave_little(bare, folder):
 
 
 @pytest.mark.long
-@pytest.mark.seconds(60)
+@pytest.mark.seconds(300)
 def test_old_amendments_are_merged(bare):
     bare.start().sql("CREATE TABLE t (a int); CREATE MATERIALIZED VIEW v AS SELECT count(*) AS n, sum(a) AS total FROM t")
-    bare.sql("INSERT INTO t SELECT generate_series(1, 200)")
-    for number in range(1, 131):
+    bare.sql("INSERT INTO t SELECT generate_series(1, 1100)")
+    for number in range(1, 1031):
         bare.sql(f"UPDATE t SET a = -a WHERE a = {number}" if number % 10 == 1 else f"DELETE FROM t WHERE a = {number}")
-    assert bare.sql("SELECT count(*) AS listed, sum(amendments)::int AS made FROM dataprism.amendments") == [{"listed": 116, "made": 130}]
+    assert bare.sql("SELECT count(*) AS listed, sum(amendments)::int AS made FROM dataprism.amendments") == [{"listed": 116, "made": 1030}]
     assert "too old" in refusal(bare, "UNDO AMENDMENT 2 OF t")
-    bare.sql("UNDO AMENDMENT 32 OF t")
-    rows = [-number for number in range(1, 131, 10)] + [32, *range(131, 201)]
+    bare.sql("UNDO AMENDMENT 932 OF t")
+    rows = [-number for number in range(1, 1031, 10)] + [932, *range(1031, 1101)]
     bare.kill()
     bare.start().sql("CREATE MATERIALIZED VIEW again AS SELECT count(*) AS n, sum(a) AS total FROM t")
     assert bare.sql("TABLE v") == bare.sql("TABLE again") == [{"n": len(rows), "total": sum(rows)}]

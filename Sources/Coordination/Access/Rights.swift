@@ -146,8 +146,7 @@ package struct Rights: Sendable {
                 open += relation.dependencies
             }
         }
-        let isWhole: Bool = frontier.offsets.keys.allSatisfy { topics.contains($0.topic) }
-        return isWhole ? frontier : Frontier(frontier.offsets.filter { topics.contains($0.key.topic) })
+        return frontier.part(of: topics)
     }
 
     /// The limits that hold for it, with the role that each belongs to.

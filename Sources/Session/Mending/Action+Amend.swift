@@ -24,7 +24,11 @@ extension Action.Context {
     func numbered(_ given: Amendment, of table: Relation) async throws(SessionError) -> (Amendment, [Amendment]) {
         var new: Amendment = given
         (new.time, new.user) = (WallClock.microseconds, given.user ?? rights?.user)
-        if table.schema?.amendments?.count ?? 0 >= Amendment.separateMax, await coordinator.mergesAmendments {
+        // Up to the number that earlier releases allowed, all stay apart and can be undone.
+        let earlier: [Amendment] = table.schema?.amendments ?? []
+        if earlier.count >= Amendment.countMax || earlier.contains(where: \.isMerged),
+            await coordinator.mergesAmendments
+        {
             new.count = 1
         }
         let all: [Amendment] = table.schema?.amended(by: new).amendments ?? [new]
