@@ -50,7 +50,7 @@ SCRIPTS = [
     script("sinks-of-a-cluster", 30, "chaos/sinks.py --rounds 3 --nodes 2", UP),
     # Clusters
     script("up-and-down", 45, "chaos/updown.py", UP),
-    script("age", 120, "chaos/age --days 12 --nodes 2 --untimed"),
+    script("age", 120, "chaos/age --days 8 --nodes 2 --untimed"),
     script("races", 20, "chaos/races.py"),
     script("moves", 50, "chaos/moves.py"),
     script("series-of-moves", 25, "chaos/move_series.py --rounds 1"),

@@ -3,7 +3,7 @@
 import collections
 from dataclasses import dataclass, field
 
-SHOPS, SENSORS, ITEMS = 20, 50, 2000
+SHOPS, SENSORS, ITEMS = 20, 50, 10_000
 RETENTION = "7 days"
 PIPELINE = """
 CREATE TABLE orders (id bigint, shop integer, amount bigint);
@@ -37,7 +37,7 @@ class Account:
     """The live data."""
 
     orders: dict[int, tuple[int, int]] = field(default_factory=dict)
-    stock: dict[int, tuple[int, int]] = field(default_factory=dict)
+    stock: dict[int, tuple[int, int]] = field(default_factory=lambda: {item: (item % SHOPS, item * 7919 % 1000) for item in range(ITEMS)})
     levels: Rows = field(default_factory=list)
     # The version of REPORTS that serves.
     least: int = 500

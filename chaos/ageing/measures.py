@@ -14,6 +14,7 @@ from pathlib import Path
 
 from cluster import Member
 from costs import Line, cost
+from node import Refused
 from snapshots import order
 
 from .site import PATIENCE_SECONDS
@@ -25,13 +26,27 @@ OWN = "_dataprism."
 HISTORY = {"_dataprism.audit": 400_000, "_dataprism.control": 4_000, "_dataprism.epochs": 10_000}
 
 
+def snapshot(team: Team) -> int:
+    def make() -> dict | None:
+        try:
+            return order(team.node(), "snapshots/create")
+        except Refused as refusal:
+            if b"make another" not in refusal.body:
+                raise
+            return None
+
+    return team.site.until("a snapshot", make)["epoch"]
+
+
 def tidy(team: Team) -> None:
     """Lets the retention delete all that it may. It looks by a clock that is not sped up, so this makes it short."""
     team.sql("ALTER TABLE stock SET (retention = '1 second')")
     team.sql("ALTER TABLE readings SET (retention = '1 second')")
     team.site.until("the retention", lambda: not {"stock", "readings"} & {name for name, size in topics(team).items() if size})
-    for _ in range(3):
-        team.site.until("a snapshot", lambda: order(team.node(), "snapshots/create"))
+    # Snapshots add to each other's files, and a whole one comes by chance. After a deletion, both clusters begin with one.
+    order(team.node(), f"snapshots/{snapshot(team)}/delete")
+    for _ in range(4):
+        snapshot(team)
     team.check()
 
 
