@@ -112,7 +112,7 @@ struct LargeCatalogTests {
     @Test func aStartBeginsWithTheNewestStateThatHasAllItsPieces() async throws {
         var log: Journal = Journal()
         try log.change([.create(Self.table)])
-        try log.addViews((0..<600).map { "v\($0)" })
+        try log.addViews((0..<1_000).map { "v\($0)" })
         #expect(log.state.isFoldDue(after: 256 << 10))
         let pieces: [[UInt8]] = try await log.mark()
         let first: Int64 = log.state.version
@@ -132,7 +132,7 @@ struct LargeCatalogTests {
         #expect(log.state.pieces.whole?.offset == first && started.state.pieces.whole?.offset == first)
 
         // A small record makes most of the state useless.
-        try log.change([.drop((100..<600).map { RelationID("v\($0)") })])
+        try log.change([.drop((100..<1_000).map { RelationID("v\($0)") })])
         #expect(log.state.isFoldDue(after: 256 << 10))
         for piece in try await log.mark() { log.append(piece) }
         started = try log.started()
