@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """What size costs: a node with 1,000 tables and 10,000 views, beside one with 10 and 100.
 
-  bench/size.py BINARY [--tables 1000] [--small 10] [--views 10] [--rounds 30] [--idle 20] [--only push,create,idle]
+  bench/size.py BINARY [--tables 1000] [--small 10] [--views 10] [--rounds 30] [--idle 20] [--settle 90] [--only push,create,idle]
 
 Each table has rows, and as many views on both nodes. So a push or a new view has the same work on both. The nodes take turns, and each
 figure is a median. On a busy machine, go by the lines for CPU.
@@ -78,11 +78,13 @@ def in_turn(shops: list[Shop], name: str, step: Callable[[Shop, int], Cost], rou
             Line("  its CPU, ms", *(statistics.median(taken.cpu for taken in side) for side in (small, large)))]
 
 
-def idle(shops: list[Shop], seconds: float) -> Line:
+def idle(shops: list[Shop], seconds: float, settle: float) -> Line:
     print("size: idle", flush=True)
     # The last changes would bring a snapshot later.
     for shop in shops:
         shop.command("snapshot", "create")
+    # A node measures its views until their rates are 0.
+    time.sleep(settle)
     before = [cpu([shop]) for shop in shops]
     time.sleep(seconds)
     return Line("an idle node's CPU, ms a second", *((cpu([shop]) - used) / seconds for shop, used in zip(shops, before)), 3)
@@ -96,6 +98,7 @@ def main() -> None:
     parser.add_argument("--views", type=int, default=10, help="of each table")
     parser.add_argument("--rounds", type=int, default=30, help="of each CREATE. There are five times as many pushes")
     parser.add_argument("--idle", type=float, default=20, metavar="SECONDS")
+    parser.add_argument("--settle", type=float, default=90, metavar="SECONDS", help="how long nodes rest before they count as idle")
     parser.add_argument("--only", default="push,create,idle")
     arguments = parser.parse_args()
     os.environ["DATAPRISM"] = arguments.binary
@@ -106,7 +109,7 @@ def main() -> None:
                 shop.start().fill(arguments.views)
             lines: list[Line] = []
             if "idle" in arguments.only:
-                lines.append(idle(shops, arguments.idle))
+                lines.append(idle(shops, arguments.idle, arguments.settle))
             if "push" in arguments.only:
                 lines += in_turn(shops, "a push to its row", Shop.push, 5 * arguments.rounds, 1.5)
             if "create" in arguments.only:

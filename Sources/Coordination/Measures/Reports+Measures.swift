@@ -24,7 +24,7 @@ struct AgeMemory {
 /// Samples the pipeline, and tells how far behind its relations are.
 extension Reports {
     /// Between two samples lies so many times what the last one has computed, within these bounds in microseconds.
-    private static let (sampleShare, samplePause): (Int64, ClosedRange<Int64>) = (100, 1_000_000...Trend.window / 2)
+    private static let (sampleShare, samplePause): (Int64, ClosedRange<Int64>) = (100, 1_000_000...60_000_000)
     /// The same once nothing has happened for so long that all rates are 0.
     private static let (idleShare, idlePauseMax): (Int64, Int64) = (4_000, 600_000_000)
     /// An answer must not wait for a log that stands still, and calls must not pile up at it.
