@@ -18,8 +18,11 @@ extension EpochDriver {
     mutating func followTopics(_ fold: ControlState) {
         // So a table on such a topic is built beside the others, and has these records when it comes.
         for (name, ends) in topics.found where fold.topics[name] != nil {
-            if !readTopics.contains(name) { clock.skip(to: ends) }
             topics.found[name] = nil
+            guard !readTopics.contains(name) else { continue }
+            clock.skip(to: ends)
+            // No look takes them for input now, and a table that begins behind them needs no epoch of its own.
+            isForced = true
         }
         guard topics.mayHaveUnread else { return }
         // No epoch will cover these.
