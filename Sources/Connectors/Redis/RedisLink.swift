@@ -4,10 +4,12 @@ internal import Dataflow
 internal import NIOCore
 internal import NIOPosix
 internal import NIOSSL
+internal import Synchronization
 
 /// A connection to Redis. hiredis reads the answers. The socket is NIO's, because Debian's hiredis has no TLS.
 final class RedisLink: Sendable {
     private let channel: any Channel
+    private let ending = Ending()
     private let address: String
 
     /// How long Redis may take for a transaction.
@@ -34,7 +36,7 @@ final class RedisLink: Sendable {
             channel = try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton).connectTimeout(
                 .seconds(5)
             )
-            .channelInitializer { channel in
+            .channelInitializer { [ending] channel in
                 channel.eventLoop.makeCompletedFuture {
                     if let tls {
                         try channel.pipeline.syncOperations.addHandler(
@@ -44,7 +46,7 @@ final class RedisLink: Sendable {
                                 ServerIdentity.check($1, isFor: access.host)
                             })
                     }
-                    try channel.pipeline.syncOperations.addHandler(Answers())
+                    try channel.pipeline.syncOperations.addHandler(Answers(ending))
                 }
             }.connect(host: access.target, port: access.port).get()
         } catch {
@@ -69,13 +71,15 @@ final class RedisLink: Sendable {
 
     /// Sends so many commands. Returns the text of the last answer, which is empty for an array, and nil for nothing.
     func send(_ commands: [UInt8], count: Int) async throws(ConnectorError) -> String? {
-        let channel: any Channel = channel
+        let (channel, ending): (any Channel, Ending) = (channel, ending)
         do {
             return try await withTaskCancellationHandler {
                 try await channel.eventLoop.flatSubmit {
                     let promise: EventLoopPromise<String?> = channel.eventLoop.makePromise()
                     do {
-                        guard channel.isActive else { throw ChannelError.ioOnClosedChannel }
+                        guard channel.isActive else {
+                            throw ending.error.withLock { $0 } ?? ChannelError.ioOnClosedChannel
+                        }
                         try channel.pipeline.syncOperations.handler(type: Answers.self).expect(count, promise)
                     } catch {
                         promise.fail(error)
@@ -95,6 +99,11 @@ final class RedisLink: Sendable {
     }
 }
 
+/// Why a connection has ended. The handshake may fail before anything is asked.
+private final class Ending: Sendable {
+    let error = Mutex<(any Error)?>(nil)
+}
+
 /// Counts answers. The first error ends the connection.
 private final class Answers: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
@@ -102,6 +111,9 @@ private final class Answers: ChannelInboundHandler {
     private let reader: UnsafeMutablePointer<redisReader>? = redisReaderCreate()
     private var missing: Int = 0
     private var promise: EventLoopPromise<String?>?
+    private let ending: Ending
+
+    init(_ ending: Ending) { self.ending = ending }
 
     deinit { redisReaderFree(reader) }
 
@@ -135,6 +147,7 @@ private final class Answers: ChannelInboundHandler {
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
+        ending.error.withLock { $0 = $0 ?? error }
         promise.take()?.fail(error)
         context.close(promise: nil)
     }
