@@ -189,9 +189,9 @@ extension LogConformanceTests {
                 try await append(20)
                 #expect(Self.texts(try await log.last(99, of: partition)).count == 20)
                 let other = try await KafkaBroker.log(directory)
-                try await other.deleteTopic("t")
-                await expectError(.topicUnknown) { _ = try await log.bounds([partition]) }
                 let stranger = try KafkaConsumer(KafkaBroker.settings)
+                try await stranger.deleteTopic(directory.path.dropFirst("/tmp/".count) + ".t")
+                await expectError(.topicUnknown) { _ = try await log.bounds([partition]) }
                 try await stranger.createTopic(
                     directory.path.dropFirst("/tmp/".count) + ".t", partitions: 1, replicas: nil, configuration: [:])
                 await stranger.close()

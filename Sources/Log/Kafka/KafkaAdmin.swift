@@ -60,7 +60,7 @@ extension KafkaConsumer {
         }
     }
 
-    func deleteTopic(_ name: String) async throws(LogError) {
+    package func deleteTopic(_ name: String) async throws(LogError) {
         try await call { () throws(LogError) in
             var topics: [OpaquePointer?] = [rd_kafka_DeleteTopic_new(name)]
             defer { rd_kafka_DeleteTopic_destroy_array(&topics, 1) }
