@@ -314,7 +314,17 @@ package final class KafkaLog: EventLog {
     }
 
     package func bounds(_ partitions: [TopicPartition]) async throws(LogError) -> [TopicPartition: PartitionBounds] {
-        for partition in partitions { try await check(partition) }
+        while true {
+            for partition in partitions { try await check(partition) }
+            let lives: [String: Int] = Dictionary(partitions.map { ($0.topic, life(of: $0.topic)) }) { $1 }
+            if let bounds: [TopicPartition: PartitionBounds] = try await bounds(partitions, in: lives) { return bounds }
+        }
+    }
+
+    /// nil if one of the topics was deleted or made again meanwhile. The ends may then be those of the old one.
+    private func bounds(_ partitions: [TopicPartition], in lives: [String: Int]) async throws(LogError)
+        -> [TopicPartition: PartitionBounds]?
+    {
         // For Dataprism's own topics, only one partition at a time matters.
         let isCut = partitions.contains { !$0.topic.hasPrefix(Self.ownPrefix) }
         let open = isCut ? tail.seen.withLock { $0.ranges.openPartitions } : []
@@ -330,7 +340,6 @@ package final class KafkaLog: EventLog {
             {
                 ends[partition] = reached
             }
-            try check(partition, endsAt: ends[partition] ?? 0, before: before)
         }
         let earliest = plainNames(try await asker.offsets(partitions.map { kafka($0) }, at: .earliest))
         if isCut {
@@ -338,18 +347,21 @@ package final class KafkaLog: EventLog {
             let notices = kafka(TopicPartition(Self.noticeTopic, 0))
             let end = try await asker.offsets([notices], at: .end)[notices] ?? 0
             try await tail.reach(notices.topic, end)
-            ends = tail.seen.withLock { [ends] in $0.ranges.closed(ends) }
+            forgetCreated()
         }
-        var bounds: [TopicPartition: PartitionBounds] = [:]
-        known.withLock { known in
+        let closed: [TopicPartition: Int64] = isCut ? tail.seen.withLock { [ends] in $0.ranges.closed(ends) } : ends
+        return try known.withLock { [ends] known throws(LogError) in
+            guard lives.allSatisfy({ known.lives[$0.key] == $0.value }) else { return nil }
+            var bounds: [TopicPartition: PartitionBounds] = [:]
             for partition in partitions {
+                try check(partition, endsAt: ends[partition] ?? 0, before: before)
                 // A later call may have returned first.
-                let end = max(ends[partition] ?? 0, known.ends[partition] ?? 0)
+                let end = max(closed[partition] ?? 0, known.ends[partition] ?? 0)
                 known.ends[partition] = end
                 bounds[partition] = PartitionBounds(earliest: min(earliest[partition] ?? 0, end), end: end)
             }
+            return bounds
         }
-        return bounds
     }
 
     /// The ends of partitions, and of others that share an open append with some.
