@@ -56,7 +56,7 @@ package struct SnapshotFile {
     /// One part in so many of a table's bytes tells how many keys it will have.
     private static let samples = 16
     /// A frame's bytes at most, once they are taken apart: a number larger than that is no size.
-    private static let frameBytesMax: UInt64 = 8 << 30
+    static let frameBytesMax: UInt64 = 8 << 30
 
     package let path: String
     package let owner: Owner

@@ -94,6 +94,12 @@ package final class SnapshotFileWriter {
     }
 
     private func write(_ rows: (key: Key, bytes: [UInt8], vnodes: ClosedRange<Int>)) throws(SnapshotError) {
+        guard rows.bytes.count <= SnapshotFile.frameBytesMax else {
+            throw SnapshotError(
+                path,
+                "cannot take \(rows.bytes.count) bytes of \(rows.key.table) in one block; the limit is \(SnapshotFile.frameBytesMax)"
+            )
+        }
         let frame = frame(rows.bytes, of: rows.key)
         blocks.append(
             SnapshotFile.Block(
