@@ -19,14 +19,16 @@ struct AgeMemory {
     var sources: [RelationID: (worked: Int64, failed: Int64?)] = [:]
     /// How many calls of the log are under way.
     var calls: Int = 0
+    /// Whether nothing has happened since well before the last sample.
+    var isAtRest: Bool = false
 }
 
 /// Samples the pipeline, and tells how far behind its relations are.
 extension Reports {
     /// Between two samples lies so many times what the last one has computed, within these bounds in microseconds.
     private static let (sampleShare, samplePause): (Int64, ClosedRange<Int64>) = (100, 1_000_000...60_000_000)
-    /// The same once nothing has happened for so long that all rates are 0.
-    private static let (idleShare, idlePauseMax): (Int64, Int64) = (4_000, 600_000_000)
+    /// The same once nothing has happened for so long that all rates are 0. There is no bound then.
+    private static let idleShare: Int64 = 4_000
     /// An answer must not wait for a log that stands still, and calls must not pile up at it.
     private static let (logPatience, callsMax): (Duration, Int) = (.milliseconds(500), 8)
 
@@ -46,9 +48,10 @@ extension Reports {
             let progress: EpochProgress = epochs
             let seen: [Int64] = [progress.begun.epoch.rawValue, state.version]
             if seen != activity.state || progress.isBusy { activity = (seen, now) }
+            ageMemory.isAtRest = last.time - activity.time > Trend.window
             let pause: Int64 =
-                last.time - activity.time > Trend.window
-                ? min(last.work * Self.idleShare, Self.idlePauseMax)
+                ageMemory.isAtRest
+                ? last.work * Self.idleShare
                 : min(last.work * Self.sampleShare, Self.samplePause.upperBound)
             guard now - last.time >= pause else { continue }
             let work: Int64 = await sample(part)
@@ -115,7 +118,9 @@ extension Reports {
 
     /// What is unusual about tables, as of the last sample.
     func anomalies(_ connectors: [RelationID: ConnectorStatus]? = nil) -> [Measures.Anomaly] {
-        guard generation.leads, let time: Int64 = gauges.time else { return [] }
+        guard generation.leads, let sampled: Int64 = gauges.time else { return [] }
+        // While nothing happens, a sample would find the same.
+        let time: Int64 = ageMemory.isAtRest ? now : sampled
         let clock: Int64 = WallClock.microseconds - now
         return state.orderedTopics.flatMap { topic in
             state.servingTables(of: topic).flatMap { table -> [Measures.Anomaly] in
