@@ -124,7 +124,11 @@ package enum SQLCompiler {
         let binder = StatementBinder(catalog: catalog, connectors: connectors, text: statement.text)
         do throws(Failure) {
             func bind() throws(Failure) -> BoundStatement {
-                try statement.binding { () throws(Failure) in try binder.bind(statement.syntax) }
+                try Repeats.$current.withValue(Repeats(statementBytes: statement.text.utf8.count)) {
+                    Result { () throws(Failure) in
+                        try statement.binding { () throws(Failure) in try binder.bind(statement.syntax) }
+                    }
+                }.get()
             }
             return statement.isPlain ? try bind() : try DeepStack.run(bind)
         } catch {

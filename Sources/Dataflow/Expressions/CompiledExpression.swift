@@ -17,6 +17,9 @@ package final class CompiledExpression {
     /// The results of shared sub-expressions for the present batch.
     private var shared: [(result: Column, errors: [RowError])?]
 
+    /// The values of the ``Expression/sharingKey``s that are being evaluated. The last one has the number 0.
+    private var values: [(result: Column, errors: [RowError])] = []
+
     /// A plug-in may trap, so it is called only for rows that get as far as its place in a CASE, AND, OR or COALESCE.
     private let callsPlugins: Bool
     /// These rows, while such an operand is evaluated. nil stands for all.
@@ -36,6 +39,8 @@ package final class CompiledExpression {
         case attempt(Node)
         /// A sub-expression with this number that also occurs elsewhere.
         case shared(Int, Node)
+        case sharing([Node], body: Node)
+        case value(Int)
     }
 
     /// A literal as a column. Shorter ones are the beginning of the longest one so far.
@@ -63,7 +68,7 @@ package final class CompiledExpression {
         callsPlugins = !expression.pluginKeys.isEmpty
         var compiler = Compiler(expression)
         root = try compiler.compile(expression)
-        shared = Array(repeating: nil, count: compiler.numbers.count)
+        shared = Array(repeating: nil, count: compiler.sharedCount)
     }
 
     /// The column, if the expression is just a column.
@@ -75,13 +80,19 @@ package final class CompiledExpression {
     private struct Compiler {
         private var occurrences: [Expression: Int] = [:]
         /// The numbers of sub-expressions that occur several times and do some work.
-        private(set) var numbers: [Expression: Int] = [:]
+        private var numbers: [Expression: Int] = [:]
+        private(set) var sharedCount: Int = 0
+        /// How many shared values can be named here.
+        private var valueCount: Int = 0
 
         init(_ root: Expression) { count(root) }
 
         private mutating func count(_ expression: Expression) {
             switch expression {
             case .column, .slot, .literal: return
+            case .call(Expression.sharingKey, let operands, _):
+                guard isFirst(expression) else { return }
+                for operand in operands.dropLast() { count(operand) }
             case .call(_, let operands, _), .and(let operands), .or(let operands), .coalesce(let operands, _):
                 guard isFirst(expression) else { return }
                 for operand in operands { count(operand) }
@@ -112,17 +123,27 @@ package final class CompiledExpression {
         mutating func compile(_ expression: Expression) throws(GraphError) -> Node {
             let node = try compileAlone(expression)
             guard occurrences[expression, default: 0] > 1 else { return node }
-            let number = numbers[expression] ?? numbers.count
-            numbers[expression] = number
+            let number = numbers[expression] ?? sharedCount
+            if numbers.updateValue(number, forKey: expression) == nil { sharedCount += 1 }
             return .shared(number, node)
         }
 
         private mutating func compileAlone(_ expression: Expression) throws(GraphError) -> Node {
             switch expression {
             case .column(let index, _): return .column(index)
+            case .slot(.shared, let number, _) where (0..<valueCount).contains(number): return .value(number)
             case .slot(let slot, _, _): throw GraphError("the graph has a \(slot) that the SQL compiler left open")
             case .literal(let datum, let type): return .literal(LiteralColumn(datum, type))
             case .call(Expression.attemptKey, let arguments, _): return .attempt(try compile(arguments[0]))
+            case .call(Expression.sharingKey, let operands, _) where !operands.isEmpty:
+                let values: [Node] = try list(operands.dropLast())
+                let body: Expression = operands[operands.count - 1]
+                // In there, the same slot is another value. So nothing is shared with the outside.
+                var inner = Compiler(body)
+                inner.sharedCount = sharedCount
+                inner.valueCount = valueCount + values.count
+                defer { sharedCount = inner.sharedCount }
+                return .sharing(values, body: try inner.compile(body))
             case .call(let key, let arguments, _):
                 guard let function = FunctionRegistry.function(key: key) else {
                     throw GraphError("the graph calls \(key), which this build does not have")
@@ -183,6 +204,10 @@ package final class CompiledExpression {
         case .attempt(let operand):
             var found: [RowError] = []
             return evaluate(operand, columns, count, &found).masked(without: found[...])
+        case .sharing(let operands, let body): return sharing(operands, in: body, columns, count, &errors)
+        case .value(let number):
+            errors += values[values.count - 1 - number].errors
+            return values[values.count - 1 - number].result
         case .shared(let number, let node):
             if let known = shared[number] {
                 errors.append(contentsOf: known.errors)
@@ -194,6 +219,26 @@ package final class CompiledExpression {
             errors.append(contentsOf: found)
             return result
         }
+    }
+
+    private func sharing(
+        _ operands: [Node], in body: Node, _ columns: [Column], _ count: Int, _ errors: inout [RowError]
+    )
+        -> Column
+    {
+        let own: [(result: Column, errors: [RowError])] = operands.map { operand in
+            var found: [RowError] = []
+            let result: Column = evaluate(operand, columns, count, &found)
+            return (result, found)
+        }
+        values += own.reversed()
+        defer { values.removeLast(own.count) }
+        var found: [RowError] = []
+        let result: Column = evaluate(body, columns, count, &found)
+        // A value's error comes once for each use, so it would double at each level.
+        var rows: Set<Int> = []
+        errors += found.filter { rows.insert($0.row).inserted }
+        return result
     }
 
     /// Evaluates an operand whose value counts only in some rows.

@@ -5,7 +5,6 @@
 package indirect enum Expression: Hashable, Sendable, Codable {
     /// Column `index` of the input.
     case column(Int, type: DataType)
-    /// Only while a query is bound.
     case slot(Slot, Int, type: DataType)
     case literal(Datum, type: DataType)
     /// Calls a function of the registry by its key, such as `+(bigint,bigint)` or `cast(integer,text)`.
@@ -43,6 +42,10 @@ package indirect enum Expression: Hashable, Sendable, Codable {
 extension Expression {
     /// The key of a call that is not a function. Its value is that of its operand, or NULL if that fails.
     package static let attemptKey = "attempt()"
+
+    /// The key of another one. Its value is that of its last operand, which names the other operands as ``Slot/shared``.
+    /// They are computed once, and their errors count where they are named.
+    package static let sharingKey: String = "sharing()"
 
     package static func attempt(_ value: Expression) -> Expression { .call(attemptKey, [value], type: value.type) }
 }

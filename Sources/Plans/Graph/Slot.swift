@@ -1,5 +1,5 @@
 /// A part of an expression that the SQL compiler computes elsewhere in the plan. Parts of each kind are numbered. In
-/// the end, a column replaces each slot, so a graph has none.
+/// the end, a column replaces each slot, so a graph has none but `shared` ones.
 package enum Slot: Hashable, Sendable, Codable {
     case aggregate
     case window
@@ -8,4 +8,6 @@ package enum Slot: Hashable, Sendable, Codable {
     case subquery
     /// A value of the query around a sub-query.
     case outer
+    /// A value of an ``Expression/sharingKey`` around it. Those of the innermost one come first.
+    case shared
 }

@@ -149,12 +149,7 @@ extension QueryBinder {
     {
         let plain: Expression? = try expression(of: body, arguments)
         let value: Expression = if let plain { plain } else { try subquery(of: body, arguments, location, caller) }
-        var room: Int = Self.nodesMax
-        func fits(_ part: Expression) -> Bool {
-            room -= 1
-            return room > 0 && part.children.allSatisfy(fits)
-        }
-        guard fits(value) else { throw Self.tooLarge(at: nil) }
+        guard !value.exceeds(Self.nodesMax) else { throw Self.tooLarge(at: nil) }
         return value
     }
 

@@ -9,6 +9,8 @@ extension ExpressionBinder {
             || VolatileFunctions.named(name) != nil || catalog.system.functions[name] != nil
     }
 
+    private static let builtInNames = Set<String>(FunctionRegistry.functionNames)
+
     /// nil if the call is not of such a function. A built-in one that takes the arguments comes first.
     func callInSQL(_ call: CallSyntax, _ location: Int) throws(Failure) -> Bound? {
         guard let queries, case let all:[Relation] = queries.functions(for: call), !all.isEmpty else { return nil }
@@ -18,7 +20,10 @@ extension ExpressionBinder {
         }) {
             return try bind(Self.unnested(call, location))
         }
-        let operands: [Bound] = try bindAll(call.arguments)
+        // If a built-in function takes the call, they are bound again.
+        let operands: [Bound] =
+            Self.builtInNames.contains(call.name)
+            ? try Repeats.counting { () throws(Failure) in try bindAll(call.arguments) } : try bindAll(call.arguments)
         let builtIn: [ScalarFunction] = FunctionRegistry.candidates(named: call.name, for: operands.map(\.type))
         if case .found = Resolution.choose(builtIn, operands.map(\.type), isOperator: false),
             call.argumentNames.allSatisfy({ $0 == nil })

@@ -15,6 +15,10 @@ enum ExpressionText {
         case .literal(let datum, let type): return literal(datum, type)
         case .call(let key, let operands, let type):
             if expression.parameterIndex != nil { return key }
+            if key == Expression.sharingKey {
+                let values: [String] = operands.dropLast().enumerated().map { "shared #\($0) = \(inner($1))" }
+                return "(\(inner(operands[operands.count - 1])) WITH \(values.joined(separator: ", ")))"
+            }
             if let (zone, plain) = ZonedFunctions.split(key) {
                 return bracketed("\(inner(.call(plain, operands, type: type))) IN ZONE \(quoted(zone.name))")
             }

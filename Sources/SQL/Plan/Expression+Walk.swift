@@ -1,14 +1,6 @@
 internal import Dataflow
 
 extension Expression {
-    /// Puts expressions in the places of columns.
-    func substituting(_ expressions: [Expression]) -> Expression {
-        rewriting { expression in
-            guard case .column(let index, _) = expression, index < expressions.count else { return nil }
-            return expressions[index]
-        }
-    }
-
     /// Puts expressions in the places of slots of a kind; one that `value` has nothing for stays.
     func filling(_ slot: Slot, _ value: (Int) -> Expression?) -> Expression {
         rewriting { expression in
@@ -61,11 +53,15 @@ extension Expression {
         return isOnly
     }
 
-    /// Calls `body` with each column and slot.
-    private func forEachInput(_ body: (Expression) -> Void) {
+    /// Calls `body` with each column and slot, except for the values that it shares itself.
+    func forEachInput(sharing own: Int = 0, _ body: (Expression) -> Void) {
         switch self {
+        case .slot(.shared, let number, _) where number < own: return
         case .column, .slot: body(self)
-        default: for child in children { child.forEachInput(body) }
+        case .call(Self.sharingKey, let operands, _):
+            for value in operands.dropLast() { value.forEachInput(sharing: own, body) }
+            operands.last?.forEachInput(sharing: own + operands.count - 1, body)
+        default: for child in children { child.forEachInput(sharing: own, body) }
         }
     }
 

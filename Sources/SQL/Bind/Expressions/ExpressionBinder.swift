@@ -83,6 +83,7 @@ final class ExpressionBinder {
 
     func bind(_ syntax: ExpressionSyntax) throws(Failure) -> Bound {
         try DeepStack.checkWanted()
+        try Repeats.current?.count(at: syntax.location)
         let location = syntax.location
         switch syntax.kind {
         case .null: return .unknown(nil, at: location)
@@ -200,7 +201,9 @@ final class ExpressionBinder {
 
     private func typed(_ syntax: ExpressionSyntax) throws(Failure) -> Expression {
         if let plain = try withoutWholeRows(syntax) { return try bind(plain).expression }
-        if let fields = try RowValues.rewritten(syntax) { return try typed(fields) }
+        if let fields = try RowValues.rewritten(syntax) {
+            return try Repeats.counting { () throws(Failure) in try typed(fields) }
+        }
         let location = syntax.location
         switch syntax.kind {
         case .boolean(let value): return .literal(.boolean(value), type: .boolean)
@@ -238,7 +241,10 @@ final class ExpressionBinder {
             return try between(operand, low, high, negated, symmetric, location)
         case .branches(let operand, let branches, let otherwise):
             return try withoutSets("CASE") { () throws(Failure) in
-                try choice(operand, branches, otherwise, location)
+                try .sharing(try bindAll([operand].compactMap { $0 }), uses: branches.count) {
+                    subject throws(Failure) in
+                    try choice(subject.first, branches, otherwise, location)
+                }
             }
         case .coalesce(let operands):
             let values = try withoutSets("COALESCE") { () throws(Failure) in try bindAll(operands) }
@@ -307,14 +313,15 @@ final class ExpressionBinder {
     private func membership(
         _ operand: ExpressionSyntax, _ items: [ExpressionSyntax], _ negated: Bool, _ location: Int
     ) throws(Failure) -> Expression {
-        let subject = try bind(operand)
-        var tests: [Expression] = []
-        for item in items {
-            tests.append(
-                ConstantFolding.fold(try operation(negated ? "<>" : "=", [subject, try bind(item)], location)))
+        try .sharing([try bind(operand)], uses: items.count) { subject throws(Failure) in
+            var tests: [Expression] = []
+            for item in items {
+                tests.append(
+                    ConstantFolding.fold(try operation(negated ? "<>" : "=", subject + [try bind(item)], location)))
+            }
+            if tests.count == 1 { return tests[0] }
+            return negated ? .and(tests) : .or(tests)
         }
-        if tests.count == 1 { return tests[0] }
-        return negated ? .and(tests) : .or(tests)
     }
 
     private func between(
@@ -322,23 +329,26 @@ final class ExpressionBinder {
         _ symmetric: Bool,
         _ location: Int
     ) throws(Failure) -> Expression {
-        let (value, low, high) = (try bind(operand), try bind(low), try bind(high))
-        func inside(_ low: Bound, _ high: Bound) throws(Failure) -> Expression {
+        func inside(_ value: Bound, _ low: Bound, _ high: Bound) throws(Failure) -> Expression {
             let first = ConstantFolding.fold(try operation(negated ? "<" : ">=", [value, low], location))
             let second = ConstantFolding.fold(try operation(negated ? ">" : "<=", [value, high], location))
             return ConstantFolding.fold(negated ? .or([first, second]) : .and([first, second]))
         }
-        let plain = try inside(low, high)
-        guard symmetric else { return plain }
-        let swapped = try inside(high, low)
-        return negated ? .and([plain, swapped]) : .or([plain, swapped])
+        guard symmetric else {
+            return try .sharing([try bind(operand)], uses: 2) { value throws(Failure) in
+                try inside(value[0], try bind(low), try bind(high))
+            }
+        }
+        return try .sharing(try bindAll([operand, low, high]), uses: 4) { all throws(Failure) in
+            let both: [Expression] = [try inside(all[0], all[1], all[2]), try inside(all[0], all[2], all[1])]
+            return negated ? .and(both) : .or(both)
+        }
     }
 
     private func choice(
-        _ operand: ExpressionSyntax?, _ branches: [(condition: ExpressionSyntax, value: ExpressionSyntax)],
+        _ subject: Bound?, _ branches: [(condition: ExpressionSyntax, value: ExpressionSyntax)],
         _ otherwise: ExpressionSyntax?, _ location: Int
     ) throws(Failure) -> Expression {
-        let subject = try operand.map { (syntax) throws(Failure) in try bind(syntax) }
         var conditions: [Expression] = []
         // PostgreSQL considers the type of ELSE first.
         var results: [Bound] = [
@@ -366,7 +376,22 @@ final class ExpressionBinder {
     {
         let (values, type) = try Coercion.unify(try bindAll(operands), in: isGreatest ? "GREATEST" : "LEAST")
         try Resolution.checkOrder(of: type, at: nil)
-        if values.count == 1 { return values[0] }
+        /// Each operand is compared with all others, so a long list goes by halves.
+        func best(_ part: ArraySlice<Expression>) throws(Failure) -> Expression {
+            if part.count == 1 { return part[part.startIndex] }
+            let middle: Int = part.startIndex + part.count / 2
+            let rivals: [Expression] =
+                part.count <= Self.rivalsMax ? Array(part) : [try best(part[..<middle]), try best(part[middle...])]
+            return try .sharing(rivals.map { Bound(expression: $0, location: location) }, uses: 2 * rivals.count) {
+                Self.first(isGreatest, among: $0.map(\.expression), type)
+            }
+        }
+        return try best(values[...])
+    }
+
+    private static let rivalsMax: Int = 16
+
+    private static func first(_ isGreatest: Bool, among values: [Expression], _ type: DataType) -> Expression {
         var branches: [Expression.Branch] = []
         for (index, value) in values.enumerated().dropLast() {
             var tests: [Expression] = [.not(.isNull(value))]
@@ -382,7 +407,13 @@ final class ExpressionBinder {
 
     private func nullIf(_ first: ExpressionSyntax, _ second: ExpressionSyntax, _ location: Int) throws(Failure) -> Bound
     {
-        let (left, right) = (try bind(first), try bind(second))
+        let value: Expression = try .sharing([try bind(first)], uses: 2) { left throws(Failure) in
+            try nullIf(left[0], equals: try bind(second), location)
+        }
+        return Bound(expression: value, location: location)
+    }
+
+    private func nullIf(_ left: Bound, equals right: Bound, _ location: Int) throws(Failure) -> Expression {
         let equal = try operation("=", [left, right], location)
         // It has the type that PostgreSQL's operator takes on the left. If both operands were cast, that is another
         // type.
@@ -390,14 +421,8 @@ final class ExpressionBinder {
         if case .call(_, let operands, _) = equal, operands.count == 2, !Self.haveOperators(left.type, right.type) {
             value = operands[0]
         }
-        return Bound(
-            expression: ConstantFolding.fold(
-                .branches(
-                    [
-                        Expression.Branch(
-                            condition: ConstantFolding.fold(equal), value: .literal(.null, type: value.type))
-                    ], otherwise: value, type: value.type)),
-            location: location)
+        let branch = Expression.Branch(condition: ConstantFolding.fold(equal), value: .literal(.null, type: value.type))
+        return ConstantFolding.fold(.branches([branch], otherwise: value, type: value.type))
     }
 
     /// Whether PostgreSQL can compare the types without a cast.

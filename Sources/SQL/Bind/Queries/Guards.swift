@@ -51,6 +51,8 @@ extension Expression {
     /// `room` counts down for each call whose tests have effects themselves, because these double the size.
     package func guardingEffects(by tests: [Expression] = [], room: inout Int) -> Expression {
         guard hasEffect, room >= 0 else { return self }
+        // A test cannot be taken to where its shared values have other numbers.
+        if case .call(Self.sharingKey, let operands, _) = self, operands.last?.hasEffect == true { room = -1 }
         var (parts, passed): ([Expression], [Expression]) = (children, [])
         for index in parts.indices {
             parts[index] = parts[index].guardingEffects(by: tests + passed, room: &room)

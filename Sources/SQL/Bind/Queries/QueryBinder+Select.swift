@@ -139,7 +139,7 @@ extension QueryBinder {
             default: return true
             }
         case .slot(.subquery, let number, _): return binder.subqueries[number].isNullable
-        case .slot(.set, _, _), .slot(.outer, _, _): return true
+        case .slot(.set, _, _), .slot(.outer, _, _), .slot(.shared, _, _): return true
         case .literal(let datum, _): return datum.isNull
         case .isNull: return false
         case .and, .or, .not: return expression.children.contains { isNullable($0, scope, binder) }
