@@ -189,11 +189,11 @@ package final class WorkerPool: Sendable {
         return sum
     }
 
-    /// What each operator of the main lane has done and keeps, summed over the workers and in order of id.
-    package func statistics() async -> [OperatorStatistics] {
+    /// What each operator of a lane has done and keeps, summed over the workers and in order of id.
+    package func statistics(of lane: LaneID = .main) async -> [OperatorStatistics] {
         var sums: [OperatorID: OperatorStatistics] = [:]
         for processor in processors {
-            for part in await processor.statistics() {
+            for part in await processor.statistics(of: lane) {
                 if sums[part.id] == nil { sums[part.id] = part } else { sums[part.id]? += part }
             }
         }

@@ -21,6 +21,7 @@ package import Logging
     nonisolated let turns: Turns
     let readers: SnapshotHolds
     let snapshots: Snapshots
+    nonisolated let replays: Replays
     let sources: Sources
     let sourceTasks: SourceTasks
     nonisolated let reads: Reads
@@ -61,15 +62,15 @@ package import Logging
         readers = SnapshotHolds(context, control: control)
         snapshots = Snapshots(
             context, control: control, seat: seat, generation: generation, served: served, holds: readers)
-        let tableReads = TableReads(context, control: control, holds: readers, snapshots: snapshots)
+        replays = Replays(context, control: control, holds: readers, snapshots: snapshots)
         sources = Sources(context, control: control, generation: generation, ticks: ticks)
         sourceTasks = SourceTasks(context, control: control, seat: seat, generation: generation, served: served)
         reads = Reads(
             context, control: control, seat: seat, generation: generation, served: served, ticks: ticks,
-            connectors: sourceTasks, tableReads: tableReads)
+            connectors: sourceTasks, replays: replays)
         pastReads = PastReads(
-            context, control: control, served: served, holds: readers, snapshots: snapshots, reads: reads)
-        verifications = Verifications(context, control: control, served: served, holds: readers, snapshots: snapshots)
+            context, control: control, served: served, snapshots: snapshots, replays: replays, reads: reads)
+        verifications = Verifications(context, control: control, served: served, replays: replays)
         subscriptions = Subscriptions(
             context, control: control, seat: seat, generation: generation, served: served, past: pastReads)
         indexes = Indexes(context, control: control, served: served)
@@ -80,15 +81,16 @@ package import Logging
         unread = UnreadTopics(context, control: control)
         deletion = TopicDeletion(
             context, control: control, seat: seat, served: served, changes: changes, unread: unread)
-        checks = SnapshotChecks(context, control: control, snapshots: snapshots, changes: changes)
+        checks = SnapshotChecks(context, control: control, snapshots: snapshots, replays: replays, changes: changes)
         retention = Retention(
             context, control: control, seat: seat, generation: generation, served: served, holds: readers,
-            snapshots: snapshots, checks: checks, tableReads: tableReads)
+            snapshots: snapshots, checks: checks, replays: replays)
         move = MovePreparation(
             context, control: control, seat: seat, generation: generation, snapshots: snapshots, checks: checks)
         generations = Generations(
             context, control: control, seat: seat, current: generation, served: served, ticks: ticks, appends: appends,
-            snapshots: snapshots, sources: sources, sinks: sinks, changes: changes, retention: retention)
+            snapshots: snapshots, replays: replays, sources: sources, sinks: sinks, changes: changes,
+            retention: retention)
         reports = Reports(
             context, control: control, seat: seat, generation: generation, served: served, appends: appends,
             snapshots: snapshots, sources: sources, connectors: sourceTasks, sinks: sinks, retention: retention,

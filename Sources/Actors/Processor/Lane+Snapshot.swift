@@ -129,6 +129,11 @@ extension Lane {
             let tables = Dictionary(views.map { ($0.name, $0) }) { first, _ in first }
             try worker.fillDerivedViews({ tables[Self.table(ofView: $0)] }, inherited: inherited?.names ?? []) {
                 () throws(SnapshotError) in
+                // Waiting for a second thread would hold up the main lane.
+                if isBesideMain {
+                    return try load(
+                        operators + others + views.filter { !$0.isDerived }, source, from: folder, inherited, isOver)
+                }
                 try SecondThread.run { () throws(SnapshotError) in
                     try load(views.filter { !$0.isDerived }, source, from: folder, inherited, isOver)
                 } beside: { () throws(SnapshotError) in
@@ -185,7 +190,10 @@ extension Lane {
                 if age > 0 { loader.beginFile() }
                 let file = try SnapshotFile(path: "\(folder)/\(file)")
                 try file.checkName()
-                try file.load(names, into: loader, isOver: isOver)
+                try file.load(names, into: loader) {
+                    if isBesideMain { worker.pause?() }
+                    return isOver()
+                }
             }
         }
     }

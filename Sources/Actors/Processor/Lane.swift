@@ -98,6 +98,8 @@ final class Lane {
         worker.gathersBarriers = fabric.gathersBarriers
     }
 
+    /// Whether it shares its thread with the main lane. Replays on workers of their own have lanes below that.
+    var isBesideMain: Bool { id > .main }
     var isRunning: Bool { running != nil }
     var workerCount: Int { fabric.workerCount }
     var owners: [Int32] { fabric.placement.owners }

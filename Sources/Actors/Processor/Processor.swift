@@ -27,8 +27,9 @@ package actor Processor {
     private nonisolated let turn = Turn()
     /// The main lane is at work further down on this thread's stack.
     private var isMainWorking = false
-    /// Another thread fills the views, so no job may look at them.
-    private var isRestoring = false
+    /// The lanes that read a snapshot. Nothing may look at their state meanwhile.
+    private var restoring: Set<LaneID> = []
+    private var readable: [Lane] { restoring.isEmpty ? lanes : lanes.filter { !restoring.contains($0.id) } }
     private var countsAgainAt: Int64 = 0
     /// The generation is over: calls that were under way change nothing, and the next step fails.
     private var isClosed = false
@@ -105,7 +106,9 @@ package actor Processor {
     /// So a view that is slow to build holds up nobody, even if one batch of its rows takes minutes.
     private func interrupt(_ id: LaneID) {
         // Its work goes to its end, or nearly, after the lane was closed.
-        guard !isRestoring, let lane = lanes.first(where: { $0.id == id }) else { return }
+        guard let lane = lanes.first(where: { $0.id == id }), lane.isBesideMain || !restoring.contains(id) else {
+            return
+        }
         let wasMainWorking = isMainWorking
         if id == .main { isMainWorking = true }
         lane.worker.interrupted {
@@ -146,7 +149,7 @@ package actor Processor {
         for message in fabric.mailbox(of: index).drain() {
             if case .giveUp(let names, let nodes) = message {
                 // What a sink has written is still needed when the view that it came from goes.
-                for lane in lanes where lane.copies?.departure == nil { lane.giveUp(names, only: nodes) }
+                for lane in readable where lane.copies?.departure == nil { lane.giveUp(names, only: nodes) }
             } else if message.lane == .main {
                 mail.main.append(message)
             } else if isWithinStep, case .exchange(let sender, let lane, let step, let content, let bytes) = message {
@@ -169,7 +172,7 @@ package actor Processor {
         guard let memory, MonotonicClock.nanoseconds >= countsAgainAt else { return }
         let began = MonotonicClock.nanoseconds
         let isLarge = ProcessMemory.residentBytes > memory.limit / 2
-        for lane in lanes where isLarge || lane.isRunning && !lane.memoryLimits.isEmpty { countMemory(of: lane) }
+        for lane in readable where isLarge || lane.isRunning && !lane.memoryLimits.isEmpty { countMemory(of: lane) }
         let end = MonotonicClock.nanoseconds
         countsAgainAt = end + max(Self.countInterval, Self.countShare * (end - began))
     }
@@ -336,13 +339,17 @@ package actor Processor {
             service: service, outside: source.topic.origin.outside)
     }
 
-    /// Before the first step of a lane, once everything is installed: takes back what former workers kept.
-    func restore(_ source: SnapshotSource, from folder: String) throws(SnapshotError) {
-        if isClosed { return }
-        isRestoring = true
-        defer { isRestoring = false }
+    /// Before the first step of a lane, once everything is installed: takes back what former workers kept. Epochs go on
+    /// meanwhile, if it is not the main lane.
+    func restore(_ source: SnapshotSource, from folder: String) async throws(SnapshotError) {
+        // The main lane cannot go on while it is further down on this thread's stack.
+        while isMainWorking { await Task.yield() }
+        let id: LaneID = source.only?.lane ?? source.lane ?? .main
+        guard !isClosed, let lane: Lane = lanes.first(where: { $0.id == id }) else { return }
+        restoring.insert(id)
+        defer { restoring.remove(id) }
         do throws(SnapshotError) {
-            try lane(source.only?.lane ?? source.lane ?? .main).restore(source, from: folder) {
+            try lane.restore(source, from: folder) {
                 self.isEnding.load(ordering: .relaxed)
             }
         } catch {
@@ -413,13 +420,13 @@ package actor Processor {
         return lane.sinks.mapValues { SinkTotals(rows: $0.rowCount, checksum: $0.checksum) }
     }
 
-    package func statistics() -> [OperatorStatistics] {
-        lanes.first { $0.id == .main }?.worker.statistics() ?? []
+    package func statistics(of id: LaneID = .main) -> [OperatorStatistics] {
+        readable.first { $0.id == id }?.worker.statistics() ?? []
     }
 
     func sample() -> WorkerSample {
         var sample: WorkerSample = WorkerSample(operators: statistics())
-        sample.aside = lanes.filter { $0.id != .main }.flatMap { $0.worker.statistics() }
+        sample.aside = readable.filter { $0.id != .main }.flatMap { $0.worker.statistics() }
         guard let set: ShardSet = lanes.first(where: { $0.id == .main })?.shards else { return sample }
         sample.views = set.views.mapValues { $0.assumeIsolated { $0.size } }
         sample.tables = set.tables.mapValues { $0.assumeIsolated { $0.size } }
@@ -429,5 +436,5 @@ package actor Processor {
     }
 
     /// What all lanes keep.
-    var viewBytes: Int { lanes.reduce(0) { $0 + $1.bytes } }
+    var viewBytes: Int { readable.reduce(0) { $0 + $1.bytes } }
 }

@@ -462,6 +462,9 @@ package actor ViewShard {
         return Size(rows: table.rowCount, bytes: table.byteCount + (given?.byteCount ?? 0))
     }
 
+    /// The same for a view, with each row counted once.
+    package var distinctSize: (rows: Int, bytes: Int) { (table.distinctCount, table.byteCount) }
+
     /// What waits in a shard of dead letters or of a sink. Changes count whether they add or remove a row.
     private var backlogSize: Size {
         var size: Size = Size()

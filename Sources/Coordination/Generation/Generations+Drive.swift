@@ -111,17 +111,12 @@ extension Generations {
             return reports.sorted { $0.worker < $1.worker }
         case .install(var setup, let isNew):
             if !state.traps.isEmpty { setup.suspects = state.traps.values.joined().compactMap(\.records) }
-            let held = try await snapshots.hold(setup.rows, for: "a view that is being built")
-            defer { held?.release() }
             if isNew { try await group.perform(OpenLane(lane: lane)) }
-            let baseline = try await snapshots.begin(&setup, lane, owners: group.placement.owners)
-            defer { baseline?.held.release() }
+            let start: SnapshotSource? =
+                lane == .main ? nil : try await replays.prepare(&setup, in: lane, owners: group.placement.owners)
             try await sources.open(setup, group)
             try await install(setup, lane, group)
-            if let baseline { try await group.perform(RestoreLane(source: baseline.source)) }
-            if let rows = setup.rows, let held {
-                try await group.perform(RestoreLane(source: snapshots.source(of: rows, held.manifest)))
-            }
+            if let start { try await group.perform(RestoreLane(source: start)) }
         case .restore(let source):
             do throws(CoordinationError) {
                 try await group.perform(RestoreLane(source: source))
@@ -138,8 +133,10 @@ extension Generations {
                     .superseded, "the snapshot of epoch \(source.epoch) cannot be read: \(error.message)")
             }
         case .adopt(let nodes, let tables, let from):
+            replays.release(from)
             try await group.perform(AdoptLane(lane: from, nodes: nodes, tables: tables))
         case .splice(let splice, let from):
+            replays.release(from)
             do throws(CoordinationError) {
                 let reports: [StepReport] = try await group.perform(SpliceLane(splice: splice, lane: from)).flatMap {
                     $0
@@ -161,7 +158,9 @@ extension Generations {
         case .remove(let names, let nodes, let topics):
             try await group.perform(RemoveNodes(names: names, nodes: nodes))
             try await sources.close(topics, group)
-        case .close(let from): try await group.perform(CloseLane(lane: from))
+        case .close(let from):
+            replays.release(from)
+            try await group.perform(CloseLane(lane: from))
         }
         return []
     }

@@ -15,6 +15,7 @@ internal import Synchronization
     let ticks: Ticks
     let appends: Appends
     let snapshots: Snapshots
+    let replays: Replays
     let sources: Sources
     let sinks: Sinks
     let changes: CatalogChanges
@@ -41,7 +42,8 @@ internal import Synchronization
 
     nonisolated init(
         _ context: NodeContext, control: ControlLog, seat: NodeSeat, current: CurrentGeneration, served: Served,
-        ticks: Ticks, appends: Appends, snapshots: Snapshots, sources: Sources, sinks: Sinks, changes: CatalogChanges,
+        ticks: Ticks, appends: Appends, snapshots: Snapshots, replays: Replays, sources: Sources, sinks: Sinks,
+        changes: CatalogChanges,
         retention: Retention
     ) {
         self.context = context
@@ -52,6 +54,7 @@ internal import Synchronization
         self.ticks = ticks
         self.appends = appends
         self.snapshots = snapshots
+        self.replays = replays
         self.sources = sources
         self.sinks = sinks
         self.changes = changes
@@ -212,6 +215,7 @@ internal import Synchronization
             return failure
         }
         snapshots.forgetUnwritten()
+        replays.releaseBuilds()
         guard let error = failure, !Task.isCancelled else { return }
         // If another driver has fenced a writer, the writer's generation is over, too.
         guard error.code == .superseded || error.code == .stopped, context.cluster != nil else { throw error }

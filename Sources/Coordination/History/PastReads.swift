@@ -34,13 +34,12 @@ extension Coordinator {
     private let context: NodeContext
     private let control: ControlLog
     private let served: Served
-    private let holds: SnapshotHolds
     private let snapshots: Snapshots
+    private let replays: Replays
     private let reads: Reads
     private var pins: [Pin] = []
     /// What was computed lately, the last one used last.
-    private var replays: [Replayed] = []
-    private var replayCount: Int = 0
+    private var recent: [Replayed] = []
     /// A replay takes as much memory as its views, so one runs at a time.
     private nonisolated let line: WaitingLine = WaitingLine()
     /// Rings when there is something to release later.
@@ -60,7 +59,7 @@ extension Coordinator {
     private struct Replayed {
         let views: Set<RelationID>
         let moment: Moment
-        let result: PastReplay.Result
+        let result: ReplayWorkers
         var used: ContinuousClock.Instant = .now
     }
 
@@ -75,18 +74,18 @@ extension Coordinator {
     private static let aheadLimit: Duration = .seconds(2)
 
     nonisolated init(
-        _ context: NodeContext, control: ControlLog, served: Served, holds: SnapshotHolds, snapshots: Snapshots,
+        _ context: NodeContext, control: ControlLog, served: Served, snapshots: Snapshots, replays: Replays,
         reads: Reads
     ) {
         self.context = context
         self.control = control
         self.served = served
-        self.holds = holds
+        self.replays = replays
         self.snapshots = snapshots
         self.reads = reads
         control.accepted.listen(self) { part, accepted in
             // The change may be an erasure.
-            if case .change = accepted.record { part.replays = [] }
+            if case .change = accepted.record { part.recent = [] }
         }
         served.committed.listen(self) { part, _ in part.reviewPins() }
     }
@@ -96,11 +95,11 @@ extension Coordinator {
     /// Releases what is no longer needed, until the task is cancelled.
     func run() async {
         while !Task.isCancelled {
-            if pins.isEmpty, replays.isEmpty { await bell.wait() } else { await bell.wait(atMost: .seconds(1)) }
+            if pins.isEmpty, recent.isEmpty { await bell.wait() } else { await bell.wait(atMost: .seconds(1)) }
             reviewPins()
-            replays.removeAll { .now - $0.used > Self.replayedTime }
+            recent.removeAll { .now - $0.used > Self.replayedTime }
         }
-        replays = []
+        recent = []
     }
 
     // MARK: Pins
@@ -114,11 +113,15 @@ extension Coordinator {
         served.pin(moment.epoch)
         if pins.isEmpty { bell.ring() }
         pins.append(Pin(lease: pinned.lease, epoch: moment.epoch, records: moment.frontier.total))
-        guard let snapshot: SnapshotManifest = state.snapshots.last(where: { $0.epoch <= moment.epoch }) else {
-            return pinned
+        guard let snapshot: SnapshotManifest = state.snapshots.last(where: { $0.epoch <= moment.epoch }),
+            let behind: Frontier = state.frontier(of: snapshot)
+        else { return pinned }
+        var records: [String: [Int: Int64]] = [:]
+        for partition in state.orderedTopics.filter(\.plan.origin.isStored).flatMap(\.partitions) {
+            records[partition.topic, default: [:]][partition.partition] = behind[partition]
         }
         do throws(CoordinationError) {
-            let held: Snapshots.Held = try await hold(snapshot, state.orderedTopics, for: "a transaction")
+            let held: Snapshots.Held = try await snapshots.hold(snapshot.epoch, records: records, for: "a transaction")
             if let place: Int = pins.lastIndex(where: { $0.lease === pinned.lease }) {
                 pins[place].held = held
             } else {
@@ -147,22 +150,6 @@ extension Coordinator {
             if isOver { pin.held?.release() }
             return isOver ? nil : pin
         }
-    }
-
-    /// Holds a snapshot, and the records of these topics behind it.
-    private func hold(_ snapshot: SnapshotManifest, _ topics: [ControlState.Topic], for reader: String)
-        async throws(CoordinationError) -> Snapshots.Held
-    {
-        let records: [String: [Int: Int64]] = Self.starts(of: topics, at: Frontier(token: snapshot.frontier))
-        return try await snapshots.hold(snapshot.epoch, records: records, for: reader)
-    }
-
-    static func starts(of topics: [ControlState.Topic], at frontier: Frontier?) -> [String: [Int: Int64]] {
-        var starts: [String: [Int: Int64]] = [:]
-        for partition in topics.filter(\.plan.origin.isStored).flatMap(\.partitions) {
-            starts[partition.topic, default: [:]][partition.partition] = frontier?[partition] ?? 0
-        }
-        return starts
     }
 
     // MARK: Reads
@@ -210,8 +197,9 @@ extension Coordinator {
             throw CoordinationError(.refused, "dead letters can only be read as they are now, or were just now")
         }
         if !views.isEmpty {
-            let result: PastReplay.Result = try await replay(Set(views), at: moment)
-            (past.group, past.epoch) = (result.group, result.epoch)
+            let result: ReplayWorkers = try await replay(Set(views), at: moment)
+            past.group = await result.group()
+            past.epoch = result.epoch
         }
         var replayed: ViewRead = try await reads.read(relations, for: query, at: past)
         replayed.epoch = moment.epoch
@@ -280,73 +268,73 @@ extension Coordinator {
                 guard error.code == .superseded else { throw error }
             }
         }
-        let result: PastReplay.Result = try await replay([view], at: moment)
-        return try await result.group.rows(.views, of: view, asOf: result.epoch)
+        let result: ReplayWorkers = try await replay([view], at: moment)
+        return try await result.group().rows(.views, of: view, asOf: result.epoch)
     }
 
     // MARK: Replays
 
-    private func replay(_ views: Set<RelationID>, at whole: Moment) async throws(CoordinationError) -> PastReplay.Result
-    {
+    private func replay(_ views: Set<RelationID>, at whole: Moment) async throws(CoordinationError) -> ReplayWorkers {
         let lineage: Lineage = Lineage(of: Array(views), state)
         let moment: Moment = lineage.part(of: whole)
-        if let result: PastReplay.Result = known(views, at: moment, lineage) { return result }
-        return try await line.serve { () async throws(CoordinationError) -> PastReplay.Result in
+        if let result: ReplayWorkers = known(views, at: moment, lineage) { return result }
+        return try await line.serve { () async throws(CoordinationError) -> ReplayWorkers in
             try await compute(views, at: moment, lineage)
         }
     }
 
-    private func known(_ views: Set<RelationID>, at moment: Moment, _ lineage: Lineage) -> PastReplay.Result? {
-        let place: Int? = replays.lastIndex {
+    private func known(_ views: Set<RelationID>, at moment: Moment, _ lineage: Lineage) -> ReplayWorkers? {
+        let place: Int? = recent.lastIndex {
             $0.views.isSuperset(of: views) && lineage.part(of: $0.moment).hasInput(of: moment)
         }
         guard let place else { return nil }
-        var found: Replayed = replays.remove(at: place)
+        var found: Replayed = recent.remove(at: place)
         found.used = .now
-        replays.append(found)
+        recent.append(found)
         return found.result
     }
 
     private func compute(_ views: Set<RelationID>, at moment: Moment, _ lineage: Lineage)
-        async throws(CoordinationError) -> PastReplay.Result
+        async throws(CoordinationError) -> ReplayWorkers
     {
-        if let result: PastReplay.Result = known(views, at: moment, lineage) { return result }
+        if let result: ReplayWorkers = known(views, at: moment, lineage) { return result }
         if let gone: RelationID = views.first(where: { !hasShards($0) }) {
             throw CoordinationError(.relationUnknown, "\"\(gone.label)\" no longer exists")
         }
-        while replays.count >= Self.replayedMax
-            || replays.reduce(0, { $0 + $1.result.memory.bytes }) > context.configuration.memory.others / 4
+        while recent.count >= Self.replayedMax
+            || recent.reduce(0, { $0 + $1.result.memory.bytes }) > context.configuration.memory.others / 4
         {
-            replays.removeFirst()
+            recent.removeFirst()
         }
-        let result: PastReplay.Result = try await run(PastReplay(views, at: moment, state, context), lineage)
-        replays.append(Replayed(views: views, moment: moment, result: result))
+        let result: ReplayWorkers = try await run(views, until: moment)
+        recent.append(Replayed(views: views, moment: moment, result: result))
         bell.ring()
         return result
     }
 
     /// Tries the newest snapshot that fits, then older ones, and then the log alone.
-    private func run(_ replay: PastReplay, _ lineage: Lineage) async throws(CoordinationError) -> PastReplay.Result {
+    private func run(_ views: Set<RelationID>, until moment: Moment) async throws(CoordinationError) -> ReplayWorkers {
+        let starts = ReplayStarts(of: views, state)
         let pinned: Set<SnapshotManifest> = Set(pins.compactMap(\.held?.manifest))
-        let kept: [SnapshotManifest] = state.snapshots.filter { replay.cutTable(behind: $0) == nil }
+        let names: String = state.catalog.names(of: views).joined(separator: ", ")
+        var use = Replays.Use(reader: "a query", subject: "the earlier rows of \(names)")
         var failure: CoordinationError?
-        for snapshot in pinned.union(kept).filter(replay.follows).sorted(by: { $0.epoch > $1.epoch }) {
+        for snapshot in pinned.union(starts.snapshots).sorted(by: { $0.epoch > $1.epoch })
+        where starts.leads(from: snapshot, to: moment) {
+            use.isHeld = pinned.contains(snapshot)
             do throws(CoordinationError) {
-                let held: Snapshots.Held? =
-                    pinned.contains(snapshot) ? nil : try await hold(snapshot, lineage.topics, for: "a query")
-                defer { held?.release() }
-                let store: SnapshotStore = try snapshots.storeAside()
-                let content: SnapshotContent = try await snapshots.content(of: snapshot, store)
-                return try await replay.run(
-                    from: PastReplay.Baseline(manifest: snapshot, content: content, store: store), in: newLane())
+                return try await replays.run(
+                    starts.nodes, from: .snapshot(snapshot), until: moment, own: views, for: use)
             } catch {
                 if error.code == .tooLarge || Task.isCancelled { throw error }
                 // A snapshot that was given up just now is no fault.
-                if error.code != .relationUnknown { failure = failure ?? error }
+                if error.code != .superseded { failure = failure ?? error }
             }
         }
-        if let table: RelationID = replay.cutTable(behind: nil) {
-            let oldest: String? = kept.first.map {
+        // Records may have been deleted meanwhile.
+        let left = ReplayStarts(of: views, state)
+        if let table: RelationID = left.cutTable {
+            let oldest: String? = left.snapshots.first.map {
                 "; the oldest is of epoch \($0.epoch), at \(TextFormat.string(.timestamptz($0.time)))"
             }
             throw failure
@@ -355,15 +343,7 @@ extension Coordinator {
                     "the rows of that time can no longer be computed: the first records of \"\(state.catalog.name(of: table))\" were deleted, and no snapshot from before is kept\(oldest ?? "")"
                 )
         }
-        let hold: SnapshotHold = SnapshotHold(reader: "a query", records: Self.starts(of: lineage.topics, at: nil))
-        await holds.take(hold)
-        defer { holds.release(hold) }
-        return try await replay.run(from: nil, in: newLane())
-    }
-
-    /// File readers are told apart by lane. No generation, table read or check has this one.
-    private func newLane() -> LaneID {
-        replayCount += 1
-        return LaneID(.min + replayCount)
+        use.isHeld = false
+        return try await replays.run(starts.nodes, from: .log, until: moment, own: views, for: use)
     }
 }

@@ -20,11 +20,9 @@ extension Coordinator {
     private let context: NodeContext
     private let control: ControlLog
     private let served: Served
-    private let holds: SnapshotHolds
-    private let snapshots: Snapshots
+    private let replays: Replays
     private var finished: [RelationID: Verification] = [:]
-    private var running: [RelationID: (found: Verification, meter: PastReplay.Meter)] = [:]
-    private var replayCount: Int = 0
+    private var running: [RelationID: Verification] = [:]
     /// A replay takes memory and processors, so one runs at a time.
     private nonisolated let line: WaitingLine = WaitingLine()
 
@@ -33,11 +31,11 @@ extension Coordinator {
     /// How often a comparison begins again because the cluster or its snapshots have changed.
     private static let triesMax: Int = 4
 
-    nonisolated init(
-        _ context: NodeContext, control: ControlLog, served: Served, holds: SnapshotHolds, snapshots: Snapshots
-    ) {
-        (self.context, self.control, self.served) = (context, control, served)
-        (self.holds, self.snapshots) = (holds, snapshots)
+    nonisolated init(_ context: NodeContext, control: ControlLog, served: Served, replays: Replays) {
+        self.context = context
+        self.control = control
+        self.served = served
+        self.replays = replays
         control.accepted.listen(self) { part, accepted in
             guard case .change(let change) = accepted.record else { return }
             // The rows may be a person's.
@@ -51,13 +49,8 @@ extension Coordinator {
 
     var lines: [RelationID: Verification] {
         finished = finished.filter { state.catalog[$0.key] != nil }
-        var lines: [RelationID: Verification] = finished
         // A difference stays in sight while the view is compared again.
-        for (id, (found, meter)) in running where lines[id]?.result != .differs {
-            lines[id] = found
-            lines[id]?.progress = meter.progress
-        }
-        return lines
+        return finished.merging(running) { $0.result == .differs ? $0 : $1 }
     }
 
     func verify(_ id: RelationID) async throws(CoordinationError) -> Verification {
@@ -161,10 +154,8 @@ extension Coordinator {
         guard serving.hasSeen(serving.epoch, of: id) else {
             throw CoordinationError(.notReady, state.suspension(of: id) ?? "it is being built")
         }
-        var replay: PastReplay = PastReplay([id], at: serving.moment, state, context)
-        let meter: PastReplay.Meter = PastReplay.Meter()
-        (replay.cut, replay.meter) = (cut(of: id, vnodes), meter)
-        running[id] = (before, meter)
+        let cut: VNodeCut? = cut(of: id, vnodes)
+        running[id] = before
         defer { running[id] = nil }
         let room: MemoryBudget.Share = context.configuration.memory.share(.queries)
         defer { room.set(0) }
@@ -173,7 +164,7 @@ extension Coordinator {
         let own: [Delta]
         do {
             defer { served.release(serving.epoch) }
-            own = try await Self.rows(of: id, types, replay.cut, in: serving.group, asOf: serving.epoch)
+            own = try await Self.rows(of: id, types, cut, in: serving.group, asOf: serving.epoch)
         }
         // The comparison needs as much again.
         guard room.set(2 * own.reduce(0) { $0 + $1.byteCount }) else {
@@ -182,10 +173,10 @@ extension Coordinator {
         var found: Verification = before
         PluginPurity.beginCheck()
         defer { PluginPurity.endCheck() }
-        let result: PastReplay.Result = try await run(replay, noting: &found)
-        let computed: [Delta] = try await Self.rows(of: id, types, replay.cut, in: result.group, asOf: result.epoch)
+        let result: ReplayWorkers = try await replay(id, only: cut, until: serving.moment, noting: &found)
+        let computed: [Delta] = try await Self.rows(of: id, types, cut, in: result.group(), asOf: result.epoch)
         found = await Self.comparing(own, computed, types, of: relation, found)
-        (found.epoch, found.vnodes) = (serving.epoch, replay.cut == nil ? VNode.count : vnodes.upperBound)
+        (found.epoch, found.vnodes) = (serving.epoch, cut == nil ? VNode.count : vnodes.upperBound)
         return found
     }
 
@@ -211,33 +202,24 @@ extension Coordinator {
     }
 
     /// From the log alone. If that lacks records, from the oldest snapshot, because the least is then taken on trust.
-    private func run(_ replay: PastReplay, noting found: inout Verification) async throws(CoordinationError)
-        -> PastReplay.Result
+    private func replay(_ id: RelationID, only cut: VNodeCut?, until moment: Moment, noting found: inout Verification)
+        async throws(CoordinationError) -> ReplayWorkers
     {
-        replayCount += 1
-        // File readers are told apart by lane. No generation, query or check has this one.
-        let lane: LaneID = LaneID(.min / 2 + replayCount)
-        let topics: [ControlState.Topic] = Lineage(of: Array(replay.views), state).topics
-        guard let table: RelationID = replay.cutTable(behind: nil) else {
-            let hold: SnapshotHold = SnapshotHold(reader: "VERIFY", records: PastReads.starts(of: topics, at: nil))
-            await holds.take(hold)
-            defer { holds.release(hold) }
-            guard !replay.views.contains(where: state.readsCutTable) else {
-                throw CoordinationError(.superseded, "records were deleted meanwhile")
-            }
-            return try await replay.run(from: nil, in: lane)
+        let starts = ReplayStarts(of: [id], state)
+        guard !starts.nodes.isEmpty else { throw CoordinationError(.refused, "it no longer exists") }
+        var start: Replay.Start = .log
+        if let table: RelationID = starts.cutTable {
+            guard cut == nil else { throw CoordinationError(.superseded, "records were deleted meanwhile") }
+            let reason: String = "the first records of \"\(state.catalog.name(of: table))\" were deleted"
+            guard let first: SnapshotManifest = starts.snapshots.first(where: { starts.leads(from: $0, to: moment) })
+            else { throw CoordinationError(.refused, "\(reason), and no snapshot has the view yet") }
+            start = .snapshot(first)
+            found.snapshot = first.epoch
+            found.note = "\(reason), so the snapshot of epoch \(first.epoch) was taken on trust"
         }
-        let reason: String = "the first records of \"\(state.catalog.name(of: table))\" were deleted"
-        guard let first = state.snapshots.first(where: { replay.follows($0) && replay.cutTable(behind: $0) == nil })
-        else { throw CoordinationError(.refused, "\(reason), and no snapshot has the view yet") }
-        let held: Snapshots.Held = try await snapshots.hold(
-            first.epoch, records: PastReads.starts(of: topics, at: Frontier(token: first.frontier)), for: "VERIFY")
-        defer { held.release() }
-        let store: SnapshotStore = try snapshots.storeAside()
-        let content: SnapshotContent = try await snapshots.content(of: first, store)
-        found.snapshot = first.epoch
-        found.note = "\(reason), so the snapshot of epoch \(first.epoch) was taken on trust"
-        return try await replay.run(
-            from: PastReplay.Baseline(manifest: first, content: content, store: store), in: lane)
+        return try await replays.run(
+            starts.nodes, from: start, until: moment, only: cut.map(Replay.Slice.vnodes) ?? .whole, own: [id],
+            for: Replays.Use(reader: "VERIFY", subject: "the earlier rows of \(found.view)")
+        ) { running[id]?.progress = $0 }
     }
 }

@@ -55,16 +55,13 @@ package struct Replay: Sendable {
         _ nodes: [GraphNode], from start: Start, below limit: Frontier, only slice: Slice = .whole,
         own: Set<RelationID> = [], avoiding: Set<Epoch> = [], in lane: LaneID, _ fold: ControlState
     ) throws(Lost) {
-        let sources: [GraphNode] = nodes.filter { if case .source = $0.kind { true } else { false } }
-        let ids: Set<OperatorID> = Set(sources.map(\.id))
         var setup = LaneSetup(nodes: nodes, sources: [])
         var position: [TopicPartition: Int64] = [:]
         var tables: Set<RelationID> = []
-        for var topic in fold.topics(of: sources.map(\.owner)) {
-            let read: [ControlState.Topic.Table] = topic.tables.filter { ids.contains($0.node) }
-            guard let first: RelationID = read.first?.schema.id else { continue }
+        for var topic in fold.topics(readBy: nodes) {
+            let read: [ControlState.Topic.Table] = topic.tables
             if case .snapshot(let snapshot) = start {
-                guard let frontier: Frontier = fold.frontier(of: snapshot) else { throw Lost(table: first) }
+                guard let frontier: Frontier = fold.frontier(of: snapshot) else { throw Lost(table: read[0].schema.id) }
                 for partition in topic.partitions {
                     position[partition] = frontier[partition]
                     // A hold may keep records that the control log has given up.

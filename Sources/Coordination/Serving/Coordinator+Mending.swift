@@ -62,37 +62,20 @@ extension Coordinator {
     package nonisolated func forEachRow(
         of table: RelationID, at offsets: OffsetSet, _ body: (Delta) throws(QueryError) -> Void
     ) async throws(CoordinationError) {
-        let (log, kept, release): (TableLog, OffsetSet, @Sendable () async -> Void) = try await open(table, at: offsets)
-        do throws(QueryError) {
-            try await log.forEachRow(at: kept, body)
-        } catch {
-            await release()
-            throw CoordinationError(error.code == .queryCanceled ? .timeout : .sourceFailed, error.message)
-        }
-        await release()
-    }
-
-    /// Also returns those of the offsets that the log still has.
-    private func open(_ id: RelationID, at offsets: OffsetSet) async throws(CoordinationError) -> (
-        TableLog, OffsetSet, @Sendable () async -> Void
-    ) {
-        let (topic, table, release) = try await reads.tableReads.holdRecords(of: id)
-        var schema: TableSchema = table.schema
+        let held: HeldRecords = try await replays.records(of: table)
+        var schema: TableSchema = held.table.schema
         schema.amendments = [Amendment(.retry, admitted: offsets)]
         var kept: [Int: [Range<Int64>]] = offsets.ranges
-        for (partition, end) in topic.trimmed {
+        for (partition, end) in held.topic.trimmed {
             kept[partition] = kept[partition]?.map { $0.clamped(to: end ..< .max) }
         }
-        let lane: LaneID = reads.tableReads.newLane()
-        let log: TableLog = TableLog(
-            schema, node: table.node, topic: topic.frontierName, topic.plan.origin, log: context.log, lane: lane)
-        return (
-            log, OffsetSet(kept),
-            { [connectors = context.connectors] in
-                await connectors.close(lane: lane)
-                await release()
-            }
-        )
+        do throws(QueryError) {
+            try await held.log(as: schema).forEachRow(at: OffsetSet(kept), body)
+        } catch {
+            await held.release()
+            throw CoordinationError(error.code == .queryCanceled ? .timeout : .sourceFailed, error.message)
+        }
+        await held.release()
     }
 
     /// Appends rows as ``Replacement`` records, all or none. They count for nobody yet. Returns where they are, once an

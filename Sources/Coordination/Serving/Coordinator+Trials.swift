@@ -5,15 +5,15 @@ internal import Reading
 
 extension Coordinator {
     /// Reads the newest records of a table's topic as each of these tables would. They need not be in the catalog.
-    /// Returns also how many records the topic has.
+    /// Returns also how many records the topic has. nil if no epoch says that yet.
     package func tryReading(
         _ id: RelationID, as schemas: [TableSchema], atMost most: Int64
-    ) async throws(CoordinationError) -> (trials: [TableTrial], records: Int64) {
+    ) async throws(CoordinationError) -> (trials: [TableTrial], records: Int64)? {
         try served.check()
-        let frontier: Frontier = served.serving?.frontier ?? Frontier()
-        let (topic, table, release) = try await reads.tableReads.holdRecords(of: id)
-        let (starts, lane): ([Int: Int64], LaneID) = (topic.start(of: table), reads.tableReads.newLane())
-        let ranges: [Range<Int64>] = topic.partitions.map {
+        guard let frontier: Frontier = served.serving?.frontier else { return nil }
+        let held: HeldRecords = try await replays.records(of: id)
+        let starts: [Int: Int64] = held.topic.start(of: held.table)
+        let ranges: [Range<Int64>] = held.topic.partitions.map {
             min(starts[$0.partition] ?? 0, frontier[$0])..<frontier[$0]
         }
         let records: Int64 = ranges.reduce(0) { $0 + Int64($1.count) }
@@ -22,16 +22,15 @@ extension Coordinator {
             let first: Int64 = range.upperBound - Int64((Double(range.count) * share).rounded())
             return TableLog.Part(partition: number, offsets: first..<range.upperBound, origins: Origins())
         }
-        var (trials, failure): ([TableTrial], QueryError?) = ([], nil)
+        var trials: [TableTrial] = []
+        var failure: QueryError?
         for schema in schemas where failure == nil {
-            var source: TableLog = TableLog(
-                schema, node: table.node, topic: topic.frontierName, topic.plan.origin, log: context.log, lane: lane)
+            var source: TableLog = held.log(as: schema)
             // A generator refuses nothing.
-            source.parts = topic.plan.origin.computed == nil ? parts : []
+            source.parts = held.topic.plan.origin.computed == nil ? parts : []
             do throws(QueryError) { trials.append(try await TableTrial(of: source)) } catch { failure = error }
         }
-        await context.connectors.close(lane: lane)
-        await release()
+        await held.release()
         if let failure { throw CoordinationError(.sourceFailed, failure.message) }
         return (trials, records)
     }
@@ -43,29 +42,18 @@ extension Coordinator {
         _ graph: [GraphNode], tables: [OperatorID: (schema: TableSchema, like: RelationID)]
     ) async throws(CoordinationError) -> BuildTrial {
         try served.check()
-        let (frontier, lane): (Frontier, LaneID) = (served.serving?.frontier ?? Frontier(), reads.tableReads.newLane())
-        var (inputs, releases): ([BuildTrial.Input], [@Sendable () async -> Void]) = ([], [])
-        for (source, own) in tables.sorted(by: { $0.key < $1.key }) {
-            do throws(CoordinationError) {
-                let (topic, table, release) = try await reads.tableReads.holdRecords(of: own.like)
-                releases.append(release)
-                let starts: [Int: Int64] = topic.start(of: table)
-                var log: TableLog = TableLog(
-                    own.schema, node: table.node, topic: topic.frontierName, topic.plan.origin, log: context.log,
-                    lane: lane)
-                log.parts = topic.partitions.map {
-                    let offsets: Range<Int64> = min(starts[$0.partition] ?? 0, frontier[$0])..<frontier[$0]
-                    return TableLog.Part(partition: $0.partition, offsets: offsets, origins: Origins())
-                }
-                inputs.append(BuildTrial.Input(source: source, log: log))
-            } catch {
-                // The table was dropped meanwhile. Nothing is known of its readers then.
-                continue
+        guard let frontier: Frontier = served.serving?.frontier else { throw served.catchingUp }
+        var setup = LaneSetup(nodes: graph, sources: [])
+        // Nothing is known of the readers of a table that was dropped meanwhile.
+        for topic in control.state.topics(of: tables.values.map(\.like)) {
+            var source = LaneSetup.Source(topic, tables: [])
+            for (node, own) in tables.sorted(by: { $0.key < $1.key }) {
+                guard let like = topic.tables.first(where: { $0.schema.id == own.like }) else { continue }
+                source.tables.append(
+                    .init(schema: own.schema, node: node, start: topic.start(of: like), keepsDeadLetters: false))
             }
+            setup.sources.append(source)
         }
-        let trial: BuildTrial = await BuildTrial.run(graph, inputs)
-        await context.connectors.close(lane: lane)
-        for release in releases { await release() }
-        return trial
+        return await BuildTrial(setup, until: frontier, replays)
     }
 }

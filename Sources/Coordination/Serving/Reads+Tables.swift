@@ -27,23 +27,17 @@ extension Reads {
     func scan(of id: RelationID, _ fragment: QueryFragment, at serving: Serving) async throws(CoordinationError)
         -> TableScan
     {
-        let (topic, table, release) = try await tableReads.holdRecords(of: id)
-        let lane: LaneID = tableReads.newLane()
-        let end: @Sendable () async -> Void = { [connectors = context.connectors] in
-            await connectors.close(lane: lane)
-            await release()
-        }
-        var source: TableLog = TableLog(
-            table.schema, node: table.node, topic: topic.frontierName, topic.plan.origin, log: context.log, lane: lane)
+        let held: HeldRecords = try await replays.records(of: id)
+        var source: TableLog = held.log(as: held.table.schema)
         do throws(CoordinationError) {
-            source.parts = try await parts(of: table, in: topic, RowAccess(fragment, key: []), at: serving)
+            source.parts = try await parts(of: held.table, in: held.topic, RowAccess(fragment, key: []), at: serving)
         } catch {
-            await end()
+            await held.release()
             throw error
         }
         return TableScan(
             source, fragment, threadsMax: context.configuration.workers, memory: context.configuration.memory,
-            onEnd: end)
+            onEnd: held.release)
     }
 
     private func parts(

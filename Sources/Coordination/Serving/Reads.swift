@@ -35,13 +35,15 @@ package struct ViewRead: Sendable {
     let served: Served
     let ticks: Ticks
     let connectors: SourceTasks
-    let tableReads: TableReads
+    let replays: Replays
+    /// How many queries are replaying tables now.
+    private var replaying: Int = 0
     /// For look-ups. It is made anew when a view comes that it does not know.
     var places = ViewPlaces([])
 
     nonisolated init(
         _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served,
-        ticks: Ticks, connectors: SourceTasks, tableReads: TableReads
+        ticks: Ticks, connectors: SourceTasks, replays: Replays
     ) {
         self.context = context
         self.control = control
@@ -50,7 +52,7 @@ package struct ViewRead: Sendable {
         self.served = served
         self.ticks = ticks
         self.connectors = connectors
-        self.tableReads = tableReads
+        self.replays = replays
     }
 
     private var state: ControlState { control.state }
@@ -189,7 +191,7 @@ package struct ViewRead: Sendable {
         var rows = try await rows(of: relations, fragments, links, &failure, at: serving)
         // Sinks add to their dead letters later.
         let known: [RelationID: [Delta]] = failure == nil ? rows.filter { fragments[$0.key] != nil } : [:]
-        rows.merge(try await tableReads.replayed(replayed, to: serving.frontier)) { $1 }
+        if !replayed.isEmpty { rows.merge(try await replay(replayed, at: serving.moment)) { $1 } }
         var scans: [RelationID: TableScan] = [:]
         for table in tables where !replayed.contains(table) {
             rows[table] = []
@@ -207,6 +209,17 @@ package struct ViewRead: Sendable {
         return ViewRead(
             epoch: serving.epoch, frontier: serving.frontier, clock: serving.clock, rows: rows, query: split?.rest,
             failure: failure, stoppedTables: stopped, fragments: fragments, scans: scans)
+    }
+
+    private func replay(_ tables: [RelationID], at moment: Moment) async throws(CoordinationError)
+        -> [RelationID: [Delta]]
+    {
+        guard replaying < context.configuration.tableReadsMax else {
+            throw CoordinationError(.logBusy, "\(replaying) other queries are replaying tables already; try again soon")
+        }
+        replaying += 1
+        defer { replaying -= 1 }
+        return try await replays.rows(of: tables, at: moment)
     }
 
     private func rows(

@@ -63,18 +63,18 @@ extension Coordinator {
     package nonisolated func forEachBatch(of table: TableSchema, _ body: (RecordBatch, _ partition: Int) throws -> Void)
         async throws
     {
-        let (topic, _, release) = try await reads.tableReads.holdRecords(of: table.id)
+        let held: HeldRecords = try await replays.records(of: table.id)
         do {
-            for (partition, bounds) in try await context.bounds(topic.partitions) {
+            for (partition, bounds) in try await context.bounds(held.topic.partitions) {
                 try await forEachBatch(of: partition, in: bounds.earliest..<bounds.end) {
                     try body($0, partition.partition)
                 }
             }
         } catch {
-            await release()
+            await held.release()
             throw error
         }
-        await release()
+        await held.release()
     }
 
     /// The same for the topic that a table was copied from, unless another table reads that now.

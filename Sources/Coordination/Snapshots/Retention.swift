@@ -16,7 +16,7 @@ internal import Logging
     private let holds: SnapshotHolds
     private let snapshots: Snapshots
     private let checks: SnapshotChecks
-    private let tableReads: TableReads
+    private let replays: Replays
     /// When this node last looked at each topic, and what kept it from deleting records then.
     private var looked: [String: (time: Instant, problem: String?)] = [:]
     /// The topics with a retention.
@@ -24,7 +24,7 @@ internal import Logging
 
     nonisolated init(
         _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served,
-        holds: SnapshotHolds, snapshots: Snapshots, checks: SnapshotChecks, tableReads: TableReads
+        holds: SnapshotHolds, snapshots: Snapshots, checks: SnapshotChecks, replays: Replays
     ) {
         self.context = context
         self.control = control
@@ -34,7 +34,7 @@ internal import Logging
         self.holds = holds
         self.snapshots = snapshots
         self.checks = checks
-        self.tableReads = tableReads
+        self.replays = replays
     }
 
     private var state: ControlState { control.state }
@@ -250,7 +250,7 @@ internal import Logging
             let time = batches.first { $0.records.count > 0 }?.appendTime ?? WallClock.microseconds
             record.time = max(record.time ?? 0, time)
         }
-        record.keepTimes(of: try await tableReads.reports(below: below))
+        record.keepTimes(of: try await replays.reports(below: below))
         _ = try await control.decide(.trim(record))
     }
 }

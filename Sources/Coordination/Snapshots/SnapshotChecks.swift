@@ -18,14 +18,18 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
     private let context: NodeContext
     private let control: ControlLog
     private let snapshots: Snapshots
+    private let replays: Replays
     private let changes: CatalogChanges
     /// A snapshot is being compared with the log. That takes as much memory as the pipeline.
     private var isReplaying = false
 
-    nonisolated init(_ context: NodeContext, control: ControlLog, snapshots: Snapshots, changes: CatalogChanges) {
+    nonisolated init(
+        _ context: NodeContext, control: ControlLog, snapshots: Snapshots, replays: Replays, changes: CatalogChanges
+    ) {
         self.context = context
         self.control = control
         self.snapshots = snapshots
+        self.replays = replays
         self.changes = changes
     }
 
@@ -35,13 +39,7 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
     ///
     /// - Throws: ``CoordinationError`` that names the first file that is missing or damaged, or a view with other rows.
     func verify(_ epoch: Epoch, replays: Bool) async throws(CoordinationError) -> SnapshotCheck {
-        var records: [String: [Int: Int64]] = [:]
-        for topic in state.orderedTopics where replays && topic.plan.origin.isStored {
-            for partition in 0..<topic.partitionCount {
-                records[topic.plan.name, default: [:]][partition] = topic.trimmed[partition] ?? 0
-            }
-        }
-        let held = try await snapshots.hold(epoch, records: records, for: "a check of a snapshot")
+        let held = try await snapshots.hold(epoch, for: "a check of a snapshot")
         defer { held.release() }
         let manifest = held.manifest
         let store = try snapshots.storeAside()
@@ -63,11 +61,7 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
         }
         isReplaying = true
         defer { isReplaying = false }
-        let replay = try SnapshotReplay(
-            manifest, try await snapshots.content(of: manifest, store), state, context, store: store)
-        // File readers are told apart by lane. This one is not of any generation, nor of a query.
-        try await replay.run(lane: LaneID(.min))
-        check.views = replay.views.count
+        check.views = try await self.replays.compare(manifest)
         return check
     }
 

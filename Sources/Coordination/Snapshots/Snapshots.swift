@@ -186,64 +186,6 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         }
     }
 
-    /// The same for the rows of upsert tables, if there are any.
-    ///
-    /// - Throws: `sourceFailed`, because only the readers of these tables are affected.
-    func hold(_ rows: SnapshotRows?, for reader: String) async throws(CoordinationError) -> Held? {
-        guard let rows else { return nil }
-        do throws(CoordinationError) { return try await hold(rows.epoch, for: reader) } catch {
-            throw failure(of: rows, error)
-        }
-    }
-
-    private func failure(of rows: SnapshotRows, _ error: CoordinationError) -> CoordinationError {
-        CoordinationError(
-            .sourceFailed,
-            "the rows of \"\(state.catalog.names(of: rows.tables).first ?? "")\" are in snapshots only, and \(error.message)"
-        )
-    }
-
-    /// Where workers find these rows.
-    func source(of rows: SnapshotRows, _ manifest: SnapshotManifest) async throws(CoordinationError) -> SnapshotSource {
-        do throws(CoordinationError) {
-            let owners = try await content(of: manifest, try ownStore()).owners
-            var source = SnapshotSource(epoch: rows.epoch, clock: nil, owners: owners, files: manifest.stateFiles)
-            (source.only, source.heirs) = (rows, rows.heirs)
-            return source
-        } catch {
-            throw failure(of: rows, error)
-        }
-    }
-
-    /// Lets a lane go on from a snapshot that stays until it is released. Returns what the lane's workers are to read.
-    ///
-    /// - Throws: `sourceFailed`, because only the lane's relations are affected.
-    func begin(_ setup: inout LaneSetup, _ lane: LaneID, owners: [Int32]) async throws(CoordinationError) -> (
-        source: SnapshotSource, held: Held
-    )? {
-        guard let epoch = setup.baseline?.epoch else { return nil }
-        var held: Held?
-        do throws(CoordinationError) {
-            let taken = try await hold(epoch, for: "a relation that goes on from it")
-            held = taken
-            let content = try await content(of: taken.manifest, try ownStore())
-            return (try setup.begin(with: taken.manifest, content, in: lane, owners: owners), taken)
-        } catch {
-            held?.release()
-            throw CoordinationError(.sourceFailed, error.message)
-        }
-    }
-
-    /// Gives these rows to workers of this node.
-    func give(_ rows: SnapshotRows, _ manifest: SnapshotManifest, to pool: WorkerPool) async throws(CoordinationError) {
-        let (source, store) = (try await source(of: rows, manifest), try ownStore())
-        do throws(SnapshotError) {
-            try await pool.restore(source, from: store)
-        } catch {
-            throw CoordinationError(.sourceFailed, error.message)
-        }
-    }
-
     private func ownStore() throws(CoordinationError) -> SnapshotStore {
         if let store { return store }
         throw CoordinationError(.refused, "this node has no folder for snapshots; set one with --snapshots")

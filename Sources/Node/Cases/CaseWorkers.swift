@@ -1,9 +1,10 @@
 internal import Actors
 internal import Connectors
+internal import Coordination
 internal import Dataflow
 internal import Log
 
-/// The workers of one run of a case. They are those of a node, but no connector runs and no clock ticks.
+/// One run of a case: a replay of a log that grows between its steps. No connector runs and no clock ticks.
 final class CaseWorkers {
     let log: CaseLog = CaseLog()
     /// Microseconds since 1970. It takes effect with the next step.
@@ -11,10 +12,8 @@ final class CaseWorkers {
     /// The relations whose operators run.
     let relations: [Relation]
     private var setup: LaneSetup
-    private let placement: Placement
-    private var running: (pool: WorkerPool, reading: Task<Void, Never>, shards: [ShardSet])?
-    private var (step, epoch): (Int64, Epoch) = (0, 0)
-    private var reports: [RelationID: SourceReport] = [:]
+    private let configuration: CoordinatorConfiguration
+    private var workers: ReplayWorkers?
 
     /// Only what the case looks at is computed.
     static func nodes(for plan: CasePlan) -> [GraphNode] {
@@ -47,89 +46,64 @@ final class CaseWorkers {
             guard node.id == catalog[node.owner]?.node,
                 plan.expectations.contains(where: { $0.relations.contains(node.owner) })
             else { continue }
-            nodes.append(
-                GraphNode(
-                    id: OperatorID(catalog.nextOperator + index),
-                    kind: .view(.init(id: Self.rows(of: node.owner), key: [])),
-                    inputs: [node.id], types: node.types, owner: node.owner))
+            nodes.append(node.collector(id: catalog.nextOperator + index))
         }
         setup = LaneSetup(
             nodes: nodes,
             sources: sources.map {
                 LaneSetup.Source(topic: TopicPlan(name: $0.key), name: $0.key, partitionCount: 1, tables: $0.value)
             })
-        placement = Placement(generation: 1, members: [Placement.Member(name: "", workers: workers)])
+        configuration = CoordinatorConfiguration(workers: workers, connectors: .shared)
     }
 
-    /// The view that collects a table's rows.
-    private static func rows(of table: RelationID) -> RelationID { RelationID("_dataprism.case.\(table.rawValue)") }
-
-    func start() async throws {
-        let pool: WorkerPool = WorkerPool(placement, member: 0, log: log, connectors: .shared, edgeBytesMax: 16 << 20)
-        running = (pool, Task { await pool.service.run() }, [])
-        await pool.openLane(.main)
-        running?.shards = try await pool.install(setup, into: .main)
-        step = 0
+    func start(like snapshot: SnapshotSource? = nil) async throws {
+        workers = ReplayWorkers(
+            Replay(setup, in: .main), log: log, configuration, like: snapshot, subject: "the rows of the case")
+        try await workers?.install()
     }
 
-    func stop() async {
-        await running?.pool.close("the case is over")
-        running?.reading.cancel()
-        running = nil
-    }
+    func stop() async { await workers.take()?.close() }
 
-    /// Runs an epoch over all records of the log.
+    /// Reads all records of the log.
     func run(snapshot: SnapshotOrder? = nil) async throws {
-        (step, epoch) = (step + 1, epoch + 1)
-        var bounds: [TopicPartition: SourceBound] = [:]
-        for source in setup.sources {
-            bounds[TopicPartition(source.name, 0)] = SourceBound(end: log.end(of: source.name), readAheadEnd: 0)
-        }
-        var plan: StepPlan = StepPlan(
-            lane: .main, step: step, epoch: epoch, bounds: bounds,
-            watermarks: reports.compactMapValues(\.highestEventTime),
-            clock: clock, forgetBefore: epoch)
-        plan.snapshot = snapshot
-        for report in try await running?.pool.run(plan) ?? [] {
-            if let failure: SourceFailure = report.failures.values.first { throw CommandFailure(failure.message) }
-            for source in report.sources { reports[source.table] = source }
-        }
+        var end = Frontier()
+        for source in setup.sources { end[TopicPartition(source.name, 0)] = log.end(of: source.name) }
+        try await workers?.run(until: end, clock: clock, snapshot: snapshot)
     }
 
-    /// Runs an epoch, writes a snapshot of it, and goes on with new workers that have read it.
+    /// Reads all records, writes a snapshot, and goes on with new workers that have read it.
     func restart(through store: SnapshotStore) async throws {
-        var order: SnapshotOrder = SnapshotOrder(isWhole: true)
+        var order = SnapshotOrder(isWhole: true)
         (order.packs, order.derives, order.derivesTops) = (true, true, true)
         try await run(snapshot: order)
-        let files: [String] =
-            try await running?.pool.writeSnapshot(to: store, run: "0-case", epoch: epoch).map(\.file) ?? []
+        guard let former: ReplayWorkers = workers else { return }
+        let files: [String] = try await former.pool.writeSnapshot(to: store, run: "0-case", epoch: former.epoch)
+            .map(\.file)
         await stop()
         for (place, source) in setup.sources.enumerated() {
             for (index, table) in source.tables.enumerated() {
-                guard let report: SourceReport = reports[table.schema.id] else { continue }
+                guard let report = former.reports.first(where: { $0.table == table.schema.id }) else { continue }
                 setup.sources[place].tables[index].start = [0: report.position]
                 setup.sources[place].tables[index].known = [0: report]
             }
         }
-        try await start()
-        let source = SnapshotSource(epoch: epoch, clock: clock, owners: placement.owners, files: files.map { [$0] })
-        try await running?.pool.restore(source, from: store)
+        let source = SnapshotSource(
+            epoch: former.epoch, clock: clock, owners: former.pool.placement.owners, files: files.map { [$0] })
+        try await start(like: source)
+        try await workers?.restore(source, from: store)
         _ = try await store.delete(files)
     }
 
     /// What a query scans for a relation or its dead letters, after the last epoch.
     func rows(of id: RelationID) async -> [Delta] {
-        var rows: [Delta] = []
-        for set in running?.shards ?? [] {
-            var shards: [ViewShard?] = [set.views[id] ?? set.views[Self.rows(of: id)]]
-            if let owner: String = id.ownerOfDeadLetters {
-                let tables: [Relation] = relations.filter {
-                    $0.schema?.topic == owner || $0.schema?.id.rawValue == owner
-                }
-                shards = tables.isEmpty ? [set.errors[RelationID(owner)]] : tables.map { set.deadLetters[$0.id] }
-            }
-            for shard in shards { rows += await shard?.rows(asOf: epoch) ?? [] }
-            rows += await set.sinks[id]?.untaken(upTo: epoch) ?? []
+        guard let workers else { return [] }
+        var rows: [Delta] = await workers.rows(.sinks, of: id)
+        if let owner: String = id.ownerOfDeadLetters {
+            let tables: [Relation] = relations.filter { $0.schema?.topic == owner || $0.schema?.id.rawValue == owner }
+            for table in tables { rows += await workers.rows(.deadLetters, of: table.id) }
+            if tables.isEmpty { rows += await workers.rows(.errors, of: RelationID(owner)) }
+        } else {
+            rows += await workers.rows(of: relations.contains { $0.id == id && $0.schema != nil } ? id.collected : id)
         }
         return rows.first.map { Consolidation.consolidate(rows, types: $0.columns.map(\.type)) } ?? []
     }

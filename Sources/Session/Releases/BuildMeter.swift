@@ -150,7 +150,8 @@ struct BuildMeter {
         let topic: String = schemas[0].topic
         guard let table: Relation = reader(of: topic) else { return [] }
         do throws(CoordinationError) {
-            let (trials, records) = try await coordinator.tryReading(table.id, as: schemas, atMost: most)
+            guard let (trials, records) = try await coordinator.tryReading(table.id, as: schemas, atMost: most)
+            else { return [] }
             topics[topic] = (records, trials[0].time / .seconds(1) / Double(max(trials[0].read, 1)) * Double(records))
             return trials
         } catch { throw SessionError(error) }

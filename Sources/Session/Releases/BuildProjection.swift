@@ -1,4 +1,4 @@
-internal import Actors
+internal import Coordination
 internal import Dataflow
 internal import Glibc
 

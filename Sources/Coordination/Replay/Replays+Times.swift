@@ -1,0 +1,20 @@
+internal import Actors
+internal import Dataflow
+internal import Log
+
+extension Replays {
+    /// What came of the records below these offsets, in the tables that can have late records.
+    func reports(below end: Frontier) async throws(CoordinationError) -> [SourceReport] {
+        let sources: [LaneSetup.Source] = state.orderedTopics.compactMap { topic in
+            let tables: [ControlState.Topic.Table] = topic.tables.filter { $0.schema.lateTime != nil }
+            guard !tables.isEmpty, end.has(topic: topic.frontierName) else { return nil }
+            return LaneSetup.Source(topic, tables: tables, keeping: [])
+        }
+        guard !sources.isEmpty else { return [] }
+        // The caller is the one who deletes.
+        let use = Use(reader: "a retention", subject: "the times of old records", isQuery: false, isHeld: true)
+        return try await run(Replay(LaneSetup(nodes: [], sources: sources), in: newLane()), for: use) {
+            workers async throws(CoordinationError) in try await workers.run(until: end, clock: nil)
+        }.reports
+    }
+}

@@ -1,0 +1,188 @@
+internal import Actors
+internal import Dataflow
+internal import Log
+
+/// Keeps the snapshots and records that replays and scans read, and runs replays beside the pipeline.
+///
+/// A use of replay is an extension of this type: it calls ``run(_:from:until:only:own:for:progress:)``, and does something
+/// with the result. `Replays+Tables.swift` is a short one.
+@NodeActor final class Replays {
+    let context: NodeContext
+    let snapshots: Snapshots
+    private let control: ControlLog
+    private let holds: SnapshotHolds
+    /// What each lane reads.
+    private var held: [LaneID: SnapshotHold] = [:]
+    private var lanesMade: Int = 0
+
+    /// Why a replay runs, and what it may take.
+    struct Use: Sendable {
+        /// Who it is, for those who want to delete what it reads: "a query".
+        var reader: String
+        /// What it computes: "the rows of t".
+        var subject: String
+        var bytesMax: Int = .max
+        /// Whether its memory also counts against the budget of queries.
+        var isQuery: Bool = true
+        /// nil for as many as the node has.
+        var workers: Int?
+        /// Whether the caller holds its snapshot and its records already. They need not be kept any more then.
+        var isHeld: Bool = false
+    }
+
+    nonisolated init(_ context: NodeContext, control: ControlLog, holds: SnapshotHolds, snapshots: Snapshots) {
+        self.context = context
+        self.control = control
+        self.holds = holds
+        self.snapshots = snapshots
+    }
+
+    var state: ControlState { control.state }
+
+    /// Holds and file readers are told apart by lane. No generation has this one.
+    func newLane() -> LaneID {
+        lanesMade += 1
+        return LaneID(-lanesMade)
+    }
+
+    // MARK: Beside the pipeline
+
+    /// Computes operators up to a moment.
+    ///
+    /// - Throws: `tooLarge` beyond the budget, `timeout` if the task is cancelled, `superseded` if what it would begin
+    ///   with was deleted just now, `refused` if that is gone for good, or `sourceFailed`.
+    func run(
+        _ nodes: [GraphNode], from start: Replay.Start, until end: Moment, only slice: Replay.Slice = .whole,
+        own: Set<RelationID> = [], for use: Use, progress: (Progress) -> Void = { _ in }
+    ) async throws(CoordinationError) -> ReplayWorkers {
+        let replay: Replay
+        do throws(Replay.Lost) {
+            replay = try Replay(
+                nodes, from: start, below: end.frontier, only: slice, own: own, avoiding: snapshots.damaged,
+                in: newLane(), state)
+        } catch {
+            // All snapshots may be newer than the end by now. A later epoch can be read then.
+            let isOutdated: Bool = !state.snapshots(withRowsOf: [error.table]).isEmpty
+            throw CoordinationError(isOutdated ? .superseded : .refused, state.cutReason(error.table))
+        }
+        return try await run(replay, for: use) { workers async throws(CoordinationError) in
+            try await workers.run(until: end.frontier, clock: end.clock, progress: progress)
+        }
+    }
+
+    /// The same for a caller that chooses the ends while it runs.
+    func run(_ given: Replay, for use: Use, _ steps: (inout ReplayWorkers) async throws(CoordinationError) -> Void)
+        async throws(CoordinationError) -> ReplayWorkers
+    {
+        var replay: Replay = given
+        defer { release(replay.lane) }
+        let manifest: SnapshotManifest? =
+            if case .snapshot(let manifest) = replay.start { manifest } else { try snapshot(of: replay.setup) }
+        if !use.isHeld { try await hold(replay.setup, manifest, in: replay.lane, for: use.reader) { _ in true } }
+        var start: (source: SnapshotSource, store: SnapshotStore)?
+        if let manifest {
+            let store: SnapshotStore = try snapshots.storeAside()
+            start = (try await begin(&replay.setup, with: manifest, store, in: given.lane, owners: nil), store)
+        }
+        var configuration: CoordinatorConfiguration = context.configuration
+        configuration.workers = use.workers ?? configuration.workers
+        if !use.isQuery { configuration.memory = MemoryBudget() }
+        var workers = ReplayWorkers(
+            replay, log: context.log, configuration, like: start?.source, subject: use.subject, bytesMax: use.bytesMax)
+        var failure: CoordinationError?
+        do throws(CoordinationError) {
+            try await workers.install()
+            if let start { try await workers.restore(start.source, from: start.store) }
+            try await steps(&workers)
+        } catch {
+            failure = error
+        }
+        await workers.close()
+        await context.connectors.close(lane: replay.lane)
+        guard let failure else { return workers }
+        workers.memory.set(0)
+        throw failure
+    }
+
+    // MARK: In the pipeline's workers
+
+    /// Holds what a lane of the driver reads, until it is released. Returns what its workers must restore, if anything.
+    ///
+    /// - Throws: `sourceFailed`, because only the lane's relations are affected.
+    func prepare(_ setup: inout LaneSetup, in lane: LaneID, owners: [Int32]) async throws(CoordinationError)
+        -> SnapshotSource?
+    {
+        do throws(CoordinationError) {
+            let manifest: SnapshotManifest? = try snapshot(of: setup)
+            try await hold(setup, manifest, in: lane, for: "a view that is being built", where: \.losesRecords)
+            guard let manifest else { return nil }
+            return try await begin(&setup, with: manifest, try snapshots.storeAside(), in: lane, owners: owners)
+        } catch {
+            let table: String? = setup.rows.flatMap { state.catalog.names(of: $0.tables).first }
+            let cause: String? = table.map { "the rows of \"\($0)\" are in snapshots only, and " }
+            throw CoordinationError(.sourceFailed, (cause ?? "") + error.message)
+        }
+    }
+
+    /// The generation is over, and so are all its lanes.
+    func releaseBuilds() { for lane in held.keys where lane > .main { release(lane) } }
+
+    // MARK: Starts and holds
+
+    private func snapshot(of setup: LaneSetup) throws(CoordinationError) -> SnapshotManifest? {
+        guard let epoch: Epoch = setup.baseline?.epoch ?? setup.rows?.epoch else { return nil }
+        return try snapshots.manifest(of: epoch)
+    }
+
+    /// - Parameter owners: for each vnode, the worker that has it. nil for those that wrote the snapshot.
+    private func begin(
+        _ setup: inout LaneSetup, with manifest: SnapshotManifest, _ store: SnapshotStore, in lane: LaneID,
+        owners: [Int32]?
+    ) async throws(CoordinationError) -> SnapshotSource {
+        let content: SnapshotContent = try await snapshots.content(of: manifest, store)
+        if let rows: SnapshotRows = setup.rows {
+            var source = SnapshotSource(
+                epoch: rows.epoch, clock: nil, owners: content.owners, files: manifest.stateFiles)
+            source.only = rows
+            source.heirs = rows.heirs
+            return source
+        }
+        if owners == nil { setup.spread = Set(content.spread).intersection(setup.nodes.map(\.id)) }
+        return try setup.begin(with: manifest, content, in: lane, owners: owners ?? content.owners)
+    }
+
+    /// Keeps a lane's snapshot, and its records in some topics, from being deleted until it is released.
+    ///
+    /// - Throws: `superseded` if some of that was given up just now.
+    func hold(
+        _ setup: LaneSetup, _ snapshot: SnapshotManifest?, in lane: LaneID, for reader: String,
+        where isHeld: (ControlState.Topic) -> Bool
+    ) async throws(CoordinationError) {
+        var hold = SnapshotHold(reader: reader, files: snapshot?.allFiles ?? [])
+        let behind: Frontier? = setup.baseline == nil ? nil : snapshot.flatMap(state.frontier)
+        for (partition, start) in setup.starts {
+            guard let topic: ControlState.Topic = state.topics[partition.topic], topic.plan.origin.isStored,
+                isHeld(topic)
+            else { continue }
+            hold.records[partition.topic, default: [:]][partition.partition] = behind?[partition] ?? start
+        }
+        guard snapshot != nil || !hold.records.isEmpty else { return }
+        held[lane] = hold
+        await holds.take(hold)
+        let hasRecords: Bool = hold.records.allSatisfy { topic, starts in
+            starts.allSatisfy { $0.value >= state.topics[topic]?.trimmed[$0.key] ?? 0 }
+        }
+        if hasRecords, snapshot.map({ wanted in state.snapshots.contains { $0.epoch == wanted.epoch } }) != false {
+            return
+        }
+        release(lane)
+        throw CoordinationError(.superseded, "records or a snapshot that \(reader) needs were deleted meanwhile")
+    }
+
+    func release(_ lane: LaneID) { if let hold: SnapshotHold = held.removeValue(forKey: lane) { holds.release(hold) } }
+}
+
+extension ControlState.Topic {
+    /// A hold in a cluster costs a write. So scans and builds take none for other topics.
+    var losesRecords: Bool { retention != nil || !trimmed.isEmpty }
+}
