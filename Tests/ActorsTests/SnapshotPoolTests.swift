@@ -129,6 +129,44 @@ import Testing
         return log
     }
 
+    @Test func epochsGoOnWhileAnotherLaneReadsASnapshot() async throws {
+        let folder = FileManager.default.temporaryDirectory.path + "/dataprism-\(UUID().uuidString)"
+        try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
+        let (log, count) = (try await Self.filledLog(), 50_000)
+        var records = RecordSet()
+        for number in 0..<count { records.append(value: Array(#"{"k":\#(number),"ts":"2026-01-02 00:00:00"}"#.utf8)) }
+        let appends = (0..<Self.partitions).map {
+            PartitionAppend(partition: TopicPartition("t", $0), records: records)
+        }
+        _ = try await log.openWriter("w").append(appends, idempotency: nil)
+        let (run, store) = (try await Run(log, workers: 1), SnapshotStore(folder: folder))
+        try await run.run(epoch: 1, to: Int64(count), snapshot: SnapshotOrder(isWhole: true))
+        let files = try await run.pool.writeSnapshot(to: store, run: "r", epoch: 1).map { [$0.file] }
+        var (epoch, hasOverlapped): (Epoch, Bool) = (1, false)
+        while !hasOverlapped {
+            let (pool, lane) = (run.pool, LaneID(Int(epoch.rawValue)))
+            await pool.openLane(lane)
+            let shards = try await pool.install(LaneSetup(nodes: Self.nodes, sources: []), into: lane)
+            var source = SnapshotSource(epoch: 1, clock: nil, owners: pool.placement.owners, files: files)
+            source.lane = lane
+            let restore = Task { [source] in try await pool.restore(source, from: store) }
+            // A lane has no statistics while it reads a snapshot.
+            repeat {
+                let wasReading = await pool.statistics(of: lane).isEmpty
+                epoch += 1
+                try await run.run(epoch: epoch, to: Int64(count))
+                if wasReading, await pool.statistics(of: lane).isEmpty { hasOverlapped = true }
+            } while await pool.statistics(of: lane).allSatisfy({ $0.stateEntries == 0 })
+            try await restore.value
+            for view: RelationID in ["rows", "counts"] {
+                #expect(await shards[0].views[view]?.size.rows == run.shards[0].views[view]?.size.rows)
+            }
+            await pool.closeLane(lane)
+        }
+        await run.end()
+        try FileManager.default.removeItem(atPath: folder)
+    }
+
     @Test(arguments: [1, 2, 3])
     func othersGoOnFromASnapshot(workers: Int) async throws {
         let folder = FileManager.default.temporaryDirectory.path + "/dataprism-\(UUID().uuidString)"

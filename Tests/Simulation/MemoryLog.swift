@@ -27,6 +27,8 @@ package final class MemoryLog: EventLog {
         var watchers: [AsyncStream<Void>.Continuation] = []
         /// Appends to a topic that begins like this fail, and so does its making, this many times.
         var failures: (prefix: String, error: LogError, count: Int)?
+        var stall: (partition: TopicPartition, offset: Int64)?
+        var stalledReads: Int = 0
 
         /// Whether writing to the topic fails this time.
         mutating func failure(of topic: String) -> LogError? {
@@ -44,6 +46,13 @@ package final class MemoryLog: EventLog {
     package func fail(_ prefix: String, with error: LogError, times: Int) {
         state.withLock { $0.failures = (prefix, error, times) }
     }
+
+    /// Reads end before the batch with this offset, and those that begin there find the log busy. nil ends that.
+    package func stall(_ partition: TopicPartition, at offset: Int64?) {
+        state.withLock { $0.stall = offset.map { (partition, $0) } }
+    }
+
+    package var stalledReads: Int { state.withLock { $0.stalledReads } }
 
     package func createTopic(_ name: String, _ configuration: TopicConfiguration) async throws(LogError) {
         let error = state.withLock { state -> LogError? in
@@ -94,9 +103,15 @@ package final class MemoryLog: EventLog {
             guard offset >= stored.earliest, offset <= stored.end else {
                 return .failure(LogError(.offsetOutOfRange, "\(partition) \(offset)"))
             }
+            let stall: Int64? = state.stall?.partition == partition ? state.stall?.offset : nil
+            if offset == stall {
+                state.stalledReads += 1
+                return .failure(LogError(.busy, "\(partition) is stalled"))
+            }
             var bytes = 0
             var batches: [RecordBatch] = []
             for batch in stored.batches where batch.end > offset && bytes <= bytesMax {
+                if batch.firstOffset == stall, !batches.isEmpty { break }
                 batches.append(batch)
                 bytes += batch.records.bytes.count
             }
