@@ -40,7 +40,7 @@ package struct Trap: Hashable, Sendable, Codable {
                 : "records \(offsets.lowerBound) to \(offsets.upperBound - 1) of \(partition)"
         }
         if let records { return text(records.partition, records.offsets) }
-        let (begin, end) = (Frontier(token: from) ?? Frontier(), Frontier(token: to) ?? Frontier())
+        guard let begin = Frontier(token: from), let end = Frontier(token: to) else { return "epoch \(epoch)" }
         let parts = end.partitions.filter { begin[$0] < end[$0] }.map { text($0, begin[$0]..<end[$0]) }
         return parts.isEmpty ? "epoch \(epoch)" : parts.joined(separator: ", ")
     }

@@ -162,9 +162,10 @@ extension Coordinator {
             throw CoordinationError(
                 .refused, "the token is of another version of \"\(feed.name)\", which is its owner's")
         }
+        var wanted = Frontier(epoch: serving.epoch)
         // Another version may have read topics that this one does not.
-        let wanted: Frontier = since.map { feed.tokens.lineage.part(of: $0.moment).frontier } ?? Frontier()
-        guard await feed.gate.wait(for: wanted.merging(Frontier(epoch: serving.epoch)), atMost: timeout) else {
+        if let since { wanted = wanted.merging(feed.tokens.lineage.part(of: since.moment).frontier) }
+        guard await feed.gate.wait(for: wanted, atMost: timeout) else {
             throw feed.end ?? CoordinationError(.timeout, "this node did not reach that epoch within \(timeout)")
         }
         if let subscriber: Subscriber = try await join(feed, start, since: since, compares: false, budget: budget) {

@@ -64,7 +64,7 @@ extension ControlState {
     /// The snapshots behind which these tables can read on, the newest last.
     func snapshots(withRowsOf tables: Set<RelationID>) -> [(epoch: Epoch, frontier: Frontier)] {
         snapshots.compactMap { snapshot in
-            let frontier = Frontier(token: snapshot.frontier) ?? Frontier()
+            guard let frontier = Frontier(token: snapshot.frontier) else { return nil }
             let hasAll = tables.allSatisfy { id in
                 guard let table = catalog[id], begins(table, with: snapshot), let topic = schema(of: id)?.topic else {
                     return false

@@ -87,7 +87,10 @@ internal import Logging
         guard !below.isEmpty else { return }
         if let reason = obstacle(of: topic) { throw CoordinationError(.refused, reason) }
         try await replaceSnapshots(lacking: relations(of: topic))
-        let covered = state.snapshots.first.flatMap { Frontier(token: $0.frontier) } ?? Frontier()
+        guard let covered = state.snapshots.first.flatMap({ Frontier(token: $0.frontier) }) else {
+            _ = try await snapshots.make()
+            return
+        }
         let isHeldUp = !covered.covers(Frontier(below))
         for (partition, end) in below { below[partition] = min(end, covered[partition]) }
         try await trim(topic.plan.name, below: below.filter { $0.value > 0 })

@@ -85,7 +85,10 @@ extension Snapshots {
     /// ``SnapshotLabel/times``, as far as the log still has these records.
     func lastTimes(of manifest: SnapshotManifest) async throws(CoordinationError) -> [String: Int64] {
         let stored = Set(control.state.orderedTopics.filter(\.plan.origin.isStored).flatMap(\.partitions))
-        var ends = (control.state.frontier(of: manifest) ?? Frontier()).offsets.filter { stored.contains($0.key) }
+        guard let frontier: Frontier = control.state.frontier(of: manifest) else {
+            throw CoordinationError(.refused, "the snapshot of epoch \(manifest.epoch) names no frontier; use another")
+        }
+        var ends = frontier.offsets.filter { stored.contains($0.key) }
         ends[PlatformTopic.control] = manifest.controlVersion + 1
         var times: [String: Int64] = [:]
         for (partition, end) in ends {

@@ -18,9 +18,9 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
     /// What the node that answers found wrong when it last read the files. nil if nothing, or if it has not read them.
     package var damage: String?
 
-    /// How far it covers each partition, in order.
-    package var covered: [(partition: String, end: Int64)] {
-        (Frontier(token: frontier) ?? Frontier()).offsets.sorted { $0.key < $1.key }.map {
+    /// How far it covers each partition, in order. nil if it names no frontier.
+    package var covered: [(partition: String, end: Int64)]? {
+        Frontier(token: frontier)?.offsets.sorted { $0.key < $1.key }.map {
             ($0.key.description, $0.value)
         }
     }

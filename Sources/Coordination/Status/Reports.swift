@@ -162,7 +162,7 @@ internal import Logging
                 EpochLine(
                     node: report.node?.name.text, generation: answer.generation,
                     committedEpoch: answer.committedEpoch, frontier: answer.frontier,
-                    lag: ends.map { lag(of: answer.frontier, $0) }, drives: answer.drives, isReady: answer.isReady,
+                    lag: ends.flatMap { lag(of: answer.frontier, $0) }, drives: answer.drives, isReady: answer.isReady,
                     error: nil)
             case .failure(let error):
                 EpochLine(
@@ -172,8 +172,8 @@ internal import Logging
         }
     }
 
-    private func lag(of token: String, _ ends: [String: Int64]) -> Int64 {
-        let frontier = Frontier(token: token) ?? Frontier()
+    private func lag(of token: String, _ ends: [String: Int64]) -> Int64? {
+        guard let frontier = Frontier(token: token) else { return nil }
         var lag: Int64 = 0
         for topic in state.orderedTopics where state.isRead(topic) {
             for partition in topic.partitions {
@@ -188,11 +188,11 @@ internal import Logging
         guard let driver = await driverReport() else {
             throw CoordinationError(.notReady, "the node that drives the epochs does not answer")
         }
-        let frontier = Frontier(token: driver.frontier) ?? Frontier()
+        let frontier = Frontier(token: driver.frontier)
         return state.orderedTopics.flatMap { topic in
             topic.partitions.map { partition in
                 let end = driver.ends[partition.description] ?? 0
-                let covered = state.isRead(topic) ? frontier[partition] : nil
+                let covered = state.isRead(topic) ? frontier?[partition] : nil
                 return LagLine(
                     topic: topic.plan.name, partition: partition.partition, end: end, covered: covered,
                     lag: covered.map { max(0, end - $0) })

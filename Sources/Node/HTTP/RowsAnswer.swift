@@ -47,7 +47,7 @@ struct RowsAnswer: Sendable {
             frontier = result.frontier
             points = Frontier(epoch: epoch)
         } else if let written = result.frontier {
-            frontier = (frontier ?? Frontier()).merging(written)
+            frontier = frontier?.merging(written) ?? written
             points = points.merging(result.point ?? written)
         }
         stoppedTables.formUnion(result.stoppedTables)
