@@ -248,7 +248,7 @@ def test_indexes_give_way_when_memory_is_short(bare):
         assert scan(db, "SELECT id FROM t WHERE a = 5")[1] == 1
         db.execute(";".join(f"CREATE INDEX i{number} ON t (wide{', id' * number})" for number in range(10)))
         until("a scan of all rows", lambda: scan(db, "SELECT id FROM t WHERE a = 5")[1] > 1000)
-        until("the warning", lambda: "indexes have no room in memory" in bare.tail())
+        until("the warning", lambda: "indexes do not fit in memory" in bare.tail())
         assert db.execute("SELECT id FROM t WHERE a = 5").fetchall() == [(5,)]
         db.execute("DROP INDEX " + ", ".join(f"i{number}" for number in range(10)))
         until("the index that fits", lambda: scan(db, "SELECT id FROM t WHERE a = 5")[1] == 1)

@@ -91,7 +91,7 @@ package actor SnapshotStore {
         let (free, all) = (UInt64(disk.f_bavail) * UInt64(disk.f_frsize), UInt64(disk.f_blocks) * UInt64(disk.f_frsize))
         guard free < min(Self.freeBytesMin, all / 20) + UInt64(bytes) else { return }
         throw SnapshotError(
-            "the disk of \"\(folder)\" has only \(free >> 20) MB left, too little for \(bytes >> 20) MB and the log; make room"
+            "the disk of \"\(folder)\" has only \(free >> 20) MB left, too little for \(bytes >> 20) MB and the log; free some space"
         )
     }
 

@@ -89,7 +89,7 @@ final class ScratchFile {
             try FileHandle(fileDescriptor: descriptor).write(contentsOf: bytes)
         } catch {
             throw ConnectorError(
-                "cannot write a temporary file: \(error.localizedDescription); make room, or set TMPDIR")
+                "cannot write a temporary file: \(error.localizedDescription); free some disk space, or set TMPDIR")
         }
     }
 }

@@ -82,7 +82,7 @@ extension Inflater {
                 throw InflateError(message: "has more than \(bytesMax) bytes when decompressed", isTooLarge: true)
             }
             guard mayGrow(output.count + step.count) else {
-                throw InflateError(message: "has no room when decompressed", isTooLarge: true)
+                throw InflateError(message: "does not fit in memory when decompressed", isTooLarge: true)
             }
             output += step
             // Without more input, a full output buffer may mean that there is more to come.

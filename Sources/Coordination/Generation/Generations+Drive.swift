@@ -279,7 +279,7 @@ extension Generations {
                     changes.end(
                         CoordinationError(
                             .diskFull,
-                            "the change is recorded, and takes effect once the log's disk has room: \(error.message)"
+                            "the change is recorded, and takes effect once the log's disk has free space: \(error.message)"
                         ))
                 }
                 throw error

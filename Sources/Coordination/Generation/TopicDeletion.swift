@@ -80,7 +80,7 @@ internal import Logging
             if left?.isEmpty == true { break }
         }
         let kept: String =
-            "The log's file keeps its size, and new records will use the room. `dataprism log compact` makes it smaller."
+            "The log's file keeps its size, and new records will use the space. `dataprism log compact` makes it smaller."
         return notices + (hasShrunk ? [] : [kept])
     }
 

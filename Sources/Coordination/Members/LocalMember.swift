@@ -157,7 +157,8 @@ package actor LocalMember: Member {
     /// Why shards do not have the rows of an epoch.
     private static func missing(_ name: RelationID, _ epoch: Epoch, in shards: [ViewShard]) async -> CoordinationError {
         for shard in shards where await shard.isReleased {
-            return CoordinationError(.notReady, "the last rows of \"\(name.label)\" had to make room for other views")
+            return CoordinationError(
+                .notReady, "the last rows of \"\(name.label)\" were evicted to free memory for other views")
         }
         return CoordinationError(.superseded, "epoch \(epoch) of \(name.label) is no longer kept")
     }

@@ -313,7 +313,8 @@ internal import Logging
         do throws(CoordinationError) {
             _ = try await control.append(value, to: PlatformTopic.signs, neededFrom: needed)
         } catch {
-            context.logger.debug("a sign or a question was not appended", metadata: ["error": "\(error)"])
+            context.logger.debug(
+                "a heartbeat, or the request for one, was not appended", metadata: ["error": "\(error)"])
         }
     }
 

@@ -43,7 +43,7 @@ internal import Logging
             await former?.value
             await member.keep(indexes: orders) { id in
                 logger.warning(
-                    "indexes have no room in memory, so queries read all rows; drop some, or raise --memory",
+                    "indexes do not fit in memory, so queries read all rows; drop some, or raise --memory",
                     metadata: ["relation": "\(id.label)"])
             }
         }

@@ -213,7 +213,7 @@ extension NodeContext {
             do throws(LogError) {
                 try await log.checkRoom()
             } catch {
-                logger.debug("the log has no room", metadata: ["error": "\(error.description)"])
+                logger.debug("the log has no free space", metadata: ["error": "\(error.description)"])
             }
             do { try await Task.sleep(for: .seconds(1)) } catch { return }
         }

@@ -6,7 +6,7 @@ extension LogCommand {
         static let configuration: CommandConfiguration = CommandConfiguration(
             abstract: "Writes an embedded log anew, so that its file is as small as its records.",
             discussion: """
-                Stop all nodes first: appends fail while it runs. The disk needs room for two more copies of the
+                Stop all nodes first: appends fail while it runs. The disk needs space for two more copies of the
                 records. A log needs this only once, and only if DROP TOPIC says so.
 
                 Example:

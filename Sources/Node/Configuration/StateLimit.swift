@@ -42,7 +42,7 @@ extension StateDisk {
         let free = statvfs(folder, &space) == 0 ? Int(min(Double(space.f_bavail) * Double(space.f_frsize), 0x1p60)) : 0
         if let disk, disk > free {
             logger.warning(
-                "\(flag) is more than the disk has free, so it may take the log's room",
+                "\(flag) is more than the disk has free, so it may take the space that the log needs",
                 metadata: ["free": "\(free >> 20) MB"])
         }
         open(Limits(folder: folder, memory: memory, disk: disk ?? free / 2)) {

@@ -313,7 +313,8 @@ struct Diagnosis {
         let build: Cause = Cause(
             kind: .build, subject: survey.name(first.id),
             finding: hasRows
-                ? "\(name) was set aside, and shows its last rows until it has caught up." : "\(name) is being built.",
+                ? "\(name) was too slow, and shows its last rows until its backfill has caught up."
+                : "\(name) is being built.",
             helps: .nodes, advice: "dataprism.views shows its progress.")
         guard let (id, load) = loads.first, load.busy >= 0.4 * total else { return [build] }
         let cause: Cause = slow(id, load, of: total)
