@@ -157,7 +157,7 @@ struct Workers {
             for (name, first) in state.from where views[name] != nil { (views[name], from[name]) = (epoch, first) }
         case .adopt(_, _, let other):
             add(built.removeValue(forKey: other) ?? [:])
-        case .close(let other), .splice(_, let other): built[other] = nil
+        case .close(let other), .joinSlice(_, let other): built[other] = nil
         case .run(let plan):
             let position = positions[lane] ?? 0
             let end = max(position, plan.bounds[World.input]?.end ?? 0)

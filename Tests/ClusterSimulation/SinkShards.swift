@@ -199,7 +199,7 @@ struct SinkShards {
             let shards = lanes.removeValue(forKey: other)?.shards ?? [:]
             lanes[.main]?.shards.merge(shards) { $1 }
         case .remove(let ids, _, _): for id in ids { lanes[.main]?.shards[id] = nil }
-        case .close(let other), .splice(_, let other): lanes[other] = nil
+        case .close(let other), .joinSlice(_, let other): lanes[other] = nil
         }
         return nil
     }

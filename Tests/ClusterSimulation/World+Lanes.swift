@@ -82,7 +82,7 @@ extension World {
             let views = drive.views.removeValue(forKey: other) ?? []
             drive.views[.main, default: []].formUnion(views)
         case .remove(let ids, _, _): drive.views[.main]?.subtract(ids)
-        case .close(let other), .splice(_, let other): drive.views[other] = nil
+        case .close(let other), .joinSlice(_, let other): drive.views[other] = nil
         case .restore(let source): snapshot = sinks.saved[source.files.first?.first ?? ""] ?? [:]
         case .run(let plan):
             drive.views[lane]?.subtract((plan.setAside ?? []).flatMap(\.names))

@@ -548,7 +548,7 @@ import Testing
         bench.handle(.saved(bytes: 10))
         bench.holds = { if case .fix = $0 { true } else { false } }
         bench.append(5)
-        let begun = bench.driver.begunSnapshot
+        let begun = bench.driver.progress.begunSnapshot
         bench.handle(.wanted)
         bench.holds = { _ in false }
         bench.release { if case .fix = $0 { true } else { false } }
@@ -657,6 +657,6 @@ import Testing
         bench.open(
             EpochRecord(epoch: 1, frontier: frontier(0), controlVersion: 0, generation: 2, term: 5),
             snapshot: try SnapshotStart(manifest, content, bench.fold, owners: content.owners, clock: nil))
-        #expect(bench.isFinished(bench.fold.version) && bench.driver.pending.isEmpty)
+        #expect(bench.isFinished(bench.fold.version) && bench.driver.progress.pending.isEmpty)
     }
 }

@@ -146,7 +146,8 @@ package struct EpochLog: Sendable {
     package mutating func append(_ record: EpochRecord, isReadByAll: Bool) throws(CoordinationError)
         -> PartitionAppend
     {
-        let moved: [TopicPartition: Int64] = record.frontier.moved(since: last?.frontier ?? Frontier())
+        let moved: [TopicPartition: Int64] =
+            last.map { record.frontier.moved(since: $0.frontier) } ?? record.frontier.offsets
         // An earlier build would pass over a record that forgets offsets. It stops at one that it cannot read.
         let isEarlierForm: Bool = !isReadByAll && !moved.values.contains(0)
         let isWhole: Bool =

@@ -15,7 +15,7 @@ package struct EpochRecord: Hashable, Sendable, Codable {
     /// The number of the coordinator's writer in the log. A record with a lower term than an earlier one does not
     /// count.
     package var term: Term
-    /// Relations that are being built. After a restart they are built aside again, so that they do not hold up others.
+    /// Relations that are being built. After a restart they are backfilled again, so that they do not hold up others.
     /// nil if there are none.
     package var building: [RelationID]?
     /// The last tick below the frontier, because old ticks are deleted. nil without one, and from earlier releases.

@@ -33,9 +33,14 @@ package struct CommitNotice: Sendable, Codable, Hashable {
     /// The last epoch in which a view's rows are correct.
     package struct Stale: Sendable, Codable, Hashable {
         package var epoch: Epoch
-        /// As a token.
-        package var frontier: String
+        package var frontier: Frontier
         package var clock: Int64?
+
+        init(_ last: EpochDriver.Committed) {
+            epoch = last.epoch
+            frontier = last.frontier
+            clock = last.clock
+        }
     }
 
     package init(

@@ -45,9 +45,9 @@ internal import Synchronization
     /// Whether this node drives the epochs.
     var leads: Bool { part?.leads == true }
     var runsEpochs: Bool { leads && !isPaused }
-    var progress: EpochProgress { EpochProgress(driver) }
+    var progress: EpochProgress { driver.progress }
     /// That part of it which appends need.
-    var sourceReports: SourceReports { driver.reports }
+    var sourceReports: SourceReports { driver.lane.sources.reports }
     /// What other nodes are told of it.
     var notice: CommitNotice { driver.notice(control.state) }
     /// How long each step took until it had caught up.
@@ -65,15 +65,13 @@ internal import Synchronization
     func requestReplay(_ splice: Splice, version: Int64) { tell(.replay(splice, version: version)) }
 
     /// nil unless that replay was the last one of this generation, and has taken effect.
-    func report(ofReplay version: Int64) -> SpliceReport? {
-        driver.slices.last?.version == version ? driver.slices.last?.report : nil
-    }
+    func report(ofReplay version: Int64) -> SpliceReport? { progress.report(ofReplay: version) }
 
     /// Whether names are on their way to other versions.
-    var isSwitching: Bool { driver.switching.values.contains { $0.versions != nil } }
+    var isSwitching: Bool { progress.isSwitching }
 
     /// Whether dead letters were dismissed that queries may still see.
-    var hasDismissals: Bool { driver.hasDismissals(control.state) }
+    var hasDismissals: Bool { progress.hasDismissals(control.state) }
 
     /// A new table is about to read a topic that no other reads. These are the ends of its partitions.
     func found(topic: String, ends: [TopicPartition: Int64]) { tell(.found(topic: topic, ends: ends)) }
@@ -96,7 +94,8 @@ internal import Synchronization
         (self.part, isAtWork, isPaused) = (part, part != nil, part != nil && seat.pause != nil)
         // Changes that waited when the last generation ended belong to this one from its start.
         driver = EpochDriver(
-            generation: part?.generation ?? 0, settings: driver.settings, pending: runsEpochs ? driver.pending : [])
+            generation: part?.generation ?? 0, settings: driver.lane.settings,
+            pending: runsEpochs ? progress.pending : [])
     }
 
     /// The part's workers stop. Its rows stay.
@@ -160,11 +159,8 @@ internal import Synchronization
         }
         // Only the driver changes the graph. A later driver installs the graph of its time.
         if runsEpochs,
-            var activation = Activation(version: accepted.offset, record: record, before: before, after: control.state)
+            let activation = Activation(version: accepted.offset, record: record, before: before, after: control.state)
         {
-            if case .change(let change) = record {
-                activation.splice = change.operations.deployments.lazy.compactMap(\.splice).first
-            }
             tell(.accepted(activation))
         }
     }

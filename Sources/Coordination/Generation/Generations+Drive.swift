@@ -135,7 +135,7 @@ extension Generations {
         case .adopt(let nodes, let tables, let from):
             replays.release(from)
             try await group.perform(AdoptLane(lane: from, nodes: nodes, tables: tables))
-        case .splice(let splice, let from):
+        case .joinSlice(let splice, let from):
             replays.release(from)
             do throws(CoordinationError) {
                 let reports: [StepReport] = try await group.perform(SpliceLane(splice: splice, lane: from)).flatMap {

@@ -180,7 +180,7 @@ extension Reports {
         var places: [RelationID: [(AgeMemory.Place, ControlState.Topic)]] = [:]
         if let serving { for id in topics.keys { places[id] = lacking(id, serving.frontier) } }
         for (id, stale) in serving?.stale ?? [:] {
-            places[id] = lacking(id, Frontier(token: stale.frontier) ?? Frontier())
+            places[id] = lacking(id, stale.frontier)
         }
         // The oldest hold of a relation comes last.
         for hold in (serving?.holds ?? []).sorted(by: { $0.since.epoch > $1.since.epoch }) {

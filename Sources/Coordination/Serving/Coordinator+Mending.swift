@@ -12,7 +12,9 @@ extension Coordinator {
     }
 
     /// How far the partial replay of a view is. nil if there is none.
-    package func replayProgress(of view: RelationID) -> Progress? { served.buildProgress(EpochDriver.replay(of: view)) }
+    package func replayProgress(of view: RelationID) -> Progress? {
+        served.buildProgress(PartialReplays.progressName(of: view))
+    }
 
     /// Closes dead letters. Returns once they are no longer listed.
     ///

@@ -126,7 +126,7 @@ package struct ViewRead: Sendable {
         _ relations: [RelationID], for query: QueryPlan?, after: Frontier, before deadline: ContinuousClock.Instant
     ) async throws(CoordinationError) -> ViewRead? {
         while let serving = served.serving, let name = relations.first(where: { serving.stale[$0] != nil }),
-            let last = serving.stale[name], let frontier = Frontier(token: last.frontier)
+            let last = serving.stale[name]
         {
             let reason = state.suspension(of: name) ?? "\"\(catalog.name(of: name))\" is being built again"
             guard relations.allSatisfy({ serving.stale[$0] == last }) else {
@@ -137,7 +137,7 @@ package struct ViewRead: Sendable {
             let isLater: Bool = after[PlatformTopic.epochs] > last.epoch.rawValue
             var wanted: Frontier = isLater ? after.merging(serving.frontier) : after
             wanted[PlatformTopic.epochs] = 0
-            guard frontier.covers(wanted) else {
+            guard last.frontier.covers(wanted) else {
                 throw CoordinationError(.notReady, "there are no newer rows: \(reason)")
             }
             let split = query?.at(clock: last.clock).split { _ in true }
@@ -162,7 +162,7 @@ package struct ViewRead: Sendable {
                 throw CoordinationError(.notReady, "this node has lost touch with the control log")
             }
             return ViewRead(
-                epoch: last.epoch, frontier: frontier, clock: last.clock, rows: rows, query: split?.rest,
+                epoch: last.epoch, frontier: last.frontier, clock: last.clock, rows: rows, query: split?.rest,
                 failure: failure, stoppedTables: catalog.names(of: relations), fragments: split?.fragments ?? [:])
         }
         return nil

@@ -47,13 +47,13 @@ extension ControlState {
         guard orderedTopics.contains(where: { !$0.trimmed.isEmpty }) else { return nil }
         // A snapshot has the rows of an upsert table, but not its versions.
         for node in nodes { if case .records(let table) = node.kind, isCut(table) { return table } }
-        let tables = EpochDriver.Inputs(of: nodes, catalog).tables
+        let tables = GraphInputs(of: nodes, catalog).tables
         let keyed = cutUpsertTables(among: tables)
         if !keyed.isEmpty, snapshots(withRowsOf: keyed).isEmpty { return keyed.min() }
         return tables.sorted().first { id in
             guard isCut(id), let cut = self.catalog[id]?.lostRows else { return false }
             let older = nodes.filter { cut.wasSeen(by: $0.id) }
-            return EpochDriver.Inputs(of: older, catalog).tables.contains(id)
+            return GraphInputs(of: older, catalog).tables.contains(id)
         }
     }
 

@@ -77,7 +77,7 @@ extension ControlState {
         }
     }
 
-    /// Whether all members can follow a ``Course``.
+    /// Whether all members can follow a ``Resumption``.
     var resumesBuilds: Bool { cluster.lives.allSatisfy { $0.description.wire.highest >= WireVersions.resumedBuilds } }
 }
 

@@ -1,32 +1,37 @@
 internal import Actors
 internal import Cluster
+internal import Dataflow
 internal import Log
 
 /// Decides when a snapshot begins, and whether it is whole or adds to the ones before. It is pure and has no clock of
 /// its own.
 ///
 /// A snapshot begins with an epoch, so without input there is none. One follows the other.
+/// The state at the end of an epoch's step is written in the background. It counts once the epoch is committed and the
+/// control log has the manifest.
 struct SnapshotClock: Sendable {
+    /// The shortest time between two, in microseconds. nil to make none.
+    private let interval: Int64?
     /// The next epoch has one, because the relations have changed.
-    var isDue = false
+    private var isDue = false
     /// An operator waits for one.
-    var isWanted = false
+    private var isWanted = false
     /// A join or a drain waits for one.
-    var isBeforeMove = false
+    private var isBeforeMove = false
     /// One of the files was found damaged, so nothing more is added to them.
-    var isDamaged = false
+    private(set) var isDamaged = false
     /// The epoch whose state is being written. nil if none is.
     private(set) var epoch: Epoch?
     /// The epochs whose files the newest snapshot needs, its own first.
-    private(set) var files: [Epoch] = []
+    private var files: [Epoch] = []
     /// About what a whole snapshot would take, and what the files have beyond that.
     private var bytes = (whole: 0, more: 0)
     private var next = Instant(microseconds: 0)
     /// When one may begin because of a change.
     private var soon = Instant(microseconds: 0)
     private var failures: Int64 = 0
-    /// How many relations have come since the last one began.
-    private var added: Int = 0
+    /// How many relations had come when the last one began.
+    private var activations: Int = 0
 
     /// So many files of a worker at most. A start reads them all.
     private static let filesMax = 64
@@ -38,24 +43,47 @@ struct SnapshotClock: Sendable {
     /// After failures, the interval grows up to 2 to the power of this many times.
     private static let delayMost: Int64 = 5
 
-    /// A generation begins, and its workers have nothing written yet.
-    mutating func begin(now: Instant, interval: Int64) { next = now + interval }
-
     /// A snapshot visits all relations. So it is due only once one in so many is new.
     private static let relationsPerChange: Int = 200
 
-    /// New relations run. A start from an older snapshot would have to build them again.
-    mutating func add(relations new: Int, among all: Int) {
-        added += new
-        if added * Self.relationsPerChange >= all { isDue = true }
+    init(interval: Int64?) { self.interval = interval }
+
+    /// The workers have the state of the last recorded epoch, and have nothing written yet.
+    mutating func begin(isRestored: Bool, _ lane: inout MainLane, _ pass: inout Pass) {
+        guard let interval else { return }
+        next = pass.now + interval
+        isDue = !isRestored
+        // After a long replay, there is one even without input, so that the next start is short.
+        let (reached, restored) = (lane.catchUp.reached, lane.catchUp.restored)
+        let replayed: Int64 = reached.offsets.reduce(0) { $0 + $1.value - restored[$1.key] }
+        if replayed > lane.settings.limits.recordsMax { request(&lane, &pass) }
     }
 
-    /// What the step of an epoch does for a snapshot. nil for nothing.
-    mutating func order(_ epoch: Epoch, now: Instant, interval: Int64) -> SnapshotOrder? {
-        guard self.epoch == nil, isWanted || now >= next || isDue && now >= soon && failures == 0 else { return nil }
+    /// The next epoch has one, and begins even without input.
+    mutating func request(isBeforeMove: Bool = false, _ lane: inout MainLane, _ pass: inout Pass) {
+        isWanted = true
+        if isBeforeMove { self.isBeforeMove = true }
+        lane.force(&pass)
+    }
+
+    /// State has changed that no replay would bring back.
+    mutating func noteChange() { isDue = true }
+
+    mutating func noteDamage() { isDamaged = true }
+
+    /// What the step of the epoch that begins does for a snapshot. nil for nothing.
+    mutating func order(_ lane: MainLane, _ pass: Pass) -> SnapshotOrder? {
+        let (epoch, now) = (lane.clock.epoch, pass.now)
+        // A start from an older snapshot would have to build new relations again.
+        if (lane.activations.count - activations) * Self.relationsPerChange >= max(lane.activeSince.count, 1) {
+            isDue = true
+        }
+        guard let interval, self.epoch == nil, isWanted || now >= next || isDue && now >= soon && failures == 0,
+            pass.fold.readsSnapshots
+        else { return nil }
         self.epoch = epoch
         (isDue, isWanted) = (false, false)
-        added = 0
+        activations = lane.activations.count
         next = now + interval << min(failures, Self.delayMost)
         soon = now + Self.changeInterval
         // So that at most twice the state is written, and read by a start.
@@ -63,15 +91,38 @@ struct SnapshotClock: Sendable {
         isDamaged = false
         files.insert(epoch, at: 0)
         var order = SnapshotOrder(isWhole: files.count == 1)
+        order.packs = pass.fold.readsPackedSnapshots
+        order.derives = pass.fold.derivesViews
+        order.derivesTops = pass.fold.derivesTops
         guard isBeforeMove else { return order }
         (order.isBeforeMove, isBeforeMove) = (true, false)
         next = max(next, now + Self.moveTime)
         return order
     }
 
+    /// An epoch is committed. If the workers are putting out its state, it is written now.
+    ///
+    /// - Parameter unfit: relations whose state is of no use, although the main lane may have some under their names.
+    func save(_ lane: MainLane, _ pass: inout Pass, unfit: () -> Set<RelationID>) {
+        let (committed, fold) = (lane.committed, pass.fold)
+        guard epoch == committed.epoch else { return }
+        let unfit: Set<RelationID> = unfit()
+        let without: [Relation] = fold.catalog.ordered.filter { relation in
+            unfit.contains(relation.id) || !lane.isCommitted(relation.id)
+                || lane.sources.stoppedTables(under: relation.id, fold).contains(where: \.source.isLost)
+        }
+        let manifest = SnapshotManifest(
+            epoch: committed.epoch, frontier: committed.frontier.token, clock: committed.clock,
+            controlVersion: fold.version, without: without.map(\.sequence), files: files)
+        pass.effects.append(
+            .save(manifest, SnapshotContent(reports: lane.sources.reports.all, spread: lane.spread.sorted())))
+    }
+
     /// The snapshot is in the control log, with so many bytes. nil if it failed: then the next one is whole.
-    mutating func end(bytes written: Int?, grown: Int) {
+    mutating func saved(bytes written: Int?, grown: Int, _ lane: inout MainLane, _ pass: inout Pass) {
         epoch = nil
+        // Somebody has asked for a later one meanwhile.
+        if isWanted { lane.force(&pass) }
         guard let written else {
             failures += 1
             files = []

@@ -57,7 +57,7 @@ package struct SnapshotStart: Sendable {
         (self.manifest, self.frontier, self.spread) = (manifest, frontier, spread)
         reports = content.reports.filter { [relations] in relations.contains($0.table) }
         var cuts: [RelationID: [Epoch]] = [:]
-        for stop in EpochDriver.Stop.all(sinks) where stop.epoch <= manifest.epoch {
+        for stop in SinkStop.all(sinks) where stop.epoch <= manifest.epoch {
             for sink in stop.sinks { cuts[sink, default: []].append(stop.epoch) }
         }
         var source = SnapshotSource(

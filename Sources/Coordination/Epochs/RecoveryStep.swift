@@ -1,4 +1,4 @@
-package import Cluster
+internal import Cluster
 
 /// What happens until a new generation covers everything that the log held when it began.
 package struct RecoveryStep: Sendable, Hashable, Codable {
@@ -22,35 +22,21 @@ package struct RecoveryStep: Sendable, Hashable, Codable {
     package var microseconds: Int64
 }
 
-extension EpochDriver {
-    /// When each step began, and when the last one was over.
-    struct Recovery: Sendable {
-        var steps: [(step: RecoveryStep.Kind, began: Instant)] = []
-        var end: Instant?
+/// When each step of a generation's start began, and when the last one was over.
+struct RecoveryTimeline: Sendable {
+    private var begun: [(step: RecoveryStep.Kind, at: Instant)] = []
+    private var end: Instant?
+
+    /// `step` is nil once all are over.
+    mutating func note(_ step: RecoveryStep.Kind?, now: Instant) {
+        guard end == nil else { return }
+        guard let step else { return end = now }
+        if begun.last?.step != step { begun.append((step, now)) }
     }
 
-    mutating func noteRecovery(_ now: Instant) {
-        guard recovery.end == nil else { return }
-        let step: RecoveryStep.Kind
-        switch phase {
-        case .resting, .over: return
-        case .gathering, .opening: step = .gather
-        case .installing, .restoring, .measuring: step = .restore
-        case .replaying: step = .replay
-        case .looking, .fixing, .running, .changing:
-            if isCaughtUp {
-                recovery.end = now
-                return
-            }
-            step = interrupted == nil ? .catchUp : .replay
-        }
-        if recovery.steps.last?.step != step { recovery.steps.append((step, now)) }
-    }
-
-    /// The steps of this generation so far.
-    package func recoverySteps(now: Instant) -> [RecoveryStep] {
-        let ends = recovery.steps.dropFirst().map(\.began) + [recovery.end ?? now]
-        return zip(recovery.steps, ends).map { RecoveryStep(step: $0.step, microseconds: $1 - $0.began) }
+    func steps(now: Instant) -> [RecoveryStep] {
+        let ends: [Instant] = begun.dropFirst().map(\.at) + [end ?? now]
+        return zip(begun, ends).map { RecoveryStep(step: $0.step, microseconds: $1 - $0.at) }
     }
 }
 

@@ -15,37 +15,83 @@ package struct StoppedSource: Sendable, Hashable {
     }
 }
 
-/// Sources that have stopped. This affects only the relations that read them.
+/// The topics that the main lane reads. One that stops affects only the relations that read it.
 ///
 /// A file that was changed cannot give its records again. While the node runs, the topic's end stays at the frontier.
 /// Views over it keep their rows, go on with their other sources and report that they are stale. But records below the
 /// frontier may be missing: after a restart, or if the file changes after an epoch's end was chosen and before it is
 /// read. Then no rows would be correct, so reads of everything that depends on them are refused with the reason.
-extension EpochDriver {
+struct LaneSources: Sendable {
+    /// The frontier names of topics with feeds, and of those that have stopped.
+    private(set) var read: Set<String> = []
+    private(set) var stopped: [String: StoppedSource] = [:]
+    var reports = SourceReports()
+    /// The ends at the last look.
+    var ends: [TopicPartition: Int64] = [:]
+    /// The topics whose feeds have changed, so that the next plan names all their partitions. nil for all.
+    var touched: Set<String>?
+    /// Whether the frontier may have topics that nothing reads any more.
+    var mayHaveUnread: Bool = true
+    /// By topic, the ends of the records that new tables find in it.
+    private var found: [String: [TopicPartition: Int64]] = [:]
+
+    mutating func open(_ topics: [String]) {
+        read.formUnion(topics)
+        touched?.formUnion(topics)
+    }
+
+    /// Tables were dropped. Returns the topics that have none left.
+    mutating func closeUnread(_ fold: ControlState) -> Set<String> {
+        let gone: Set<String> = read.filter { fold.topic(inFrontiers: $0) == nil }
+        for name in gone { stopped[name] = nil }
+        read.subtract(gone)
+        mayHaveUnread = true
+        return gone
+    }
+
+    mutating func find(_ topic: String, ends: [TopicPartition: Int64]) {
+        found[topic] = ends.values.contains { $0 > 0 } ? ends : nil
+    }
+
+    /// The ends that were found in topics which have a table now, and no feeds yet.
+    mutating func takeFound(_ fold: ControlState) -> [[TopicPartition: Int64]] {
+        let due: [String: [TopicPartition: Int64]] = found.filter { fold.topics[$0.key] != nil }
+        for name in due.keys { found[name] = nil }
+        return due.filter { !read.contains($0.key) }.map(\.value)
+    }
+
     /// The topic is not read beyond this point. The first reason stays.
-    mutating func stop(_ topic: String, _ source: StoppedSource, _ turn: inout Turn) {
-        if let known = stoppedSources[topic], known.isLost || !source.isLost { return }
+    mutating func stop(_ topic: String, _ source: StoppedSource, _ pass: inout Pass) {
+        if let known = stopped[topic], known.isLost || !source.isLost { return }
         var source = source
-        source.message = stoppedSources[topic]?.message ?? source.message
-        stoppedSources[topic] = source
-        turn.effects.append(.sourceStopped(topic: topic, source))
+        source.message = stopped[topic]?.message ?? source.message
+        stopped[topic] = source
+        pass.effects.append(.sourceStopped(topic: topic, source))
     }
 
     /// Takes over the main lane's failures. If a step was shorter than planned, the topic's readers lose their rows.
-    mutating func take(_ stepReports: [StepReport], _ turn: inout Turn) {
+    mutating func take(_ stepReports: [StepReport], _ pass: inout Pass) {
         for report in stepReports {
             for (partition, failure) in report.failures.sorted(by: { $0.key < $1.key }) {
-                stop(partition.topic, StoppedSource(message: failure.message, isLost: failure.isShort), &turn)
+                stop(partition.topic, StoppedSource(message: failure.message, isLost: failure.isShort), &pass)
             }
         }
         reports.take(stepReports)
+    }
+
+    /// The stopped virtual tables that a relation reads, directly or indirectly, with the reason.
+    func stoppedTables(under id: RelationID, _ fold: ControlState) -> [(table: RelationID, source: StoppedSource)] {
+        guard !stopped.isEmpty else { return [] }
+        return fold.tables(under: id).compactMap { schema in
+            fold.topics[schema.topic].flatMap { stopped[$0.frontierName] }.map { (schema.id, $0) }
+        }
     }
 
     /// The partitions that epochs read, up to `frontier`, without those of stopped topics.
     func bounds(_ frontier: Frontier, _ fold: ControlState) -> [TopicPartition: SourceBound] {
         var bounds: [TopicPartition: SourceBound] = [:]
         for topic in fold.orderedTopics
-        where readTopics.contains(topic.frontierName) && stoppedSources[topic.frontierName] == nil {
+        where read.contains(topic.frontierName) && stopped[topic.frontierName] == nil {
             for partition in topic.partitions where frontier[partition] > 0 {
                 bounds[partition] = SourceBound(end: frontier[partition], readAheadEnd: ends[partition] ?? 0)
             }
@@ -59,78 +105,10 @@ extension EpochDriver {
     ) -> [TopicPartition: SourceBound] {
         var bounds: [TopicPartition: SourceBound] = [:]
         for partition in Array(moved) + whole.flatMap({ fold.topic(inFrontiers: $0)?.partitions ?? [] })
-        where readTopics.contains(partition.topic) && stoppedSources[partition.topic] == nil {
+        where read.contains(partition.topic) && stopped[partition.topic] == nil {
             bounds[partition] = SourceBound(end: frontier[partition], readAheadEnd: ends[partition] ?? 0)
         }
         return bounds
-    }
-
-    /// The source nodes of the tables that read these partitions.
-    func sources(of moved: some Sequence<TopicPartition>, _ fold: ControlState) -> Set<OperatorID> {
-        Set(Set(moved.map(\.topic)).flatMap { fold.topic(inFrontiers: $0)?.tables.map(\.node) ?? [] })
-    }
-}
-
-/// Which sources have stopped, and which relations could not be built.
-protocol SourceFaults {
-    /// By frontier name.
-    var stoppedSources: [String: StoppedSource] { get }
-    /// The reason, by relation.
-    var failedBuilds: [RelationID: String] { get }
-}
-
-extension EpochDriver: SourceFaults {}
-
-extension SourceFaults {
-    /// The stopped virtual tables that a relation reads, directly or indirectly, with the reason.
-    func stoppedTables(under id: RelationID, _ fold: ControlState) -> [(table: RelationID, source: StoppedSource)] {
-        guard !stoppedSources.isEmpty else { return [] }
-        return fold.tables(under: id).compactMap { schema in
-            fold.topics[schema.topic].flatMap { stoppedSources[$0.frontierName] }.map { (schema.id, $0) }
-        }
-    }
-
-    /// Why a relation cannot answer. nil if it can.
-    func lostReason(_ id: RelationID, _ fold: ControlState) -> String? {
-        if let message = failedBuilds[id] { return message }
-        guard let lost = stoppedTables(under: id, fold).first(where: { $0.source.isLost }) else { return nil }
-        return "its source \"\(fold.catalog.name(of: lost.table))\" has stopped: \(lost.source.message)"
-    }
-
-    /// Refuses a relation that cannot answer.
-    func checkNotLost(_ id: RelationID, _ fold: ControlState) throws(CoordinationError) {
-        guard let reason = lostReason(id, fold) else { return }
-        throw CoordinationError(.sourceFailed, "\"\(fold.catalog.name(of: id))\" cannot be queried: \(reason)")
-    }
-
-    /// Refuses new relations that would read sources that cannot be read again.
-    func checkReadable(_ deployments: [Deployment], _ fold: ControlState) throws(CoordinationError) {
-        if let table = fold.cutTable(neededBy: deployments.flatMap(\.graph.nodes), fold.catalog) {
-            throw CoordinationError(.refused, fold.cutReason(table))
-        }
-        for deployment in deployments {
-            if case .table(let schema) = deployment.relation.kind, let topic = fold.topics[schema.topic],
-                let source = stoppedSources[topic.frontierName]
-            {
-                throw CoordinationError(
-                    .sourceFailed, "topic \"\(schema.topic)\" cannot be read again: \(source.message)")
-            }
-            for id in deployment.relation.dependencies {
-                if let reason = lostReason(id, fold) {
-                    throw CoordinationError(
-                        .sourceFailed, "\"\(fold.catalog.name(of: id))\" cannot be read: \(reason)")
-                }
-                guard let relation = fold.catalog[id] else { continue }
-                // A stale view's rows are correct as far as they go. A table would have to be read again from its
-                // start.
-                if case .materializedView = relation.kind { continue }
-                if let stopped = stoppedTables(under: id, fold).first {
-                    throw CoordinationError(
-                        .sourceFailed,
-                        "\"\(fold.catalog.name(of: stopped.table))\" cannot be read again: \(stopped.source.message)")
-                }
-            }
-        }
     }
 }
 
@@ -192,5 +170,35 @@ package struct SourceReports: Sendable {
         else { return nil }
         let times: [Int64] = own.values.compactMap(\.highestEventTime)
         return times.count == topic.partitionCount ? times.min() : nil
+    }
+}
+
+extension LaneSetup.Source {
+    /// A source for `tables` of a topic. It keeps dead letters for those in `keeping`, or for all.
+    init(_ topic: ControlState.Topic, tables: [ControlState.Topic.Table], keeping: Set<RelationID>? = nil) {
+        self.init(
+            topic: topic.plan, name: topic.frontierName, partitionCount: topic.partitionCount,
+            tables: tables.map { table in
+                var read = LaneSetup.Table(
+                    schema: table.schema, node: table.node, start: topic.start(of: table),
+                    keepsDeadLetters: keeping?.contains(table.schema.id) ?? true)
+                read.known = topic.known(of: table)
+                return read
+            })
+    }
+
+    /// Goes on behind what was read before. Tables of which nothing is known were not read.
+    mutating func start(behind reports: SourceReports) {
+        tables = tables.compactMap { table in
+            var table = table
+            var known: [Int: SourceReport] = [:]
+            for partition in 0..<partitionCount {
+                guard let report = reports[table.schema.id, TopicPartition(name, partition)] else { continue }
+                known[partition] = report
+                table.start[partition] = max(report.position, table.start[partition] ?? 0)
+            }
+            table.known = known
+            return known.isEmpty ? nil : table
+        }
     }
 }

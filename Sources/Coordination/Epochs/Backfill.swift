@@ -1,0 +1,179 @@
+internal import Actors
+internal import Cluster
+internal import Dataflow
+internal import Log
+
+/// A ``Replay`` in a lane of its own, while the main lane goes on. The replay has the start and the slice. This adds the
+/// end, and what happens with the result.
+struct Backfill: Sendable {
+    enum End: Sendable {
+        /// The main lane's frontier, between two epochs.
+        case head
+        /// The last stop. One more step then takes the rows of these views back from a sink.
+        case lastStop(takingBack: [StepPlan.Seed])
+    }
+
+    /// What the ``Pipeline`` does with the result.
+    enum Use: Sendable {
+        /// The main lane takes over the relations' operators, and these tables.
+        case adopt(tables: Set<RelationID>)
+        /// The slice replaces that of these views in the main lane.
+        case replaceSlice(of: [RelationID])
+        /// The sink's next backfill goes on with its changes. So many ends of its last batch are behind it then.
+        case passOn(pointsPassed: Int)
+    }
+
+    /// Why it ends early. A later case overrules an earlier one.
+    enum Abort: Sendable {
+        case failed(CoordinationError)
+        /// Some of its relations are suspended, or what it reads is gone or is backfilled itself.
+        case outdated
+        case cancelled
+    }
+
+    /// For one that begins with state: the main lane's operators give it their rows, and then each epoch's changes.
+    struct Taps: Sendable {
+        /// The shared operators cannot run again. So the new views get all row errors of their donors.
+        var copiesErrors: Bool
+        /// Rows of the taps may be older than the watermarks of the tables that it reads.
+        var holdsWatermarks: Bool
+    }
+
+    /// The change that waits for it, and the relations that it brings, with their own operators.
+    let version: Int64
+    let ids: Set<RelationID>
+    let nodes: Set<OperatorID>
+    /// Operators of the main lane that it counts on.
+    let shared: Set<OperatorID>
+    /// Views whose rows are fed in after it is adopted.
+    let seeds: [RelationID: GraphInputs.Seed]
+    let use: Use
+    private var replay: Replay
+    private let end: End
+    /// Those that it has still to reach.
+    private var stops: [SinkStop]
+    private let taps: Taps?
+    /// The last epoch whose changes the taps have given.
+    private var tapped: Epoch?
+    /// Whether it has run a step after which nothing more can come.
+    private var hasClosed: Bool = false
+    /// When its progress was last told.
+    private var told: Instant?
+    private(set) var aborted: Abort?
+    /// Whether its donors have row errors, of which nothing says whether they are those of shared operators.
+    private(set) var hasMetErrors: Bool = false
+    /// Its lane has stopped working by itself, and waits for the end of an epoch.
+    private(set) var isEnding: Bool = false
+
+    /// How long the main lane may wait for the last steps, in microseconds.
+    private static let closingLimit: Int64 = 100_000
+
+    init(
+        _ replay: Replay, stops: [SinkStop] = [], until end: End = .head, taps: Taps? = nil, then use: Use,
+        version: Int64, ids: Set<RelationID> = [], nodes: Set<OperatorID> = [], shared: Set<OperatorID>,
+        seeds: [RelationID: GraphInputs.Seed] = [:]
+    ) {
+        self.replay = replay
+        self.stops = stops
+        self.end = end
+        self.taps = taps
+        self.use = use
+        self.version = version
+        self.ids = ids
+        self.nodes = nodes
+        self.shared = shared
+        self.seeds = seeds
+    }
+
+    var lane: LaneID { replay.lane }
+    var setup: LaneSetup { replay.setup }
+    var reports: SourceReports { replay.reports }
+    /// The frontier names of the topics that it reads.
+    var topics: [String] { setup.sources.map(\.name) }
+    /// Whether it computes the views that it reads itself.
+    var hasCopies: Bool { setup.copies != nil }
+
+    /// The names under which its progress is told.
+    var progressNames: [RelationID] {
+        if case .replaceSlice(let views) = use { views.map(PartialReplays.progressName) } else { Array(ids) }
+    }
+
+    func progress(to frontier: Frontier) -> Progress { replay.cursor.progress(to: frontier) }
+
+    /// True twice a second.
+    mutating func isProgressDue(now: Instant) -> Bool {
+        let isDue: Bool = told.map { now - $0 >= 500_000 } == true
+        if isDue || told == nil { told = now }
+        return isDue
+    }
+
+    mutating func abort(_ reason: Abort) {
+        switch (aborted, reason) {
+        case (.cancelled?, _), (.outdated?, .failed), (.failed?, .failed): break
+        default: aborted = reason
+        }
+    }
+
+    mutating func nextStep(
+        _ head: EpochDriver.Committed, recordsMax: Int64, isClosing: Bool, now: Instant
+    ) -> StepPlan {
+        let stop: SinkStop? = stops.first
+        var takenBack: [StepPlan.Seed]?
+        if stop == nil, case .lastStop(let seeds) = end { takenBack = seeds }
+        let target: Frontier = takenBack == nil ? stop?.frontier ?? head.frontier : Frontier(replay.cursor.position)
+        var plan: StepPlan = replay.nextStep(
+            until: target, clock: takenBack == nil ? stop.map(\.clock) ?? head.clock : nil, readAhead: head.frontier,
+            most: recordsMax, now: now)
+        // State that rows will still need must not expire before they are fed in.
+        if !seeds.isEmpty || taps?.holdsWatermarks == true {
+            plan.watermarks = [:]
+            plan.awaitsSeeds = true
+        }
+        if let taps {
+            tapped = head.epoch
+            plan.tappedUpTo = head.epoch
+            if taps.copiesErrors, isClosing, !hasClosed { plan.copiesErrors = true }
+        }
+        if let stop, replay.cursor.lag(to: target) == 0 {
+            plan.cuts = stop.cuts
+            stops.removeFirst()
+        } else if let takenBack {
+            plan.seeds = takenBack
+            plan.departs = true
+        }
+        hasClosed = hasClosed || isClosing || takenBack != nil
+        return plan
+    }
+
+    mutating func finishStep(_ reports: [StepReport]) {
+        do throws(CoordinationError) { try replay.finishStep(reports) } catch { return abort(.failed(error)) }
+        guard taps?.copiesErrors == false, reports.contains(where: { $0.donorsErr == true }) else { return }
+        hasMetErrors = true
+        abort(.outdated)
+    }
+
+    /// Stops the steps if it can finish quickly, or never. Returns whether it has.
+    mutating func endIfNear(_ head: EpochDriver.Committed, recordsMax: Int64, now: Instant) -> Bool {
+        isEnding = aborted != nil || isNear(head, recordsMax: recordsMax, now: now)
+        return isEnding
+    }
+
+    /// The main lane stands still during the last steps, and the previous step shows how long they will take.
+    private func isNear(_ head: EpochDriver.Committed, recordsMax: Int64, now: Instant) -> Bool {
+        if case .lastStop = end { return hasClosed }
+        guard stops.isEmpty, replay.step > 0 else { return false }
+        let lag: Int64 = replay.cursor.lag(to: head.frontier)
+        // The changes that its taps have got meanwhile may take as long.
+        guard lag > 0 else {
+            return taps == nil || tapped == head.epoch || now - replay.cursor.began <= Self.closingLimit
+        }
+        return lag <= recordsMax && replay.cursor.timeLeft(to: head.frontier, now: now) <= Double(Self.closingLimit)
+    }
+
+    /// Whether it needs another step before its result can be used.
+    func isBehind(_ head: EpochDriver.Committed) -> Bool {
+        guard aborted == nil, case .head = end else { return false }
+        return replay.cursor.lag(to: head.frontier) > 0 || hasCopies && replay.clock != head.clock
+            || taps != nil && !hasClosed
+    }
+}

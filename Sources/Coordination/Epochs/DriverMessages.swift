@@ -1,0 +1,222 @@
+package import Actors
+package import Cluster
+package import Dataflow
+package import Log
+
+/// What the driver and its shell tell each other.
+extension EpochDriver {
+    package enum Event: Sendable {
+        /// This node drives the generation, together with these others.
+        case begin(with: [NodeID])
+        /// A node takes part.
+        case began(NodeID)
+        /// A node does not take part yet, or cannot be reached.
+        case unreached(NodeID, CoordinationError)
+        /// This node is now the only writer of the epochs' topic, and the control state has all earlier decisions.
+        case opened(Opening)
+        case looked(Look)
+        /// The frontier of the new epoch, moved so that it cuts no atomic append. `clock` is the last tick below it.
+        case fixed(Frontier, clock: Int64?)
+        /// The running epoch's record is durable.
+        case recorded
+        /// All workers have carried out the lane's last command.
+        case done(LaneID, [StepReport])
+        /// The control log says which views are suspended.
+        case suspended(LaneID)
+        /// The lane's last command failed. For the main lane, this also covers any other effect that failed.
+        case failed(LaneID, CoordinationError)
+        /// The fold has accepted a change of the catalog.
+        case accepted(Activation)
+        /// A table is about to be created on a topic that no other reads. These are the ends of its partitions.
+        case found(topic: String, ends: [TopicPartition: Int64])
+        /// A file topic can no longer be read.
+        case stopped(topic: String, StoppedSource)
+        /// The snapshot that was to be written is in the control log, with so many bytes. nil if that failed.
+        /// `grown` of them replace nothing that was written before.
+        case saved(bytes: Int?, grown: Int = 0)
+        /// An operator wants a snapshot now.
+        case wanted
+        /// An operator wants a slice of some views built again. It ends like a change of this version.
+        case replay(Splice, version: Int64)
+        /// A join or a drain waits for a snapshot.
+        case moving
+        /// A file that the newest snapshot needs is damaged.
+        case damaged
+        /// This node is now the only writer of a sink's log, which has this last batch.
+        case sinkOpened(Int64, Result<SinkRecord?, CoordinationError>)
+        case sinkEnded(Int64, SinkRoster.Ending)
+    }
+
+    package enum Effect: Sendable, Equatable {
+        // An event answers each of these.
+
+        /// After this many microseconds, ask the node whether it takes part. Answer: `began` or `unreached`.
+        case begin(NodeID, after: Int64)
+        /// Connect the workers, become the writer of the epochs' topic and read the control log to its end. Answer:
+        /// `opened`.
+        case open
+        /// Find the ends of everything that is read. Answer: `looked`.
+        case look(Wait)
+        /// Move the frontier so that it cuts no atomic append. The limited partitions have more input than the epoch
+        /// takes. Answer: `fixed`.
+        case fix(Frontier, limited: Set<TopicPartition>)
+        /// Append to the epochs' topic. Answer: `recorded`.
+        case record(EpochRecord)
+        /// Append to the control log and read it back. It is also fine if the views are gone. Answer: `suspended` with
+        /// the same lane.
+        case suspend(ControlRecord.Suspend, LaneID)
+        /// Make all workers do this. Answer: `done` with the same lane.
+        case command(Command, LaneID)
+        /// The epoch is committed whose state the workers are putting out. Have them write it, and append the manifest to
+        /// the control log. Epochs go on meanwhile. Answer: `saved`.
+        case save(SnapshotManifest, SnapshotContent)
+        /// Become the only writer of the sink's log. Answer: `sinkOpened`.
+        case openSink(SinkDefinition)
+        /// Write the changes of a sink that the main lane has since an epoch, with the log that was opened last. If it
+        /// `nets`, all nodes can read the record of a netted batch. Answer: `sinkEnded`.
+        case runSink(SinkDefinition, since: Epoch, nets: Bool)
+
+        // These have no answer.
+
+        /// An epoch was committed. The one before covered `after`. `isLive` is false for epochs that the log held when
+        /// the generation began.
+        case committed(after: Frontier, isLive: Bool)
+        /// The generation covers everything that the log held when it began.
+        case caughtUp
+        /// Tell this node's queries and the other nodes what is committed, or how far the replay has got.
+        case publish(CommitNotice)
+        /// The change of this version has taken effect. With an error, it never will.
+        case finish(version: Int64, CoordinationError?)
+        /// End the wait of a ``look(_:)``, because there is something to do between two epochs.
+        case hurry
+        /// Make `runSink` end.
+        case stopSink(Int64)
+        case sourceStopped(topic: String, StoppedSource)
+        case buildFailed([RelationID], CoordinationError)
+        /// Views that held up the others are built again beside them, after so many microseconds.
+        case heldUp(by: [RelationID], pause: Int64)
+        /// Gossip considers the node alive, but it does not answer.
+        case unreported(NodeID)
+        /// The generation cannot continue. No effects follow.
+        case end(CoordinationError)
+    }
+
+    /// What all workers do between two steps, or as a step.
+    package enum Command: Sendable, Equatable {
+        /// Install into the command's lane. Create the lane first if `isNew`.
+        case install(LaneSetup, isNew: Bool)
+        /// Give the main lane what former workers kept, before its first step.
+        case restore(SnapshotSource)
+        case run(StepPlan)
+        /// The main lane takes over what another lane has built, and that lane ends.
+        case adopt(Set<OperatorID>, tables: Set<RelationID>, from: LaneID)
+        /// The main lane joins a slice with the rest. If another lane has built it, that one ends.
+        case joinSlice(Splice, from: LaneID)
+        /// Remove relations, and close these topics.
+        case remove(Set<RelationID>, nodes: Set<OperatorID>, topics: Set<String>)
+        /// Give up the lane.
+        case close(LaneID)
+    }
+
+    /// How long a look waits first.
+    package enum Wait: Sendable, Equatable {
+        case none
+        /// Until the log or the graph may have changed.
+        case news
+        /// Until the log or the graph may have changed, but no longer than this.
+        case until(Instant)
+
+        /// The same, but until `end` at the latest.
+        func ending(at end: Instant?) -> Wait {
+            guard let end else { return self }
+            return switch self {
+            case .none: .none
+            case .news: .until(end)
+            case .until(let time): .until(min(time, end))
+            }
+        }
+    }
+
+    /// What this node found when it became the writer of the epochs' topic.
+    package struct Opening: Sendable {
+        /// The number of its writer.
+        package var term: Term
+        /// The newest valid epoch. nil before the first.
+        package var last: EpochRecord?
+        package var beforeLast: EpochRecord?
+        /// The last tick below that epoch's frontier.
+        package var clock: Int64?
+        /// For each sink, the last batch that it wrote.
+        package var sinks: [RelationID: SinkRecord]
+        /// Why that cannot be read, by ``SinkDefinition/id``. These sinks stay stopped.
+        package var unreadableSinks: [Int64: String] = [:]
+        /// What the generation begins with. nil to replay everything.
+        package var snapshot: SnapshotStart?
+
+        package init(
+            term: Term, last: EpochRecord?, clock: Int64?, sinks: [RelationID: SinkRecord] = [:],
+            snapshot: SnapshotStart? = nil
+        ) {
+            self.snapshot = snapshot
+            self.sinks = sinks
+            self.term = term
+            self.last = last
+            self.clock = clock
+        }
+    }
+
+    /// What is there to read.
+    package struct Look: Sendable {
+        /// The ends, as one consistent cut. After a generation's first look, partitions without input may be missing.
+        package var ends: [TopicPartition: Int64]
+        /// Partitions that grow by the clock alone.
+        package var paced: Set<TopicPartition>
+        /// The oldest epoch that a query is reading now.
+        package var pinned: Epoch?
+
+        package init(ends: [TopicPartition: Int64], paced: Set<TopicPartition> = [], pinned: Epoch? = nil) {
+            self.ends = ends
+            self.paced = paced
+            self.pinned = pinned
+        }
+    }
+
+    /// Times are in microseconds.
+    package struct Settings: Sendable {
+        package var limits: EpochClock.Limits
+        /// How long to wait for a node of the generation that gossip considers alive.
+        package var beginLimit: Int64 = 15_000_000
+        /// How long other nodes can read an epoch's rows after the next epoch. 0 for a single node.
+        package var keptTime: Int64 = 10_000_000
+        /// How long one view may work on an epoch on a worker at most. Then the epoch is committed without it, and it is built again beside
+        /// the others.
+        package var viewTime: Int64 = 10_000_000
+        /// The shortest time between two snapshots. nil to make none.
+        package var snapshotInterval: Int64?
+
+        package init(limits: EpochClock.Limits) {
+            self.limits = limits
+        }
+    }
+
+    /// A committed epoch.
+    package struct Committed: Sendable, Equatable {
+        package var epoch: Epoch
+        package var frontier: Frontier
+        /// The last tick below the frontier, in microseconds since 1970; nil before the first.
+        package var clock: Int64?
+
+        package init(epoch: Epoch = 0, frontier: Frontier = Frontier(), clock: Int64? = nil) {
+            self.epoch = epoch
+            self.frontier = frontier
+            self.clock = clock
+        }
+    }
+}
+
+/// The inputs of one event's handling, and its effects.
+struct Pass {
+    let fold: ControlState
+    let now: Instant
+    var effects: [EpochDriver.Effect] = []
+}

@@ -1,0 +1,140 @@
+internal import Actors
+internal import Cluster
+internal import Dataflow
+internal import Log
+
+/// The main lane's replay up to the last recorded epoch. It merges recorded epochs into steps of limited size, and labels
+/// their rows with numbers below all epochs. It ends exactly at the last epoch's frontier, and at each stop before.
+///
+/// After a snapshot, rows get the number of the next stop or of the last epoch: they are newer than the snapshot's, and
+/// no query asks for an epoch between.
+struct Recovery: Sendable {
+    /// The newest valid epoch. nil before the first.
+    let last: EpochRecord?
+    /// nil to replay everything.
+    let snapshot: SnapshotStart?
+    let stops: [SinkStop]
+    private var stopsPassed: Int = 0
+    private var cursor = ReplayCursor(from: [:])
+    /// Of a partition in one step.
+    private var recordsMax: Int64 = 0
+    private var label: Epoch = ViewShard.replayEpoch
+    private var isLastStep: Bool = false
+
+    init(last: EpochRecord? = nil, snapshot: SnapshotStart? = nil, stops: [SinkStop] = []) {
+        self.last = last
+        self.snapshot = snapshot
+        self.stops = stops
+    }
+
+    /// Returns false if nothing is left to replay.
+    mutating func begin(_ lane: MainLane, needsStep: Bool, _ fold: ControlState) -> Bool {
+        guard let last, snapshot?.manifest.epoch != last.epoch || needsStep else { return false }
+        let partitions = lane.sources.bounds(last.frontier, fold).keys
+        cursor = ReplayCursor(from: Dictionary(partitions.map { ($0, lane.catchUp.restored[$0]) }) { $1 })
+        // At least a hundred steps, so that progress is visible, but none too small to be worth a step.
+        recordsMax = min(lane.settings.limits.recordsMax, max(cursor.lag(to: last.frontier) / 100, 65_536))
+        return true
+    }
+
+    /// Returns the step's plan, and how many records it reads.
+    mutating func nextStep(_ lane: inout MainLane, _ pass: Pass) -> (StepPlan, records: Int64) {
+        guard let last else { preconditionFailure("no epoch is recorded") }
+        let stop: SinkStop? = stops.dropFirst(stopsPassed).first
+        var target: Frontier = last.frontier
+        if let stop {
+            for partition in cursor.position.keys {
+                target[partition] = min(target[partition], stop.frontier[partition])
+            }
+        }
+        let before: [TopicPartition: Int64] = cursor.position
+        let bounds: [TopicPartition: SourceBound] = cursor.advance(
+            until: target, readAhead: last.frontier.merging(Frontier(lane.sources.ends)), most: recordsMax,
+            now: pass.now)
+        let isWhole: Bool = cursor.lag(to: target) == 0
+        isLastStep = isWhole && stop == nil
+        label = snapshot == nil ? label + 1 : stop?.epoch ?? last.epoch
+        var plan: StepPlan = lane.nextStep(
+            epoch: isLastStep ? last.epoch : label, bounds: bounds,
+            watermarks: lane.sources.reports.watermarks(pass.fold),
+            clock: isLastStep ? lane.time : nil, forgetBefore: label)
+        if let stop, isWhole {
+            plan.clock = stop.isAhead(of: lane.time) ? nil : stop.clock
+            plan.cuts = stop.cuts
+            stopsPassed += 1
+        }
+        return (plan, before.reduce(0) { $0 + (bounds[$1.key]?.end ?? $1.value) - $1.value })
+    }
+
+    /// Returns whether it was the last one.
+    mutating func finishStep(_ lane: inout MainLane) -> Bool {
+        cursor.finishStep()
+        lane.catchUp.reached.apply(cursor.position)
+        for (topic, source) in lane.sources.stopped where source.isLost { cursor.stopReading(topic) }
+        return isLastStep
+    }
+}
+
+/// How much a generation covers of what the log held when it began.
+struct CatchUp: Sendable {
+    var ends: [TopicPartition: Int64] = [:]
+    /// What the snapshot covers that it began with, and how far it has read.
+    var restored = Frontier()
+    var reached = Frontier()
+    /// Set once it covers everything.
+    private var final: Progress?
+
+    var isDone: Bool { final != nil }
+
+    var byPartition: [TopicPartition: Progress] {
+        Dictionary(uniqueKeysWithValues: ends.map { ($0, Progress(done: min($1, reached[$0]), total: $1)) })
+    }
+
+    var total: Progress {
+        final ?? Progress(done: ends.reduce(0) { $0 + min($1.value, reached[$1.key]) }, total: ends.values.reduce(0, +))
+    }
+
+    mutating func check(_ committed: Frontier, _ pass: inout Pass) {
+        guard !isDone, ends.allSatisfy({ committed[$0.key] >= $0.value }) else { return }
+        final = total
+        pass.effects.append(.caughtUp)
+    }
+}
+
+/// An epoch at which a replay cuts the changes for sinks, because the last batch of each began or ended there. So
+/// everything after that is new to the sink.
+struct SinkStop: Sendable {
+    var epoch: Epoch
+    var frontier: Frontier
+    /// The last tick below the frontier.
+    var clock: Int64?
+    var sinks: [RelationID]
+
+    /// See ``StepPlan/cuts``.
+    var cuts: [RelationID: Epoch] { Dictionary(sinks.map { ($0, epoch) }) { $1 } }
+
+    /// Whether its clock was ahead, and has gone back since. No operator can follow it back.
+    func isAhead(of time: Int64?) -> Bool { clock ?? .min > time ?? .max }
+
+    /// The stops in order of their epochs. Each has the offsets of the topics that its sinks read, and maybe others.
+    ///
+    /// - Parameter fold: leaves out the offsets that cannot be of its topics.
+    static func all(_ sinks: [RelationID: SinkRecord], in fold: ControlState? = nil) -> [SinkStop] {
+        var stops: [Epoch: SinkStop] = [:]
+        for (id, record) in sinks.sorted(by: { $0.key < $1.key }) {
+            for point in [record.from, record.to] {
+                guard let point, var frontier = Frontier(token: point.frontier) else { continue }
+                if let fold, let sink: Relation = fold.catalog[id] {
+                    frontier = fold.part(of: frontier, since: sink.sequence >> 16)
+                }
+                var stop: SinkStop =
+                    stops[point.epoch]
+                    ?? SinkStop(epoch: point.epoch, frontier: frontier, clock: point.clock, sinks: [])
+                stop.frontier = stop.frontier.merging(frontier)
+                stop.sinks.append(id)
+                stops[point.epoch] = stop
+            }
+        }
+        return stops.values.sorted { $0.epoch < $1.epoch }
+    }
+}

@@ -1,0 +1,97 @@
+internal import Actors
+internal import Cluster
+internal import Dataflow
+internal import Log
+
+/// The changes that have not reached the main lane, and what has gone wrong with earlier ones.
+struct ChangeQueue: Sendable {
+    /// In order.
+    var waiting: [Activation] = []
+    /// Relations that could not be built, and why.
+    var failed: [RelationID: String] = [:]
+    /// By relation, the snapshots that its backfill could not begin with, until it is built.
+    var badSnapshots: [RelationID: [(epoch: Epoch, reason: String)]] = [:]
+    /// Views that are backfilled after a pause, with the numbers of their creation.
+    private var paused: [(views: [RelationID: Int64], end: Instant)] = []
+    /// Changes that no record asks for get numbers below those of control records.
+    private var lastVersion: Int64 = -1
+
+    /// The relations that waiting changes name.
+    var ids: Set<RelationID> { Set(waiting.flatMap(\.ids)) }
+
+    /// Relations that the main lane does not have yet.
+    func coming(_ lane: MainLane) -> Set<RelationID> {
+        Set(
+            lane.backfills.values.flatMap(\.ids) + paused.flatMap(\.views.keys)
+                + waiting.filter { !$0.isDrop }.flatMap(\.ids))
+    }
+
+    mutating func newVersion() -> Int64 {
+        lastVersion -= 1
+        return lastVersion
+    }
+
+    /// Backfills existing relations that have no operators. The relations in `others` have none either.
+    mutating func backfill(_ ids: Set<RelationID>, beside others: Set<RelationID>, _ fold: ControlState) {
+        guard !ids.isEmpty else { return }
+        waiting.append(Activation(backfilling: ids, beside: others, version: newVersion(), fold))
+    }
+
+    /// The same, each by itself: one that is slow holds up none of the others.
+    mutating func backfillEach(of ids: Set<RelationID>, beside others: Set<RelationID>, _ fold: ControlState) {
+        var absent: Set<RelationID> = others.union(ids).union(fold.idle)
+        for relation in fold.catalog.ordered where ids.contains(relation.id) {
+            absent.remove(relation.id)
+            backfill([relation.id], beside: absent, fold)
+        }
+    }
+
+    mutating func pause(_ ids: Set<RelationID>, until end: Instant, _ fold: ControlState) {
+        var views: [RelationID: Int64] = [:]
+        for id in ids { views[id] = fold.catalog[id]?.sequence }
+        paused.append((views, end))
+    }
+
+    /// Has views backfilled whose pause is over. Returns when the next one ends.
+    mutating func endPauses(_ pass: Pass) -> Instant? {
+        for (views, end) in paused where end <= pass.now {
+            // Another view may have the name by now.
+            let ids = Set(views.filter { pass.fold.catalog[$0.key]?.sequence == $0.value }.keys)
+            backfillEach(of: ids, beside: pass.fold.dependents(of: ids), pass.fold)
+        }
+        paused.removeAll { $0.end <= pass.now }
+        return paused.map(\.end).min()
+    }
+
+    /// The relations are gone, or suspended.
+    mutating func forgetPauses(of ids: Set<RelationID>) {
+        for index in paused.indices { paused[index].views = paused[index].views.filter { !ids.contains($0.key) } }
+        paused.removeAll(where: \.views.isEmpty)
+    }
+
+    /// Adds an accepted change. Some of its relations need changes of their own.
+    mutating func add(_ change: Activation) {
+        // A sink that goes on where another one has stopped is no new one.
+        for part in separate(change.ids.filter { change.catalog[$0]?.history != nil }, from: change) {
+            // A view that takes the state of its former version needs a lane of its own, after its tables are there.
+            let others: [RelationID] = part.ids.filter { part.catalog[$0]?.schema == nil }
+            waiting += others.contains { part.catalog[$0]?.inheritance != nil } ? separate(others, from: part) : [part]
+        }
+    }
+
+    /// The first part keeps the version.
+    private mutating func separate(_ apart: [RelationID], from change: Activation) -> [Activation] {
+        guard case .deploy(let ids, let nodes) = change.change, !apart.isEmpty else { return [change] }
+        var kinds: [Activation.Change] = apart.map { id in .build([id], nodes.filter { $0.owner == id }) }
+        let moved = Set(apart)
+        if apart.count < ids.count {
+            kinds.insert(.deploy(ids.filter { !moved.contains($0) }, nodes.filter { !moved.contains($0.owner) }), at: 0)
+        }
+        return kinds.enumerated().map { place, kind in
+            var part: Activation = change
+            part.change = kind
+            if place > 0 { part.version = newVersion() }
+            return part
+        }
+    }
+}

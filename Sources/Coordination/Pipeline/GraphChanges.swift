@@ -1,0 +1,410 @@
+internal import Actors
+internal import Cluster
+internal import Dataflow
+internal import Log
+
+/// Makes the changes of the graph between two epochs, and says when each has taken effect. ``BackfillPlanner`` decides how
+/// relations get their rows.
+struct GraphChanges: Sendable {
+    /// What the main lane's present command does.
+    private enum Underway: Sendable {
+        /// These relations come. With a version, they are tables, and that change ends with the command.
+        case add(Set<RelationID>, reading: [RelationID: GraphInputs.Seed], ends: Int64?)
+        case drop(version: Int64)
+    }
+
+    /// Versions that have not taken effect, including those of earlier generations.
+    private(set) var pending: Set<Int64>
+    private(set) var queue = ChangeQueue()
+    private(set) var switches = Switches()
+    /// The versions that take effect with the recovery. nil before the generation is open.
+    private var inherited: Set<Int64>?
+    private var underway: Underway?
+    /// Changes whose relations cannot be built, until the control log says that these are suspended.
+    private var refusals: [LaneID: (version: Int64, reason: String)] = [:]
+
+    init(pending: Set<Int64>) { self.pending = pending }
+
+    var isSettled: Bool { queue.waiting.isEmpty && !switches.isUnderway }
+
+    func notice(_ lane: MainLane, _ fold: ControlState) -> CommitNotice {
+        lane.notice(switching: switches.versions, fold)
+    }
+
+    /// Returns the relations that the main lane does not begin with: the idle ones, and those that are backfilled.
+    ///
+    /// - Parameter exchanged: sinks that have written rows of a former input. A replay of the log cannot show these.
+    mutating func open(_ opening: EpochDriver.Opening, exchanged: [RelationID], _ fold: ControlState) -> Set<RelationID>
+    {
+        inherited = pending
+        let missing: Set<RelationID>
+        if let snapshot: SnapshotStart = opening.snapshot {
+            // Another relation may have got a name since the snapshot was chosen.
+            let known = snapshot.relations.filter { fold.catalog[$0].map(snapshot.manifest.has) == true }
+            missing = Set(fold.catalog.relations.keys).subtracting(known)
+        } else {
+            missing = fold.dependents(
+                of: Set((opening.last?.building ?? []).filter { fold.catalog[$0] != nil } + exchanged))
+        }
+        let idle: Set<RelationID> = fold.idle
+        queue.backfillEach(of: missing.subtracting(idle), beside: idle, fold)
+        return idle.union(missing)
+    }
+
+    /// Work that is no change of the graph ends like one.
+    mutating func expect(_ version: Int64) { pending.insert(version) }
+
+    mutating func accept(_ change: Activation, _ lane: inout MainLane, _ pass: inout Pass) {
+        pending.insert(change.version)
+        // Before it is open, the generation simply begins with the change. Relations that are dropped by then never begin.
+        guard inherited != nil else { return change.isDrop ? finish(change.version, nil, &lane, &pass) : () }
+        switches.accept(change, &queue)
+        // A release may need nothing but its epoch.
+        if change.versions != nil { lane.isForced = true }
+        if change.versions == nil || !change.ids.isEmpty { queue.add(resuming(change, lane, pass.fold)) }
+        pass.effects.append(.hurry)
+    }
+
+    /// Relations that are resumed get another try. Those whose backfill has not noticed the suspension yet go on with that.
+    private mutating func resuming(_ change: Activation, _ lane: MainLane, _ fold: ControlState) -> Activation {
+        guard case .build(let ids, _) = change.change else { return change }
+        for id in ids { queue.failed[id] = nil }
+        let coming: Set<RelationID> = queue.coming(lane)
+        let rest: Set<RelationID> = Set(ids).subtracting(coming)
+        guard rest.count < ids.count else { return change }
+        let others: Set<RelationID> = fold.idle.union(fold.dependents(of: coming).subtracting(rest))
+        return Activation(backfilling: rest, beside: others, version: change.version, fold)
+    }
+
+    // MARK: Between two epochs
+
+    /// Begins the next possible change.
+    mutating func next(
+        orWait given: EpochDriver.Wait, _ sinks: inout SinkRoster, _ lane: inout MainLane, _ pass: inout Pass
+    ) -> Pipeline.Next {
+        // A relation must have left the main lane before it can come back.
+        guard lane.leaving.isEmpty else { return .look(.none) }
+        var wait: EpochDriver.Wait = given.ending(at: queue.endPauses(pass))
+        var position: Int = 0
+        while position < queue.waiting.count {
+            let change: Activation = queue.waiting[position]
+            let next: Pipeline.Next? =
+                change.isDrop ? drop(change, &lane, &pass) : add(change, &sinks, &lane, &pass)
+            guard let next else {
+                position += 1
+                continue
+            }
+            let place: Int = queue.waiting.firstIndex { $0.version == change.version } ?? position
+            queue.waiting.remove(at: place)
+            guard case .look = next else { return next }
+            // The end of a switch puts a drop before all others, and that comes next.
+            if place != position { position = 0 }
+            wait = .none
+        }
+        // A change that an earlier generation began is finished by the next epoch, which must not wait for input.
+        if !pending.isEmpty, queue.waiting.isEmpty, lane.backfills.isEmpty, refusals.isEmpty { lane.isForced = true }
+        return .look(wait)
+    }
+
+    /// nil if the relations must wait for others.
+    private mutating func add(
+        _ change: Activation, _ sinks: inout SinkRoster, _ lane: inout MainLane, _ pass: inout Pass
+    ) -> Pipeline.Next? {
+        let fold: ControlState = pass.fold
+        switch BackfillPlanner(change: change, lane: lane, queue: queue, sinks: sinks, fold: fold).decide() {
+        case .wait: return nil
+        case .install(let setup, let views):
+            if let former: SinkHandover.Path = setup.handover?.former {
+                lane.forget([former.sink], nodes: Set(former.nodes.map(\.id)))
+                sinks.keepChanges(of: change.ids[0], fold)
+            } else {
+                // Operators that are made anew take their rows as they come, wherever the former ones had them.
+                lane.spread.subtract(setup.nodes.map(\.id))
+            }
+            let ids = Set(change.ids)
+            // Tables keep no rows, so they are correct at once.
+            underway = .add(ids, reading: views, ends: change.tables == ids ? change.version : nil)
+            lane.install(setup, &pass)
+            return .changing
+        case .backfill(let backfill):
+            if !backfill.hasCopies { lane.spread.subtract(backfill.nodes) }
+            lane.spread.formUnion(backfill.setup.spread ?? [])
+            lane.begin(backfill, &pass)
+            if backfill.setup.taps != nil { return .tapping(backfill.lane) }
+        case .first(let first):
+            // Whoever waits for the change waits for the first group.
+            let rest: Set<RelationID> = Set(change.ids).subtracting(first)
+            queue.waiting.append(
+                Activation(
+                    backfilling: first, beside: fold.idle.union(fold.dependents(of: rest)), version: change.version,
+                    fold))
+            queue.backfill(rest, beside: fold.idle, fold)
+        case .only(let left):
+            queue.backfill(left, beside: fold.idle, fold)
+            finish(change.version, nil, &lane, &pass)
+        case .failWithInput(let reason):
+            for id in change.ids { queue.failed[id] = reason }
+            finish(change.version, CoordinationError(.sourceFailed, reason), &lane, &pass)
+        case .fail(let reason):
+            fail(Set(change.ids), change.version, CoordinationError(.sourceFailed, reason), &lane, &pass)
+        case .suspend(let reason): suspend(Set(change.ids), change.version, reason, &lane, &pass)
+        }
+        return .look(.none)
+    }
+
+    /// Removes relations. nil if one of them is backfilled together with others that stay.
+    private mutating func drop(_ change: Activation, _ lane: inout MainLane, _ pass: inout Pass) -> Pipeline.Next? {
+        let ids = Set(change.ids)
+        for other in queue.waiting {
+            guard case .build(let own, _) = other.change, ids.isSuperset(of: own) else { continue }
+            queue.waiting.removeAll { $0.version == other.version }
+            finish(other.version, CoordinationError(.refused, "dropped before it was built"), &lane, &pass)
+        }
+        for backfill in lane.backfills.values where !backfill.ids.isDisjoint(with: ids) {
+            guard backfill.ids.isSubset(of: ids) else { return nil }
+            lane.backfills[backfill.lane]?.abort(.cancelled)
+            finish(backfill.version, CoordinationError(.refused, "dropped while it was being built"), &lane, &pass)
+        }
+        // A waiting deployment comes first.
+        if queue.waiting.contains(where: { $0.version < change.version && !ids.isDisjoint(with: $0.ids) }) {
+            return nil
+        }
+        for id in ids {
+            queue.failed[id] = nil
+            queue.badSnapshots[id] = nil
+        }
+        queue.forgetPauses(of: ids)
+        underway = .drop(version: change.version)
+        lane.abortBackfills(.outdated) { $0.ids.isEmpty && !$0.shared.isDisjoint(with: change.removed.map(\.id)) }
+        lane.drop(ids, change.removed, &pass)
+        return .changing
+    }
+
+    /// Begins the first possible drop. Returns false if there is none.
+    mutating func dropAny(_ lane: inout MainLane, _ pass: inout Pass) -> Bool {
+        for change in queue.waiting where change.isDrop && drop(change, &lane, &pass) != nil {
+            queue.waiting.removeAll { $0.version == change.version }
+            return true
+        }
+        return false
+    }
+
+    /// The main lane has carried out a command.
+    mutating func changed(_ lane: inout MainLane, _ pass: inout Pass) {
+        var ended: Int64?
+        switch underway.take() {
+        case .add(let ids, let views, let version):
+            lane.activate(ids, reading: views, atOnce: version != nil)
+            for id in ids { queue.badSnapshots[id] = nil }
+            ended = version
+        case .drop(let version): ended = version
+        case nil: break
+        }
+        guard let ended else { return }
+        pass.effects.append(.publish(notice(lane, pass.fold)))
+        finish(ended, nil, &lane, &pass)
+    }
+
+    // MARK: Backfills that end
+
+    mutating func adopt(_ backfill: Backfill) { underway = .add(backfill.ids, reading: backfill.seeds, ends: nil) }
+
+    mutating func passOn(_ backfill: Backfill, pointsPassed: Int, _ fold: ControlState) {
+        var next = Activation(again: backfill, fold)
+        next.departed = (backfill.lane, pointsPassed)
+        queue.waiting.append(next)
+    }
+
+    mutating func giveUp(_ backfill: Backfill, _ reason: Backfill.Abort, _ lane: inout MainLane, _ pass: inout Pass) {
+        let idle: Set<RelationID> = pass.fold.idle
+        switch reason {
+        case .cancelled: break
+        case .outdated:
+            // Unless some of its relations are suspended, whoever waits for it waits on.
+            guard let id: RelationID = backfill.ids.intersection(idle).min() else {
+                return queue.waiting.append(Activation(again: backfill, pass.fold))
+            }
+            let error = CoordinationError(.tooLarge, pass.fold.suspension(of: id) ?? "it is suspended")
+            finish(backfill.version, error, &lane, &pass)
+            queue.backfill(backfill.ids.subtracting(idle), beside: idle, pass.fold)
+        case .failed(let error):
+            guard backfill.hasCopies else { return fail(backfill.ids, backfill.version, error, &lane, &pass) }
+            guard let epoch: Epoch = backfill.setup.baseline?.epoch else {
+                return suspend(backfill.ids, backfill.version, error.message, &lane, &pass)
+            }
+            // With another snapshot or the log, the next one may not fail.
+            for id in backfill.ids { queue.badSnapshots[id, default: []].append((epoch, error.message)) }
+            queue.waiting.append(Activation(again: backfill, pass.fold))
+        }
+    }
+
+    /// The relations have no rows in this generation.
+    private mutating func fail(
+        _ ids: Set<RelationID>, _ version: Int64, _ error: CoordinationError, _ lane: inout MainLane, _ pass: inout Pass
+    ) {
+        for id in ids { queue.failed[id] = error.message }
+        pass.effects.append(.buildFailed(ids.sorted(), error))
+        finish(version, error, &lane, &pass)
+    }
+
+    /// The relations stay without operators until somebody resumes them.
+    private mutating func suspend(
+        _ ids: Set<RelationID>, _ version: Int64, _ reason: String, _ lane: inout MainLane, _ pass: inout Pass
+    ) {
+        var views: [RelationID: Int64] = [:]
+        for id in ids {
+            views[id] = pass.fold.catalog[id]?.sequence
+            queue.badSnapshots[id] = nil
+        }
+        let id: LaneID = lane.takeLane()
+        refusals[id] = (version, reason)
+        pass.effects.append(.suspend(ControlRecord.Suspend(views: views, epoch: nil, reason: reason), id))
+    }
+
+    /// The control log says that relations are suspended. Returns false unless that is because they cannot be built.
+    mutating func suspended(_ id: LaneID, _ lane: inout MainLane, _ pass: inout Pass) -> Bool {
+        guard let (version, reason) = refusals.removeValue(forKey: id) else { return false }
+        finish(version, CoordinationError(.sourceFailed, reason), &lane, &pass)
+        // Other changes have waited for this, and end with an epoch.
+        if !pending.isEmpty { lane.isForced = true }
+        pass.effects.append(.hurry)
+        return true
+    }
+
+    // MARK: Relations that leave while all others go on
+
+    private func detach(_ ids: Set<RelationID>, _ lane: inout MainLane, _ pass: inout Pass) {
+        // Workers have also given up what only relations would share that are still to come: these bring it again.
+        let gone: Set<OperatorID> = lane.nodes.intersection(
+            pass.fold.missing(ids, beside: queue.coming(lane)).map(\.id))
+        let replaced: [GraphNode] = switches.replaced(behind: gone, among: lane.nodes)
+        lane.detach(ids, with: Set(replaced.map(\.owner)), nodes: gone.union(replaced.map(\.id)), &pass)
+    }
+
+    mutating func detachSuspended(_ lane: inout MainLane, _ pass: inout Pass) {
+        let idle: Set<RelationID> = pass.fold.idle
+        queue.forgetPauses(of: idle)
+        detach(idle, &lane, &pass)
+    }
+
+    /// `ids` are backfilled together, once they have left with their readers. The `others` have no operators either.
+    mutating func backfillAgain(
+        _ ids: Set<RelationID>, detaching all: Set<RelationID>, beside others: Set<RelationID>, _ lane: inout MainLane,
+        _ pass: inout Pass
+    ) {
+        detach(all, &lane, &pass)
+        queue.backfill(ids, beside: others, pass.fold)
+    }
+
+    /// The same, each by itself, and after so many microseconds.
+    mutating func backfillEach(
+        of ids: Set<RelationID>, detaching all: Set<RelationID>, after pause: Int64, _ lane: inout MainLane,
+        _ pass: inout Pass
+    ) {
+        detach(all, &lane, &pass)
+        guard pause > 0 else { return queue.backfillEach(of: ids, beside: all, pass.fold) }
+        queue.pause(ids, until: pass.now + pause, pass.fold)
+    }
+
+    /// The clock was ahead and goes back. Rows that expired cannot come back, so the clock's readers begin anew.
+    mutating func backfillClockReaders(_ lane: inout MainLane, _ pass: inout Pass) {
+        let readers: Set<RelationID> = pass.fold.clockReaders.subtracting(pass.fold.idle)
+        let installed: Set<RelationID> = readers.filter(lane.has)
+        lane.abortBackfills(.outdated) { $0.hasCopies && !$0.ids.isDisjoint(with: readers) }
+        // Where records are gone, expired rows stay away until the time is reached again.
+        guard !installed.isEmpty, pass.fold.cutTable(neededFor: readers) == nil else { return }
+        let others: Set<RelationID> = pass.fold.idle.union(readers.subtracting(installed))
+        backfillAgain(installed, detaching: readers, beside: others, &lane, &pass)
+    }
+
+    /// The workers may have given up a view within a step, while a change dropped it. No record can suspend it then. The
+    /// changes of the sinks behind it lack some, so they are neither written nor handed over.
+    func giveUpSinks(behindLostViews reports: [StepReport], _ lane: inout MainLane, _ fold: ControlState) {
+        var lost: Set<RelationID> = []
+        for report in reports where report.slow != nil || report.overgrown != nil {
+            lost.formUnion((report.slow ?? []).union((report.overgrown ?? [:]).keys))
+        }
+        guard lost.contains(where: { fold.catalog[$0] == nil }) else { return }
+        var behind: Set<OperatorID> = []
+        for node in (switches.removed + queue.waiting.flatMap(\.removed)).sorted(by: { $0.id < $1.id })
+        where lost.contains(node.owner) || !behind.isDisjoint(with: node.inputs) {
+            behind.insert(node.id)
+            if case .sink = node.kind { lane.forget([node.owner]) }
+        }
+    }
+
+    // MARK: Epochs
+
+    mutating func prepare(_ plan: inout StepPlan, _ record: inout EpochRecord, _ lane: MainLane, _ fold: ControlState) {
+        let unfinished: Set<RelationID> = queue.coming(lane).filter {
+            [.materializedView, .sink].contains(fold.catalog[$0]?.kind)
+        }
+        record.building = unfinished.isEmpty ? nil : unfinished.sorted()
+        plan.superseded = switches.takeSuperseded()
+    }
+
+    /// An epoch is committed. Its notice says which names have gone to other versions.
+    mutating func endReleases(
+        partial: Set<RelationID>, _ sinks: SinkRoster, _ lane: inout MainLane, _ fold: ControlState
+    ) {
+        guard switches.hasReleases else { return }
+        let coming: Set<RelationID> = queue.coming(lane)
+        let isLeft: Bool = switches.endReleases(&queue) { [lane] id in
+            if partial.contains(id) { return false }
+            if lane.has(id) { return lane.isCommitted(id) }
+            // Sinks that need a backfill follow later.
+            return !coming.contains(id)
+                || fold.catalog[id]?.kind == .sink && sinks.handover(to: id, coming: coming, lane, fold) == nil
+        }
+        if isLeft { lane.isForced = true }
+    }
+
+    /// The recovery is over, so the changes of earlier generations have taken effect.
+    mutating func finishInherited(_ lane: inout MainLane, _ pass: inout Pass) {
+        for version in (inherited ?? []).sorted() where !isAwaited(version, lane, pass.fold) {
+            finish(version, nil, &lane, &pass)
+        }
+    }
+
+    /// An epoch was committed, so the changes that waited for it have taken effect.
+    mutating func finishCommitted(but waiting: Int64?, _ lane: inout MainLane, _ pass: inout Pass) {
+        guard refusals.isEmpty else { return }
+        let fold: ControlState = pass.fold
+        for version in pending.sorted() where version != waiting && !switches.isRelease(version) {
+            guard !queue.waiting.contains(where: { $0.version == version }),
+                !lane.backfills.values.contains(where: { $0.version == version }), !isAwaited(version, lane, fold)
+            else { continue }
+            // Sinks with another input are built in changes of their own.
+            let stopped: RelationID? = fold.suspended.keys.sorted().first { id in
+                fold.catalog[id].map { $0.history != nil && $0.sequence >> 16 == version } == true
+            }
+            finish(version, stopped.flatMap(fold.suspension).map { CoordinationError(.sourceFailed, $0) }, &lane, &pass)
+        }
+    }
+
+    /// Whether relations of the change are still being built, under another version.
+    private func isAwaited(_ version: Int64, _ lane: MainLane, _ fold: ControlState) -> Bool {
+        queue.ids.union(lane.backfills.values.flatMap(\.ids)).contains { id in
+            fold.catalog[id].map { $0.sequence >> 16 == version } == true
+        }
+    }
+
+    /// The change has taken effect, or never will.
+    mutating func finish(_ version: Int64, _ given: CoordinationError?, _ lane: inout MainLane, _ pass: inout Pass) {
+        // The names of a release move with an epoch, whatever becomes of its sinks.
+        let awaitsEpoch: Bool = switches.isRelease(version)
+        if awaitsEpoch { lane.isForced = true }
+        guard !awaitsEpoch || given != nil, pending.remove(version) != nil else { return }
+        var error: CoordinationError? = given
+        if switches.versions.contains(version) {
+            if let given {
+                error?.message = "the change was made, and what it has dropped is gone, but \(given.message)"
+            }
+            if !awaitsEpoch {
+                switches.end(version, &queue)
+                pass.effects.append(.publish(notice(lane, pass.fold)))
+            }
+        }
+        pass.effects.append(.finish(version: version, error))
+    }
+}

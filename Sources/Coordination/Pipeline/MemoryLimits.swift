@@ -1,0 +1,60 @@
+internal import Actors
+internal import Dataflow
+internal import Log
+
+/// Views that outgrow their memory. They are suspended, and all others go on.
+struct MemoryLimits: Sendable {
+    /// The limits of single views, as of a version of the control state.
+    private var known: (version: Int64, bytes: [RelationID: Int]) = (-1, [:])
+    /// Steps that do not count until the control log records their suspended views.
+    private var held: [LaneID: [StepReport]] = [:]
+
+    /// See ``StepPlan/memoryLimits``.
+    mutating func limits(_ fold: ControlState) -> [RelationID: Int]? {
+        if known.version != fold.version {
+            known = (fold.version, [:])
+            for view in fold.catalog.relations(with: .memory) { known.bytes[view.id] = view.memory }
+        }
+        return known.bytes.isEmpty ? nil : known.bytes
+    }
+
+    /// Returns whether a lane has done its step without views that must be suspended first.
+    mutating func holdsBack(_ reports: [StepReport], of id: LaneID, _ lane: inout MainLane, _ pass: inout Pass) -> Bool
+    {
+        var bytes: [RelationID: Int] = [:]
+        for report in reports { bytes.merge(report.overgrown ?? [:], uniquingKeysWith: max) }
+        guard !bytes.isEmpty else { return false }
+        // Such a backfill has only copies. It fails, and the views go on.
+        if lane.backfills[id]?.ids.isEmpty == true {
+            let error = CoordinationError(.tooLarge, "the slice has no room beside the view; replay a smaller one")
+            lane.backfills[id]?.abort(.failed(error))
+            return false
+        }
+        let (idle, catalog) = (pass.fold.idle, pass.fold.catalog)
+        var views: [RelationID: Int64] = [:]
+        for view in bytes.keys where !idle.contains(view) { views[view] = catalog[view]?.sequence }
+        guard let (view, most) = views.keys.sorted().map({ ($0, bytes[$0] ?? 0) }).max(by: { $0.1 < $1.1 }) else {
+            return false
+        }
+        var reason = "it outgrew the share of --memory that views have on a node, with \(most >> 20) MB"
+        if let limit: Int = catalog[view]?.memory, most > limit {
+            let raise: String =
+                catalog.isInOpenRelease(view)
+                ? "WITH (memory = '…') in its statement raises it"
+                : "ALTER MATERIALIZED VIEW \(catalog.name(of: view)) SET (memory = '…') raises it"
+            reason = "it needed \(most) bytes on a node, and its own limit is \(limit); \(raise)"
+        }
+        held[id] = reports
+        let epoch: Epoch? = id == .main && lane.isLive ? lane.committed.epoch : nil
+        pass.effects.append(.suspend(ControlRecord.Suspend(views: views, epoch: epoch, reason: reason), id))
+        return true
+    }
+
+    /// The control log says that the views are suspended, or that they are gone. Returns the step that has waited.
+    mutating func release(_ id: LaneID) -> [StepReport] {
+        guard let reports = held.removeValue(forKey: id) else {
+            preconditionFailure("lane \(id.rawValue) waits for no suspension")
+        }
+        return reports
+    }
+}

@@ -1,0 +1,222 @@
+internal import Actors
+internal import Cluster
+internal import Dataflow
+internal import Log
+
+/// All that the epochs of a generation are for. Each part is a value with its own state, which only this type can call.
+///
+/// The ``EpochDriver`` calls it at fixed points, and it passes each call on. It decides nothing itself.
+struct Pipeline: Sendable {
+    /// What the main lane does next, between two epochs.
+    enum Next {
+        /// It carries out a command.
+        case changing
+        /// It stands still until a backfill has taken its state.
+        case tapping(LaneID)
+        case look(EpochDriver.Wait)
+    }
+
+    private var changes: GraphChanges
+    private var sinks = SinkRoster()
+    private var snapshots: SnapshotClock
+    private var holds = ViewHolds()
+    private var deadLetters = DeadLetterOrders()
+    private var slowViews = SlowViews()
+    private var memory = MemoryLimits()
+    private var replays = PartialReplays()
+    private var slices = PartialVersions()
+
+    init(settings: EpochDriver.Settings, pending: Set<Int64>) {
+        changes = GraphChanges(pending: pending)
+        snapshots = SnapshotClock(interval: settings.snapshotInterval)
+    }
+
+    /// The parts as they are now, for ``EpochProgress``.
+    var parts: EpochProgress.Parts {
+        .init(changes: changes, sinks: sinks, snapshots: snapshots, deadLetters: deadLetters, replays: replays)
+    }
+
+    /// Whether the main lane has the graph of the control state, but for backfills.
+    var isSettled: Bool { changes.isSettled }
+
+    func notice(_ lane: MainLane, _ fold: ControlState) -> CommitNotice { changes.notice(lane, fold) }
+
+    func publish(_ lane: MainLane, _ pass: inout Pass) { pass.effects.append(.publish(notice(lane, pass.fold))) }
+
+    // MARK: Events
+
+    /// Takes an event that nobody has asked for. Returns false for the others.
+    mutating func take(request event: EpochDriver.Event, _ lane: inout MainLane, _ pass: inout Pass) -> Bool {
+        switch event {
+        case .accepted(let change): changes.accept(change, &lane, &pass)
+        case .found(let topic, let ends): lane.sources.find(topic, ends: ends)
+        case .stopped(let topic, let source): lane.sources.stop(topic, source, &pass)
+        case .replay(let slice, let version): replays.request(slice, version: version, &changes, &lane, &pass)
+        case .wanted: snapshots.request(&lane, &pass)
+        case .moving: snapshots.request(isBeforeMove: true, &lane, &pass)
+        case .damaged: snapshots.noteDamage()
+        default: return false
+        }
+        return true
+    }
+
+    /// Takes the answer to an effect of a part. Returns a step that has waited for it, and counts now.
+    mutating func take(answer event: EpochDriver.Event, _ lane: inout MainLane, _ pass: inout Pass) -> (
+        LaneID, [StepReport]
+    )? {
+        switch event {
+        case .saved(let bytes, let grown): snapshots.saved(bytes: bytes, grown: grown, &lane, &pass)
+        case .sinkOpened(let id, let last): sinks.opened(id, last, changes.queue, lane, &pass)
+        case .sinkEnded(let id, let ending): sinks.ended(id, ending, &pass)
+        case .suspended(let id):
+            if changes.suspended(id, &lane, &pass) { return nil }
+            let reports: [StepReport] = memory.release(id)
+            changes.detachSuspended(&lane, &pass)
+            if id == .main { changes.giveUpSinks(behindLostViews: reports, &lane, pass.fold) }
+            return (id, reports)
+        default: preconditionFailure("no part has asked for \(event)")
+        }
+        return nil
+    }
+
+    /// After each event that the driver has asked for.
+    mutating func settle(_ lane: inout MainLane, _ pass: inout Pass) {
+        if sinks.review(changes.queue, lane, &pass) { snapshots.request(&lane, &pass) }
+    }
+
+    // MARK: Recovery
+
+    /// Returns the relations that the main lane does not begin with, and where its replay must stop.
+    mutating func open(_ opening: EpochDriver.Opening, _ lane: inout MainLane, _ fold: ControlState) -> (
+        absent: Set<RelationID>, stops: [SinkStop]
+    ) {
+        lane.holds = holds.open(opening, fold)
+        let written: [RelationID: SinkRecord] = sinks.open(opening, in: lane.generation, fold)
+        let absent: Set<RelationID> = changes.open(opening, exchanged: sinks.exchanged(written), fold)
+        let stops: [SinkStop] = SinkStop.all(written.filter { !absent.contains($0.key) }, in: fold)
+        return (absent, stops.filter { $0.epoch > opening.snapshot?.manifest.epoch ?? .min })
+    }
+
+    /// Whether the recovery must run a step even if it has nothing to replay.
+    var needsReports: Bool { holds.watched != nil }
+
+    /// Between two steps of the recovery, relations can be dropped. Returns whether the main lane does that.
+    mutating func changeWithinReplay(_ lane: inout MainLane, _ pass: inout Pass) -> Bool {
+        changes.dropAny(&lane, &pass)
+    }
+
+    /// The recovery has ended with these reports. Queries do not see its rows yet.
+    mutating func review(_ recovery: Recovery, _ reports: [StepReport], _ lane: inout MainLane, _ pass: inout Pass) {
+        lane.holds = holds.review(
+            reports, after: nil, lane, partial: [], isSwitching: changes.switches.isUnderway, pass.fold)
+        let misled: Set<RelationID> = recovery.misledSinks(lane, pass.fold)
+        if !misled.isEmpty {
+            let absent: Set<RelationID> = Set(pass.fold.catalog.relations.keys).filter { !lane.has($0) }
+            changes.backfillAgain(misled, detaching: misled, beside: absent, &lane, &pass)
+        }
+        if changes.switches.hasReleases { lane.isForced = true }
+    }
+
+    mutating func begin(isRestored: Bool, _ lane: inout MainLane, _ pass: inout Pass) {
+        snapshots.begin(isRestored: isRestored, &lane, &pass)
+        publish(lane, &pass)
+        changes.finishInherited(&lane, &pass)
+    }
+
+    // MARK: Epochs
+
+    /// Whether a part needs an epoch even without input.
+    mutating func wantsEpoch(_ lane: MainLane, _ fold: ControlState) -> Bool {
+        let hasOrders: Bool = deadLetters.read(fold, lane.sources.reports)
+        return holds.isDue(fold) || hasOrders
+    }
+
+    mutating func clockWentBack(_ lane: inout MainLane, _ pass: inout Pass) {
+        changes.backfillClockReaders(&lane, &pass)
+    }
+
+    /// Adds what the parts have to say to the workers, and to later generations.
+    mutating func prepare(_ plan: inout StepPlan, _ record: inout EpochRecord, _ lane: MainLane, _ pass: Pass) {
+        holds.prepare(&plan, &record, pass.fold)
+        changes.prepare(&plan, &record, lane, pass.fold)
+        deadLetters.prepare(&plan)
+        plan.snapshot = snapshots.order(lane, pass)
+    }
+
+    /// Adds the limits that every step has. It reads so many `records`.
+    mutating func guardStep(_ plan: inout StepPlan, records: Int64, _ lane: MainLane, _ fold: ControlState) {
+        plan.memoryLimits = memory.limits(fold)
+        guard plan.lane == .main else { return }
+        plan.viewTime = slowViews.viewTime(records: records, lane, fold)
+        plan.watched = holds.watched
+    }
+
+    /// A lane has done a step, maybe without some views. Returns false if the step does not count yet.
+    mutating func accepts(_ reports: [StepReport], of id: LaneID, _ lane: inout MainLane, _ pass: inout Pass) -> Bool {
+        if id == .main {
+            slowViews.detach(reports, &changes, &lane, &pass)
+            // An earlier driver's record may suspend views that this one runs. Workers stop them at once.
+            if pass.fold.suspended.keys.contains(where: lane.has) { changes.detachSuspended(&lane, &pass) }
+        }
+        if memory.holdsBack(reports, of: id, &lane, &pass) { return false }
+        if id == .main { changes.giveUpSinks(behindLostViews: reports, &lane, pass.fold) }
+        return true
+    }
+
+    mutating func committed(
+        _ reports: [StepReport], after before: EpochDriver.Committed, _ lane: inout MainLane, _ pass: inout Pass
+    ) {
+        let partial: Set<RelationID> = slices.views
+        lane.holds = holds.review(
+            reports, after: before, lane, partial: partial, isSwitching: changes.switches.isUnderway, pass.fold)
+        slowViews.committed(lane, pass)
+        snapshots.save(lane, &pass) { [changes, sinks] in
+            changes.queue.ids.union(partial).union(sinks.unreadable).union(changes.queue.failed.keys)
+        }
+        changes.endReleases(partial: partial, sinks, &lane, pass.fold)
+        publish(lane, &pass)
+        changes.finishCommitted(but: replays.waitingVersion, &lane, &pass)
+    }
+
+    // MARK: Between two epochs
+
+    mutating func change(orWait wait: EpochDriver.Wait, _ lane: inout MainLane, _ pass: inout Pass) -> Next {
+        replays.begin(&changes, &lane, &pass)
+        guard let slice: Splice = slices.takeDue(&changes, &lane, &pass) else {
+            return changes.next(orWait: wait, &sinks, &lane, &pass)
+        }
+        pass.effects.append(.command(join(slice, from: .main, &lane), .main))
+        return .changing
+    }
+
+    /// What the main lane does with a backfill that has ended.
+    mutating func use(_ backfill: Backfill, _ lane: inout MainLane, _ pass: inout Pass) -> EpochDriver.Command {
+        switch (backfill.use, backfill.aborted) {
+        case (.adopt(let tables), nil):
+            slices.add(backfill, tables: tables, since: lane.clock.epoch + 1)
+            changes.adopt(backfill)
+            return lane.adopt(backfill, tables: tables)
+        case (.replaceSlice(let views), _):
+            if let slice: Splice = replays.end(backfill, of: views, &changes, &lane, &pass) {
+                return join(slice, from: backfill.lane, &lane)
+            }
+        case (.passOn(let points), nil): changes.passOn(backfill, pointsPassed: points, pass.fold)
+        case (_, let reason?): changes.giveUp(backfill, reason, &lane, &pass)
+        }
+        lane.sources.mayHaveUnread = true
+        return .close(backfill.lane)
+    }
+
+    private mutating func join(_ slice: Splice, from id: LaneID, _ lane: inout MainLane) -> EpochDriver.Command {
+        lane.isForced = true
+        lane.sources.touched = nil
+        snapshots.noteChange()
+        return .joinSlice(slice, from: id)
+    }
+
+    /// The main lane has carried out its command.
+    mutating func changed(_ reports: [StepReport], _ lane: inout MainLane, _ pass: inout Pass) {
+        replays.joined(reports)
+        changes.changed(&lane, &pass)
+    }
+}

@@ -1,0 +1,232 @@
+package import Actors
+internal import Cluster
+internal import Dataflow
+package import Log
+
+/// Which sinks run. ``SinkProgress`` decides what each of them writes, and ``Resumption`` how one is backfilled.
+package struct SinkRoster: Sendable {
+    /// ```
+    /// opening ──► resting ──the main lane has it──► running ──its input goes──► stopping ──► opening
+    /// ```
+    /// Opening a sink's log fences all who wrote to it. So while a sink rests, its last batch is known for certain, and it
+    /// can be built again from that.
+    package enum State: Sendable, Equatable {
+        case opening
+        case resting(last: SinkRecord?)
+        /// With the epoch from which the main lane has it.
+        case running(since: Epoch)
+        case stopping
+        /// Until it is built again. Without an epoch, what it has written is not known.
+        case failed(String, since: Epoch?)
+    }
+
+    /// Why a sink's task is over.
+    package enum Ending: Sendable {
+        case stopped
+        /// Another node has opened its log.
+        case fenced
+        case failed(String)
+    }
+
+    /// By ``SinkDefinition/id``.
+    package private(set) var states: [Int64: State] = [:]
+    /// The sinks of the catalog.
+    package private(set) var sinks: [SinkDefinition] = []
+    /// Sinks that begin once a snapshot has them.
+    package private(set) var awaitingSnapshot: Set<Int64> = []
+    /// Sinks whose last batch could not be read. No snapshot has them, because it would not know what they have written.
+    private(set) var unreadable: Set<RelationID> = []
+    /// Sinks whose changes have stayed in the main lane while their log is opened again.
+    private var keptUp: Set<Int64> = []
+    /// The versions of the catalog, the control state and the active relations at the last review, or nil if the next
+    /// event must be followed by one.
+    private var reviewed: [Int64]?
+    private var catalogVersion: Int64?
+    /// Whether all workers can backfill a sink from its last batch, and a view from a snapshot.
+    private(set) var isResumable: Bool = false
+
+    private mutating func read(_ fold: ControlState) {
+        if exchange(&catalogVersion, with: fold.catalogVersion) != fold.catalogVersion { sinks = fold.sinks }
+    }
+
+    /// The logs of all sinks were opened with the generation. Returns the last batches that count.
+    mutating func open(_ opening: EpochDriver.Opening, in generation: Generation, _ fold: ControlState) -> [RelationID:
+        SinkRecord]
+    {
+        read(fold)
+        isResumable = fold.cluster.speaks(WireVersions.resumedBuilds, in: generation)
+        var written = opening.sinks
+        for sink in sinks {
+            if let reason = opening.unreadableSinks[sink.id] {
+                states[sink.id] = .failed(reason, since: nil)
+                unreadable.insert(sink.relation)
+                continue
+            }
+            let state = state(after: opening.sinks[sink.relation], reached: opening.last?.epoch ?? 0)
+            states[sink.id] = state
+            written[sink.relation] = if case .resting(let last) = state { sink.written(last) } else { nil }
+        }
+        return written
+    }
+
+    /// The sinks whose last batch has rows of a former input.
+    func exchanged(_ written: [RelationID: SinkRecord]) -> [RelationID] {
+        sinks.filter { sink in
+            written[sink.relation].map { ($0.from ?? $0.to).input != sink.input || $0.to.input != sink.input } == true
+        }.map(\.relation)
+    }
+
+    /// A batch beyond the epochs is that of a later driver, or of another log.
+    private func state(after last: SinkRecord?, reached epoch: Epoch) -> State {
+        guard let end = last?.to.epoch, end > epoch else { return .resting(last: last) }
+        return .failed("it has written epoch \(end), and the log's last one is \(epoch)", since: nil)
+    }
+
+    mutating func opened(
+        _ id: Int64, _ last: Result<SinkRecord?, CoordinationError>, _ queue: ChangeQueue, _ lane: MainLane,
+        _ pass: inout Pass
+    ) {
+        reviewed = nil
+        switch last {
+        case .failure(let error): states[id] = .failed(error.message, since: nil)
+        case .success(let last):
+            // A sink that did not wait for this answer was built as one that has written nothing.
+            if let sink = sinks.first(where: { $0.id == id }), sink.written(last) != nil,
+                since(sink, queue, lane) != nil,
+                !keptUp.contains(id)
+            {
+                return ended(id, .fenced, &pass)
+            }
+            states[id] = state(after: last, reached: lane.committed.epoch)
+        }
+        if !queue.waiting.isEmpty { pass.effects.append(.hurry) }
+    }
+
+    mutating func ended(_ id: Int64, _ ending: Ending, _ pass: inout Pass) {
+        reviewed = nil
+        switch (ending, states[id]) {
+        case (.fenced, _):
+            // A former driver may have woken up. Only a new generation can go on behind what that wrote.
+            let name = sinks.first { $0.id == id }.map { pass.fold.catalog.name(of: $0.relation) } ?? "\(id)"
+            pass.effects.append(.end(CoordinationError(.superseded, "another node has opened sink \"\(name)\"")))
+        case (.failed(let reason), .running(let since)): states[id] = .failed(reason, since: since)
+        case (.stopped, .running):
+            keptUp.insert(id)
+            states[id] = nil
+        default: states[id] = nil
+        }
+    }
+
+    /// The epoch from which the main lane has the sink with its present input.
+    private func since(_ sink: SinkDefinition, _ queue: ChangeQueue, _ lane: MainLane) -> Epoch? {
+        queue.waiting.contains { $0.ids.contains(sink.relation) } ? nil : lane.activeSince[sink.relation]
+    }
+
+    /// Opens, starts and stops sinks, as far as that is due. Returns whether one has begun to wait for a snapshot.
+    mutating func review(_ queue: ChangeQueue, _ lane: MainLane, _ pass: inout Pass) -> Bool {
+        let versions = [pass.fold.version, lane.activeVersion]
+        guard lane.catchUp.isDone, reviewed != versions else { return false }
+        reviewed = versions
+        read(pass.fold)
+        let ids = Set(sinks.map(\.id))
+        awaitingSnapshot.formIntersection(ids)
+        keptUp.formIntersection(ids)
+        for (id, state) in states.sorted(by: { $0.key < $1.key }) where !ids.contains(id) {
+            switch state {
+            case .running: stopSink(id, &pass)
+            case .resting, .failed: states[id] = nil
+            case .opening, .stopping: break
+            }
+        }
+        let awaiting: Set<Int64> = awaitingSnapshot
+        for sink in sinks { review(sink, since: since(sink, queue, lane), lane, &pass) }
+        return !awaiting.isSuperset(of: awaitingSnapshot)
+    }
+
+    private mutating func review(_ sink: SinkDefinition, since: Epoch?, _ lane: MainLane, _ pass: inout Pass) {
+        switch states[sink.id] {
+        case nil: openSink(sink, &pass)
+        case .failed(_, let began?) where began != since: openSink(sink, &pass)
+        case .running(let began) where began != since: stopSink(sink.id, &pass)
+        case .resting(let last):
+            guard let since else { return }
+            guard since <= lane.committed.epoch else { return reviewed = nil }
+            if lane.settings.snapshotInterval != nil, needsSnapshot(sink, last, pass.fold) {
+                awaitingSnapshot.insert(sink.id)
+                return
+            }
+            awaitingSnapshot.remove(sink.id)
+            keptUp.remove(sink.id)
+            states[sink.id] = .running(since: since)
+            pass.effects.append(.runSink(sink, since: since, nets: isResumable))
+        case .opening, .running, .stopping, .failed: break
+        }
+    }
+
+    private mutating func openSink(_ sink: SinkDefinition, _ pass: inout Pass) {
+        states[sink.id] = .opening
+        pass.effects.append(.openSink(sink))
+    }
+
+    private mutating func stopSink(_ id: Int64, _ pass: inout Pass) {
+        states[id] = .stopping
+        pass.effects.append(.stopSink(id))
+    }
+
+    /// Where records were deleted, only a snapshot can show what a sink has written of an input.
+    private func needsSnapshot(_ sink: SinkDefinition, _ last: SinkRecord?, _ fold: ControlState) -> Bool {
+        guard last == nil || last?.to.input != sink.input, fold.hasCutTables,
+            let relation = fold.catalog[sink.relation]
+        else { return false }
+        return fold.snapshots.last?.has(relation) != true
+    }
+
+    // MARK: Another input
+
+    /// While the main lane has both inputs of a sink, their difference comes from the shards. nil if it needs a backfill.
+    ///
+    /// - Parameter coming: relations that the main lane does not have yet.
+    func handover(to id: RelationID, coming: Set<RelationID>, _ lane: MainLane, _ fold: ControlState) -> SinkHandover? {
+        guard fold.cluster.speaks(WireVersions.releases, in: lane.generation), let sink: Relation = fold.catalog[id],
+            let history: SinkHistory = sink.history, let input: SinkInput = history.inputs.last,
+            let last: GraphNode = input.nodes.last, last.owner != id, lane.has(last.owner),
+            !unreadable.contains(last.owner), fold.suspension(of: id) == nil
+        else { return nil }
+        if case .failed(_, nil) = states[history.id] { return nil }
+        func find(_ id: OperatorID) -> GraphNode? { fold.nodes.last { $0.id == id } }
+        guard let next: SinkHandover.Path = sink.node.flatMap(find).flatMap({ .init(to: $0, find: find) }),
+            let former: SinkHandover.Path = .init(
+                to: last, find: { id in input.nodes.last { $0.id == id } ?? find(id) }),
+            (former.nodes + former.inputs).allSatisfy({ lane.nodes.contains($0.id) }),
+            former.inputs.allSatisfy({ lane.has($0.owner) }), former.nodes.allSatisfy({ find($0.id) == nil })
+        else { return nil }
+        guard next.inputs.allSatisfy({ lane.has($0.owner) || coming.contains($0.owner) }) else { return nil }
+        return SinkHandover(from: former, to: next, after: lane.clock.epoch)
+    }
+
+    /// The sink goes on with the changes of the one that it follows.
+    mutating func keepChanges(of sink: RelationID, _ fold: ControlState) {
+        if let id: Int64 = fold.catalog[sink]?.history?.id { keptUp.insert(id) }
+    }
+}
+
+extension Recovery {
+    /// The sinks that read the clock, and of which the replay has not shown what they have written: the clock was ahead at
+    /// their stop, or went back between two stops.
+    func misledSinks(_ lane: MainLane, _ fold: ControlState) -> Set<RelationID> {
+        var sinks: [RelationID] = []
+        var reached: Int64 = snapshot?.manifest.clock ?? .min
+        for stop in stops {
+            let isAhead: Bool = stop.isAhead(of: lane.time)
+            // Where records are gone, no operator followed the clock back then.
+            if isAhead || stop.clock ?? .max < reached && !fold.hasCutTables { sinks += stop.sinks }
+            if !isAhead { reached = max(reached, stop.clock ?? .min) }
+        }
+        return sinks.isEmpty ? [] : fold.clockReaders.intersection(sinks).filter(lane.has)
+    }
+}
+
+extension ControlState {
+    /// The sinks that have a target, in order of creation.
+    package var sinks: [SinkDefinition] { catalog.relations(with: .sink).compactMap { SinkDefinition($0, catalog) } }
+}

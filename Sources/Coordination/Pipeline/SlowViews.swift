@@ -1,0 +1,69 @@
+internal import Actors
+internal import Cluster
+internal import Dataflow
+
+/// Views that take too long over an epoch. The epoch is committed without them, and they are backfilled beside the others.
+///
+/// A backfill may read all records of a view. So a view that is too slow again and again pauses before it, for longer
+/// each time.
+struct SlowViews: Sendable {
+    /// How often in a row a view was too slow, and since when it has kept up again. nil while it is not there.
+    private var setbacks: [RelationID: (count: Int, since: Instant?)] = [:]
+    /// The ``MainLane/activeVersion`` at the last look at them.
+    private var reviewed: Int64 = 0
+    private var hasCutTables = ByCatalog<Bool>()
+
+    /// How many microseconds one view may work on a step for each of its records: many times what a join or an
+    /// aggregate takes. A view that needs more holds up the others for as long as records come.
+    private static let viewTimePerRecord: Int64 = 100
+    /// It may always take this long.
+    private static let viewTimeMin: Int64 = 1_000_000
+    /// With fewer records than this, there is no stream that the view cannot keep up with. So it may take as long as any
+    /// step.
+    private static let manyRecords: Int64 = 1_000
+    /// The second pause in microseconds, since the first backfill begins at once. Each one is twice as long as the last.
+    private static let pauseMin: Int64 = 10_000_000
+    /// The longest pause. A view that has kept up for this long begins anew.
+    private static let pauseMax: Int64 = 600_000_000
+
+    /// How long one view may work on a step.
+    ///
+    /// nil if some view could not be backfilled, because records are gone: then all take as long as they need.
+    mutating func viewTime(records: Int64, _ lane: MainLane, _ fold: ControlState) -> Int64? {
+        guard !hasCutTables(fold, \.hasCutTables) else { return nil }
+        guard records >= Self.manyRecords else { return lane.settings.viewTime }
+        return min(lane.settings.viewTime, max(Self.viewTimeMin, records * Self.viewTimePerRecord))
+    }
+
+    /// The main lane may have done its step without views that would have held it up.
+    mutating func detach(
+        _ reports: [StepReport], _ changes: inout GraphChanges, _ lane: inout MainLane, _ pass: inout Pass
+    ) {
+        let slow = Set(reports.flatMap { $0.slow ?? [] })
+        guard !slow.isEmpty else { return }
+        let fold: ControlState = pass.fold
+        let ids: Set<RelationID> = fold.dependents(of: slow.filter { fold.catalog[$0] != nil }).subtracting(fold.idle)
+        // What reads them and is not there yet waits for them.
+        let installed: Set<RelationID> = ids.filter(lane.has)
+        guard !installed.isEmpty else { return }
+        let now: Instant = pass.now
+        let pause: Int64 = slow.intersection(installed).map { setBack($0, now) }.max() ?? 0
+        changes.backfillEach(of: installed, detaching: ids, after: pause, &lane, &pass)
+        pass.effects.append(.heldUp(by: installed.sorted(), pause: pause))
+    }
+
+    /// A view was too slow once more. Returns how many microseconds it pauses.
+    private mutating func setBack(_ id: RelationID, _ now: Instant) -> Int64 {
+        var count: Int = setbacks[id]?.count ?? 0
+        if let since: Instant = setbacks[id]?.since, now - since >= Self.pauseMax { count = 0 }
+        setbacks[id] = (count + 1, nil)
+        return count == 0 ? 0 : min(Self.pauseMax, Self.pauseMin << Int64(min(count - 1, 6)))
+    }
+
+    /// Notes which views are back, and forgets those that are dropped or suspended.
+    mutating func committed(_ lane: MainLane, _ pass: Pass) {
+        guard exchange(&reviewed, with: lane.activeVersion) != lane.activeVersion else { return }
+        setbacks = setbacks.filter { pass.fold.catalog[$0.key] != nil && pass.fold.suspended[$0.key] == nil }
+        for (id, setback) in setbacks where setback.since == nil && lane.has(id) { setbacks[id]?.since = pass.now }
+    }
+}
