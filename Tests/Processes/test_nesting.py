@@ -21,7 +21,8 @@ ANSWERED = {
 }
 # These may be refused, because they are written out. PostgreSQL is slow with some of them too, so it is not asked.
 BOUNDED = ["(({}, x) < (1, 2))::int", "(({}, x) IN ((1, 1), (0, 2)))::int", "(({}, 1) BETWEEN (0, 0) AND (1, x))::int", "twice({})", "abs({})",
-           "({} IN (SELECT x FROM t))::int", "(SELECT max({}) FROM t)", "(SELECT x FROM t WHERE x = {})", "(EXISTS (SELECT FROM t WHERE x = {}))::int",
+           "({} IN (SELECT x FROM t))::int", "({} > ALL (SELECT x FROM t))::int",
+           "(SELECT max({}) FROM t)", "(SELECT x FROM t WHERE x = {})", "(EXISTS (SELECT FROM t WHERE x = {}))::int",
            "(({}, x) = (SELECT 1, 1))::int", "cardinality(ARRAY(SELECT {}))", "length(row_to_json(ROW({}, 1))::text)",
            "(SELECT {} FROM t GROUP BY 1 ORDER BY 1 LIMIT 1)", "(SELECT sum({}) OVER () FROM t LIMIT 1)",
            "(now() > CASE {} WHEN 1 THEN now() WHEN 2 THEN now() END)::int", "nullif({}, pg_try_advisory_lock(1)::int)"]

@@ -10,7 +10,7 @@ final class Repeats: Sendable {
     /// How many of them are open.
     private let depth = Atomic<Int>(0)
 
-    init(statementBytes: Int) { left = Atomic(50_000 + 4 * statementBytes) }
+    init(statementBytes: Int) { left = Atomic(20_000 + 4 * statementBytes) }
 
     /// Counts the expressions that `body` binds.
     static func counting<Value>(_ body: () throws(Failure) -> Value) throws(Failure) -> Value {

@@ -71,6 +71,7 @@ final class Lowering {
     }
 
     func lower(_ plan: Plan) throws(Failure) -> Lowered {
+        try DeepStack.checkWanted()
         switch plan {
         case .leaf(let leaf): return try self.leaf(leaf)
         case .values(let rows, let types): return values(rows, types)
@@ -153,10 +154,16 @@ final class Lowering {
 
     // MARK: linear operators
 
+    private static let nameBytesMax: Int = 800
+
     func project(_ input: Lowered, _ expressions: [Expression]) -> Lowered {
         let types = expressions.map(\.type)
         let shown = expressions.map { ExpressionText.describe($0, input.names) }
-        let names = zip(expressions, shown).map { Self.windowName($0) ?? $1 }
+        // A name stands in the texts of all expressions that read its column, so it must not grow with each of them.
+        let names: [String] = zip(expressions, shown).map { expression, text in
+            Self.windowName(expression)
+                ?? (text.utf8.count > Self.nameBytesMax ? text.prefix(Self.nameBytesMax / 4) + "…" : text)
+        }
         var places: [Int: Int] = [:]
         for (index, expression) in expressions.enumerated() {
             if let column = expression.columnIndex, places[column] == nil { places[column] = index }

@@ -8,6 +8,7 @@ enum FilterPushdown {
     /// The plan with `conditions` at the lowest possible places. Their order stays, because an earlier condition that
     /// is false hides errors of later ones.
     static func push(_ conditions: [Expression], into plan: Plan) throws(Failure) -> Plan {
+        try DeepStack.checkWanted()
         switch plan {
         case .leaf, .values: return .filtered(plan, conditions)
         case .filter(let input, let condition):

@@ -85,6 +85,23 @@ enum Limits {
         }
     }
 
+    /// The most operations of a plan with sub-queries. One that reads an outer query has a copy of that.
+    private static let operationsMax: Int = 20_000
+
+    static func check(_ plan: Plan, at location: Int) throws(Failure) {
+        try DeepStack.checkWanted()
+        var left: Int = operationsMax
+        func fits(_ part: Plan) -> Bool {
+            left -= 1
+            return left >= 0 && part.inputs.allSatisfy(fits)
+        }
+        guard !fits(plan) else { return }
+        throw Failure(
+            .statementTooComplex, "the plan of these sub-queries has more than \(operationsMax) operations",
+            at: location,
+            hint: "Compute the inner ones in a materialized view.")
+    }
+
     static func tooDeep(at location: Int?) -> Failure {
         Failure(
             .statementTooComplex, "stack depth limit exceeded", at: location,

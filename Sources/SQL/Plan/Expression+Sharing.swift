@@ -4,9 +4,9 @@ internal import Dataflow
 /// cheap, because the planner's rules see through copies. Otherwise it stands once: see ``Expression/sharingKey``.
 extension Expression {
     /// The nodes that the copies of one value may add.
-    private static let copiesMax: Int = 500
+    private static let copiesMax: Int = 200
     /// The same where the planner must see all parts: beside `now()`, and beside functions with effects.
-    private static let plainCopiesMax: Int = 20_000
+    private static let plainCopiesMax: Int = 2_000
 
     /// Whether it has more nodes than this. It visits no others.
     func exceeds(_ nodes: Int) -> Bool {
@@ -53,7 +53,9 @@ extension Expression {
     func substituting(_ expressions: [Expression]) -> Expression {
         var uses: [Int: Int] = [:]
         forEachInput { if let index: Int = $0.columnIndex, index < expressions.count { uses[index, default: 0] += 1 } }
-        var shared: [Int] = uses.filter { expressions[$0.key].isCostly(usedTimes: $0.value) }.keys.sorted()
+        // No rule sees through what is shared already, so more copies would be of no use.
+        let limit: Int = if case .call(Self.sharingKey, _, _) = self { 0 } else { Self.copiesMax }
+        var shared: [Int] = uses.filter { expressions[$0.key].isCostly(usedTimes: $0.value, limit) }.keys.sorted()
         if !shared.isEmpty, !mustShare(shared.map { (expressions[$0], uses[$0] ?? 0) }) { shared = [] }
         let body: Expression = replacingInputs { input, depth in
             guard let index: Int = input.columnIndex, index < expressions.count else { return nil }

@@ -49,6 +49,7 @@ struct SubqueryPlacement {
                     own.base = .filtered(result, use.plan.mayFailOfOuterValues ? own.guards : [])
                 }
                 values[number] = try own.value(&result, use)
+                try Limits.check(result, at: use.location)
             }
         }
         guard !values.isEmpty else { return (plan, expressions) }
@@ -78,8 +79,14 @@ struct SubqueryPlacement {
     private func operands(_ plan: inout Plan, _ use: SubqueryUse) throws(Failure) -> [Expression] {
         let (wider, operands) = try place(plan, try translated(use.operands).map { $0.guarded(by: guards) })
         plan = wider
-        return operands
+        // They are named several times, so large ones become columns.
+        guard operands.contains(where: { $0.exceeds(Self.operandNodesMax) }) else { return operands }
+        let columns: [Expression] = wider.columns
+        plan = .project(wider, columns + operands)
+        return operands.enumerated().map { .column(columns.count + $0, type: $1.type) }
     }
+
+    private static let operandNodesMax: Int = 100
 
     /// Adds the row of an aggregate without groups where it is missing.
     private func whole(_ placed: Placed, over plan: Plan) -> Unnested {

@@ -63,6 +63,7 @@ struct Unnesting {
     }
 
     func unnest(_ plan: Plan) throws(Failure) -> Unnested {
+        try DeepStack.checkWanted()
         if plan.outerColumns.isEmpty { return Unnested(plan: plan, width: plan.types.count, carried: []) }
         switch plan {
         case .filter(let input, let condition): return try filter(input, condition)
