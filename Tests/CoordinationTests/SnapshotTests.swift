@@ -79,7 +79,7 @@ import Testing
                 let read = try await push(0..<100, coordinator, ["v"])
                 await coordinator.makeLastSnapshot()
                 let made = try #require(await coordinator.snapshotLines().last)
-                #expect(made.covered.map(\.end) == [100])
+                #expect(made.covered?.map(\.end) == [100])
                 await coordinator.makeLastSnapshot()
                 #expect(await coordinator.snapshotLines().last == made)
                 return read
