@@ -357,6 +357,7 @@ package import Logging
     package func recovery() async throws(CoordinationError) -> [RecoveryStep] { try await reports.recovery() }
     /// This node's own share of the status.
     package func nodeStatus() async -> PipelineStatus { await unread.adding(to: reports.nodeStatus()) }
+    package func briefNodeStatus() async -> PipelineStatus { await reports.briefNodeStatus() }
     package func operators(of views: [RelationID]) async -> OperatorFacts { await reports.operators(of: views) }
     package func clusterStatus() -> ClusterStatus { reports.cluster() }
     /// nil for a node that never joins a cluster.

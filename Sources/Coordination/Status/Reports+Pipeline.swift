@@ -91,6 +91,9 @@ extension Reports {
         return await status(facts, connectors: connectors)
     }
 
+    /// The same without the views. It asks no worker, and costs nothing for each view.
+    func briefNodeStatus() async -> PipelineStatus { await status(nil, connectors: await connectorStatus([:])) }
+
     /// Without facts, it leaves out the views, their memory and the ages of records.
     private func status(_ known: MemberFacts?, connectors: [String: ConnectorStatus]) async -> PipelineStatus {
         let facts: MemberFacts = known ?? MemberFacts()

@@ -108,12 +108,15 @@ struct Display: Sendable {
         }
     }
 
+    /// How many views the catalog had at this version.
+    var views: (version: Int64?, count: Int) = (nil, 0)
+
     /// Seconds between the status lines of a node without a terminal.
     private static let pace = 10
 
     /// Prints refused records, sources that wait or have stopped, and notes about records. If `isDue`, it also prints the node's status.
     private mutating func tell(_ assembly: NodeAssembly, isDue: Bool) async {
-        let status = await assembly.coordinator.nodeStatus()
+        let status = await assembly.coordinator.briefNodeStatus()
         for refusal in await Refusal.all(status, assembly.sessions, known: &firstRefusals).map(\.withoutValues) {
             let before = told[refusal.table]
             guard before == nil || isDue && before != refusal.summary else { continue }
@@ -145,8 +148,10 @@ struct Display: Sendable {
                 "records_per_second": .number(status.recordsPerSecond),
             ])
         } else {
+            let (catalog, version) = await assembly.coordinator.catalog()
+            if views.version != version { views = (version, catalog.ordered.count(where: \.isQueryable)) }
             print(
-                "epoch \(status.committedEpoch), \(Self.count(Int64(status.recordsPerSecond))) records/s, \(status.views.count) views"
+                "epoch \(status.committedEpoch), \(Self.count(Int64(status.recordsPerSecond))) records/s, \(views.count) views"
             )
         }
     }
