@@ -1,6 +1,6 @@
 """Checks that the parts of `Sources/Coordination` form no cycle.
 
-A part is a type on `NodeActor`. The table in docs/architecture.md gives their order, and a part may reach only earlier
+A part is a type on `NodeActor`. The table in docs/internals.md gives their order, and a part may reach only earlier
 ones: directly, through other types, or through a protocol that a later part conforms to.
 """
 
@@ -41,10 +41,10 @@ def check(sources: dict[str, str], manual: str) -> list[str]:
     """`sources` has the text of each of the module's files."""
     code, parts, conforming = declarations(sources)
     order = re.findall(r"^\| `(\w+)` \|", manual.partition(HEADING)[2].partition("\n## ")[0], re.MULTILINE)
-    findings = [f"docs/architecture.md: `{name}` is not a part" for name in order if name not in parts]
+    findings = [f"docs/internals.md: `{name}` is not a part" for name in order if name not in parts]
     for part, path in sorted(parts.items()):
         if part not in order:
-            findings.append(f"{path}: add {part} to the parts in docs/architecture.md")
+            findings.append(f"{path}: add {part} to the parts in docs/internals.md")
             continue
         ways = [[part]]
         seen = {part, REMOTE}
