@@ -315,8 +315,7 @@ private func startThread(_ body: @escaping @Sendable () -> Void) -> Bool {
     return withUnsafeTemporaryAllocation(of: pthread_attr_t.self, capacity: 1) { memory in
         guard let attributes = memory.baseAddress, pthread_attr_init(attributes) == 0 else { return false }
         defer { pthread_attr_destroy(attributes) }
-        // Expressions recurse, so the stack is large. Its pages take memory only once they are used.
-        pthread_attr_setstacksize(attributes, 8 << 20)
+        pthread_attr_setstacksize(attributes, WorkerExecutor.stackBytes)
         pthread_attr_setdetachstate(attributes, Int32(PTHREAD_CREATE_DETACHED))
         let work = Unmanaged.passRetained(Work(body))
         var thread: pthread_t = 0

@@ -50,10 +50,20 @@ package final class WorkerExecutor: SerialExecutor, @unchecked Sendable {
         mutex.deallocate()
     }
 
+    /// For a thread that runs operators. Each calls the next, and takes up to 13 KiB. A page takes memory only once it is used.
+    package static let stackBytes: Int = 64 << 20
+
     private func start() {
         var thread = pthread_t()
         let context = Unmanaged.passRetained(self).toOpaque()
-        let result = pthread_create(&thread, nil, { workerThreadMain($0) }, context)
+        let attributes: UnsafeMutablePointer<pthread_attr_t> = .allocate(capacity: 1)
+        pthread_attr_init(attributes)
+        defer {
+            pthread_attr_destroy(attributes)
+            attributes.deallocate()
+        }
+        pthread_attr_setstacksize(attributes, Self.stackBytes)
+        let result = pthread_create(&thread, attributes, { workerThreadMain($0) }, context)
         precondition(result == 0, "cannot start worker thread \(index): error \(result)")
         pthread_detach(thread)
     }

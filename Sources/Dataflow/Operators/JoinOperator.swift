@@ -4,7 +4,8 @@
 /// Pairs are bilinear, so they are emitted at once. What a row shows without a partner (for a semi join: with one)
 /// depends on how many partners it has. Such changes wait for the barrier, so that a partner that is replaced within an
 /// epoch does not seem to disappear. Until then a row shows what it did after its last change; see
-/// ``Arrangement/Tally``.
+/// ``Arrangement/Tally``. But an outer join does not wait while a side only gains rows: in a chain of such joins, each
+/// would double the rows that are still to be taken back.
 final class JoinOperator: Operator {
     private let spec: OperatorKind.Join
     private var left: Arrangement
@@ -14,6 +15,8 @@ final class JoinOperator: Operator {
     private let conditionColumns: [Int]
     /// All rows of the constant side, if there is one, have come.
     private var isComplete = false
+    /// Bit *p* is set if port *p* has taken rows back since the last barrier.
+    private var shrunkPorts: Int = 0
 
     init(_ spec: OperatorKind.Join, left: [DataType], right: [DataType]) throws(GraphError) {
         guard spec.leftKeys.count == spec.rightKeys.count,
@@ -52,6 +55,7 @@ final class JoinOperator: Operator {
         let rows = mine.withoutNullKeys(delta)
         if mine.isTallied, rows.count < delta.count { show(mine.withNullKeys(delta), hasPartner: false, port, emit) }
         guard rows.count > 0 else { return }
+        defer { if other.isTallied, spec.kind.isWide { settleIfGrowing(rows, port, emit) } }
         // Equal rows are about to be merged, so they must show the same first.
         if mine.isTallied, rows.weights != nil, !mine.isIndexed, !isPassing { settle(mine, port, emit) }
         mine.encode(rows)
@@ -82,6 +86,11 @@ final class JoinOperator: Operator {
                 }
             }
         }
+    }
+
+    private func settleIfGrowing(_ rows: Delta, _ port: Int, _ emit: (Delta) -> Void) {
+        if rows.weights?.withValues(as: Int64.self, { $0.contains { $0 < 0 } }) == true { shrunkPorts |= 1 << port }
+        if shrunkPorts & 1 << port == 0 { settle(port == 0 ? right : left, 1 - port, emit) }
     }
 
     /// Emits the pairs of a batch and, if needed, counts partners on both sides.
@@ -190,6 +199,7 @@ final class JoinOperator: Operator {
     }
 
     override func flush(_ emit: (Delta) -> Void) {
+        shrunkPorts = 0
         if left.isTallied { settle(left, 0, emit) }
         if right.isTallied { settle(right, 1, emit) }
         if let constant = spec.constant, !isComplete {

@@ -20,6 +20,8 @@ final class Lowering {
     /// Whether an expression of a view uses the clock in a place where it cannot.
     private(set) var usesClock = false
     private var known: [KnownNodes.Key: OperatorID] = [:]
+    /// How many operations lie between the one that is being lowered and the result.
+    private var depth: Int = 0
     private var standIns: [OperatorID: Lowered] = [:]
     /// Nodes deployed before: an equal one that keeps state is read instead of made again.
     private var deployed = KnownNodes()
@@ -72,6 +74,9 @@ final class Lowering {
 
     func lower(_ plan: Plan) throws(Failure) -> Lowered {
         try DeepStack.checkWanted()
+        depth += 1
+        defer { depth -= 1 }
+        guard depth <= Limits.planDepthMax else { throw Limits.tooDeep(at: nil) }
         switch plan {
         case .leaf(let leaf): return try self.leaf(leaf)
         case .values(let rows, let types): return values(rows, types)

@@ -8,6 +8,8 @@ enum Limits {
     static let nestingMax = 500
     /// The most levels of the syntax tree. Evaluation recurses over them, also on ordinary stacks.
     static let depthMax = 500
+    /// The most operations of a plan that rows pass one after the other. Each calls the next on the same stack.
+    static let planDepthMax: Int = 2_500
     /// Limits the depth of the tree that libpg_query builds, because it recurses without a limit of its own. This
     /// counts the tokens between commas, ANDs, ORs and brackets (or CASE and END), summed over the open brackets. Each
     /// JOIN and set operation counts as several. Operands of AND and OR form a list, so they do not add depth.
