@@ -38,6 +38,7 @@ package import Logging
     let move: MovePreparation
     let generations: Generations
     let reports: Reports
+    nonisolated let desk: NewsDesk
 
     /// What this node may keep in memory.
     package nonisolated var memory: MemoryBudget { context.configuration.memory }
@@ -96,6 +97,7 @@ package import Logging
             snapshots: snapshots, sources: sources, connectors: sourceTasks, sinks: sinks, retention: retention,
             move: move,
             generations: generations)
+        desk = NewsDesk(control: control, generation: generation, served: served)
     }
 
     // MARK: Running
@@ -115,6 +117,7 @@ package import Logging
             group.addTask { await self.reports.runGauges() }
             group.addTask { await self.verifications.run() }
             group.addTask { await self.deletion.run() }
+            group.addTask { await self.runCommits() }
             let floors: Floors = Floors(context, control: control, generation: generation, appends: appends)
             group.addTask { await floors.run() }
             do throws(CoordinationError) {
@@ -229,6 +232,12 @@ package import Logging
 
     /// Whether all members can take part in releases.
     package var takesReleases: Bool { control.state.member(below: WireVersions.releases) == nil }
+
+    /// Whether all members know the steps of workflows that earlier builds lack.
+    package var takesWorkflows: Bool { control.state.member(below: WireVersions.workflows) == nil }
+
+    /// Whether names are on their way to other versions. Only the driver knows.
+    package var isSwitching: Bool { generation.isSwitching }
 
     /// Whether this node drives the epochs.
     package var drives: Bool { generation.leads }

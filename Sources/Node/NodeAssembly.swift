@@ -111,12 +111,13 @@ struct NodeAssembly {
         }
         services.append(
             BodyService { [logger] in
-                await assembly.sessions.tendReleases {
+                let failed: @Sendable (String) -> Void = {
                     logger.warning("a release is held up", metadata: ["reason": "\($0)"])
                 }
+                async let columns: Void = assembly.sessions.watchColumns(failed: failed)
+                await assembly.sessions.runWorkflows(failed: failed)
+                await columns
             })
-        services.append(BodyService { await assembly.sessions.tendErasures() })
-        services.append(BodyService { await assembly.sessions.tendReplays() })
         services.append(
             BodyService { [logger] in
                 await assembly.sessions.watchAlerts {

@@ -90,7 +90,7 @@ struct Pipeline: Sendable {
     {
         let releaser: Releaser = Releaser(node.sessions, for: .node)
         // The last process has begun it, and the driver completes it.
-        while let open: Release = await node.coordinator.catalog().0.releases.open, open.isAutomatic {
+        while let open: Release = await node.coordinator.catalog().0.releases.open.first(where: \.isAutomatic) {
             if atStart, try await releaser.mayStart(draft, beside: open) { return open }
             try await Task.sleep(for: .milliseconds(100))
         }

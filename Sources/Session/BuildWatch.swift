@@ -3,24 +3,25 @@ internal import Dataflow
 
 /// Tells a client that waits for views how far they have caught up with the log.
 struct BuildWatch {
-    private let views: [Relation]
+    var views: [Relation]
     private let coordinator: Coordinator
     private let connection: OpenSession?
+    private let news: News
     private let began: ContinuousClock.Instant = .now
     /// How long after the beginning the next notice is due.
     private var due: Duration = .seconds(1)
 
-    private static let lookInterval: Duration = .milliseconds(50)
     /// Notices get rarer, up to this.
     private static let silenceMax: Duration = .seconds(10)
 
     init(_ views: [Relation], _ coordinator: Coordinator, _ connection: OpenSession?) {
         (self.views, self.coordinator, self.connection) = (views, coordinator, connection)
+        news = coordinator.news(of: .catalog)
     }
 
-    /// Waits a moment, and tells the progress if that is due. Returns false if the task is cancelled.
+    /// Waits for news, and tells the progress if that is due. Returns false if the task is cancelled.
     mutating func pause() async -> Bool {
-        do { try await Task.sleep(for: Self.lookInterval) } catch { return false }
+        guard await news.next(within: .milliseconds(250)) else { return false }
         guard let connection, .now >= began + due else { return true }
         due += min(due, Self.silenceMax)
         for view in views {
@@ -33,6 +34,18 @@ struct BuildWatch {
             )
         }
         return true
+    }
+}
+
+extension OpenSession {
+    /// Sends the client a notice every two seconds, if there is one, until the task is cancelled.
+    func tellProgress(_ notice: @escaping @Sendable () async -> String?) -> Task<Void, Never> {
+        Task {
+            while true {
+                do { try await Task.sleep(for: .seconds(2)) } catch { return }
+                if let text: String = await notice() { ask(.notice(text)) }
+            }
+        }
     }
 }
 
@@ -70,6 +83,7 @@ extension Platform {
 
     /// Drops new relations once the catalog has them. Returns false if the task is cancelled first.
     private func withdraw(_ created: [Relation]) async -> Bool {
+        let news: News = coordinator.news(of: .catalog)
         while !Task.isCancelled {
             let (catalog, version) = await catalog()
             if created.allSatisfy({ catalog[$0.id]?.statement == $0.statement }) {
@@ -81,7 +95,7 @@ extension Platform {
                 }
                 if await dropped.value { return true }
             }
-            do { try await Task.sleep(for: .milliseconds(200)) } catch { break }
+            _ = await news.next()
         }
         return false
     }

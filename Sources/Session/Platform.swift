@@ -25,8 +25,10 @@ struct Platform: Sendable {
         let before: Catalog = await catalog().0
         try await checkSources(of: operations, before)
         await endAlerts(of: operations, before)
-        let operations: [CatalogOperation] = operations.map { $0.withStoredOwner(coordinator.lastPolicy?.access) }
-        try await caller.audited(operations.text(before)) { () async throws(SessionError) in
+        let given: [CatalogOperation] = operations.map { $0.withStoredOwner(coordinator.lastPolicy?.access) }
+        let operations: [CatalogOperation]
+        do throws(SQLError) { operations = try before.onAllVersions(given) } catch { throw SessionError(error) }
+        try await caller.audited(given.text(before)) { () async throws(SessionError) in
             try await watching(operations) { () async throws(SessionError) in
                 do throws(CoordinationError) {
                     try await coordinator.change(operations, after: version)
@@ -35,14 +37,25 @@ struct Platform: Sendable {
         }
     }
 
+    /// What to tell the client who has created a table whose first records were deleted before.
+    func notice(ofNew relation: Relation, beginsEmpty: Bool) async -> String? {
+        guard let table: TableSchema = relation.schema, relation.inheritance == nil, !beginsEmpty,
+            await coordinator.topic(of: table)?.tables.contains(where: { $0.schema.id == table.id && !$0.start.isEmpty }
+            ) == true
+        else { return nil }
+        return "\"\(relation.name)\" lacks the first records of topic \"\(table.topic)\": they were deleted"
+    }
+
     func run(
         _ action: any StatementAction, _ version: Int64, isInTransaction: Bool
     ) async throws(SessionError) -> StatementResult {
-        let context: Action.Context = Action.Context(
+        try await Action.run(action, try await context(version), await catalog().0, isInTransaction: isInTransaction)
+    }
+
+    func context(_ version: Int64 = 0) async throws(SessionError) -> Action.Context {
+        Action.Context(
             coordinator: coordinator, sessions: sessions, caller: caller, rights: try await caller.rights(),
-            version: version,
-            connection: connection)
-        return try await Action.run(action, context, await catalog().0, isInTransaction: isInTransaction)
+            version: version, connection: connection)
     }
 
     /// How often a read checks whether its query was cancelled.

@@ -45,10 +45,12 @@ extension SQLSession {
         var catalog = catalog
         var deployments: [Deployment] = []
         var results: [StatementResult] = []
+        var places: [Int] = []
         func add(_ deployment: Deployment) {
             // Changing the catalog copies it, and only later statements need that.
             if !others.isEmpty { catalog.apply(deployment) }
             deployments.append(deployment)
+            places.append(results.count)
             results.append(StatementResult(deployment.relation.creation, notice: catalog.notice(of: deployment)))
         }
         add(first)
@@ -61,6 +63,11 @@ extension SQLSession {
             }
         }
         try await platform.change(deployments.map(CatalogOperation.create), after: version)
+        for (new, place) in zip(deployments, places) {
+            guard let notice: String = await platform.notice(ofNew: new.relation, beginsEmpty: new.beginsEmpty == true)
+            else { continue }
+            results[place].notice = [notice, results[place].notice].compactMap { $0 }.joined(separator: "; ")
+        }
         return results
     }
 }

@@ -19,7 +19,10 @@ extension SQLSession {
                 let newest: Catalog = await platform.catalog().0
                 let read: [RelationID] = relations.map { $0.ownerOfDeadLetters.map { RelationID($0) } ?? $0 }
                 guard read.contains(where: { catalog[$0] != nil && newest[$0] == nil }) else { throw error }
-                do { try await Task.sleep(for: .milliseconds(2)) } catch { throw .cancelled }
+                let news: News = platform.coordinator.news(of: .epochs)
+                if await platform.catalogForQueries().ids == catalog.ids {
+                    try await news.wait(within: .milliseconds(100))
+                }
             }
         }
     }

@@ -14,6 +14,13 @@ struct TransactionWork {
         var needsTurn: Bool = false
         /// Whether some were written after the transaction had altered their table.
         var isOfNewVersion: Bool = false
+        /// How many of them the client was told to be refused.
+        var refusedCount: Int = 0
+        /// The committed rows that statements have updated: their keys, and the offsets of their records.
+        var updated: [Delta] = []
+        var updatedBytes: Int = 0
+        /// Whether some of their new records have no ``RecordBasis``.
+        var lacksBasis: Bool = false
     }
 
     private(set) var operations: [CatalogOperation] = []

@@ -27,6 +27,7 @@ import Testing
             group.addTask { try await coordinator.run() }
             #expect(await coordinator.waitUntilReady(atMost: .seconds(30)))
             let sessions = Sessions(coordinator)
+            group.addTask { await sessions.runWorkflows() }
             try await sessions.open().execute(Self.tables)
             try await body(sessions)
             group.cancelAll()

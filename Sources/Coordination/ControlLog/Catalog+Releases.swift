@@ -1,14 +1,34 @@
+internal import Cluster
 internal import Dataflow
 
 extension Catalog {
-    /// Why the fold refuses the record of a release. nil if it does not.
+    /// Whether it is a new version that has never served.
+    func isInOpenRelease(_ id: RelationID) -> Bool {
+        self[id]?.standby != nil && releases.open.contains { $0.members.contains { $0.new?.id == id } }
+    }
+
+    /// Why the fold of an earlier build, which knows one open release, refuses this record. nil if it does not.
     func obstacle(to release: Release) -> String? {
-        guard release.isOpen, let other: Release = releases.open, other.number != release.number else { return nil }
+        guard release.isOpen, let other: Release = releases.open.first(where: { $0.number != release.number }) else {
+            return nil
+        }
         return "release \(other.number) (\(other.source)) of \"\(other.staged.user)\" is not over"
     }
 }
 
 extension [CatalogOperation] {
+    /// Whether they need ``WireVersions/workflows``.
+    var needWorkflows: Bool {
+        contains { operation in
+            switch operation {
+            case .create(let new): new.relation.history?.inputs.contains { $0.tables != nil } == true
+            case .release(let own): own.isOutdated || own.failure != nil || own.erasure?.unreadRecords != nil
+            case .commit, .committed: true
+            default: false
+            }
+        }
+    }
+
     /// Whether a build without releases could not read them.
     var needReleases: Bool {
         contains { operation in
@@ -19,4 +39,9 @@ extension [CatalogOperation] {
             }
         }
     }
+}
+
+extension WireVersions {
+    /// What a node must speak for several open releases, versions that are built again, and commits with a journal.
+    static let workflows: Int = 10
 }

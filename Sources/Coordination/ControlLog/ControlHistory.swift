@@ -207,6 +207,8 @@ extension CatalogOperation {
             "\(connection == nil ? "drop" : catalog.connections[name] == nil ? "create" : "change") connection \(name)"
         case .deleteTopics(let names): "delete topics \(names.joined(separator: ", "))"
         case .topicsDeleted(let names): "\(names.count) topics are deleted"
+        case .commit(let commit): "transaction \(commit.id) is committed"
+        case .committed(let id): "the rows of transaction \(id) are written"
         case .dropSchema(let name): "drop schema \(name)"
         case .comment(let id, _, _): "comment on \(catalog.name(of: id))"
         case .addConstraint(let id, let constraint): "add constraint \(constraint.name) to \(catalog.name(of: id))"

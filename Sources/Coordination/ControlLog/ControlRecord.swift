@@ -63,6 +63,7 @@ package enum ControlRecord: Hashable, Sendable {
             if !operations.fitEarlierRecords { wire = WireVersions.operations }
             if operations.needReleases { wire = WireVersions.releases }
             if operations.needUnreadTopics { wire = WireVersions.unreadTopics }
+            if operations.needWorkflows { wire = WireVersions.workflows }
         }
     }
 

@@ -129,13 +129,6 @@ extension Deployment {
     }
 }
 
-extension Catalog {
-    /// Whether it is a new version that has never served.
-    func isInOpenRelease(_ id: RelationID) -> Bool {
-        releases.open?.members.contains { $0.new?.id == id } == true && self[id]?.standby != nil
-    }
-}
-
 extension ControlState {
     /// Why these relations need records below an offset. nil if they do not.
     func need(of partition: TopicPartition, below offset: Int64, by readers: [RelationID]) -> String? {

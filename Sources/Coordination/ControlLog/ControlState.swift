@@ -337,7 +337,9 @@ package struct ControlState: Sendable {
                 case .setDeadLetters(let id, _), .limit(let id, _), .order(let id, _): next.update(id, operation)
                 case .index(let id, _, _), .promise(let id, _), .standBy(let id, _): next.update(id, operation)
                 case .setOptions(let id, _, _): next.update(id, operation) ?? next.followOptions(of: id)
-                case .release(let release): next.catalog.obstacle(to: release) ?? next.changeSchemas(operation)
+                case .release(let release):
+                    (change.wire < WireVersions.workflows ? next.catalog.obstacle(to: release) : nil)
+                        ?? next.changeSchemas(operation)
                 case .dismiss(let id, _): next.dismiss(id, operation)
                 case .own(let id, let owner): unfit(owner: owner) ?? next.update(id, operation)
                 case .move(let id, let schema, let name, _):
@@ -348,6 +350,7 @@ package struct ControlState: Sendable {
                     unfit(owner: new?.owner) ?? next.catalog.obstacle(toSetting: name, new)
                         ?? next.changeSchemas(operation)
                 case .deleteTopics, .topicsDeleted: next.changeTopics(operation)
+                case .commit, .committed: next.changeSchemas(operation)
                 case .dropSchema(let name): next.catalog.obstacle(toDropping: name) ?? next.changeSchemas(operation)
                 case .comment(let id, _, _), .addConstraint(let id, _), .dropConstraint(let id, _):
                     next.update(id, operation)
@@ -441,6 +444,23 @@ package struct ControlState: Sendable {
         topic.tables.append(table)
         topics[schema.topic] = topic
         return nil
+    }
+
+    /// The same state with the dropped tables that the former inputs of a sink have read. Only a replay may use it.
+    func withFormerTables(of sink: Relation) -> ControlState {
+        var state: ControlState = self
+        for table in sink.history?.inputs.flatMap({ $0.tables ?? [] }) ?? [] {
+            var former: Deployment = table.deployment
+            guard let schema: TableSchema = former.relation.schema, state.catalog[schema.id] == nil,
+                topics[schema.topic].map({ $0.createdVersion <= former.relation.sequence >> 16 }) == true,
+                let source: GraphNode = former.graph.nodes.first(where: { $0.kind == .source(table: schema.id) })
+            else { continue }
+            former.relation.standBy(Standby(.previous, serving: nil), in: schema.id.rawValue)
+            former.relation.inheritance = nil
+            state.catalog.apply(former)
+            state.topics[schema.topic]?.tables.append(Topic.Table(schema: schema, node: source.id, start: table.start))
+        }
+        return state
     }
 
     /// Returns the reason if the relations cannot go.

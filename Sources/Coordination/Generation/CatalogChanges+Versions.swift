@@ -1,4 +1,5 @@
 internal import Actors
+internal import Cluster
 internal import Dataflow
 internal import Log
 
@@ -31,6 +32,27 @@ extension CatalogChanges {
         )
     }
 
+    /// A sink that gets another input keeps all that is needed to compute what it has written, however many follow.
+    func keepFormerInputs(in change: inout ControlRecord.Change) {
+        guard state.member(below: WireVersions.workflows) == nil else { return }
+        for case (let place, .create(var new)) in change.operations.enumerated() {
+            guard var history: SinkHistory = new.relation.history, let last: SinkInput = history.inputs.last,
+                let old: Relation = last.nodes.last.flatMap({ state.catalog[$0.owner] })
+            else { continue }
+            if last.seeds(fromTables: state.seedingTables) == nil {
+                history.inputs[history.inputs.count - 1].tables = state.wholeTables(under: last)
+            }
+            let written: Set<Int64> = generation.progress.inputs(writtenBy: history.id)
+            let needed: [SinkInput] = (old.history?.inputs ?? []).filter {
+                written.contains($0.sequence) && $0.sequence < history.inputs[0].sequence
+            }
+            history.inputs = needed + history.inputs
+            new.relation.history = history
+            change.operations[place] = .create(new)
+        }
+        if change.operations.needWorkflows { change.wire = max(change.wire, WireVersions.workflows) }
+    }
+
     func endEras(of change: inout ControlRecord.Change) async throws(CoordinationError) {
         var bounds: [String: [Int: Range<Int64>]] = [:]
         for table in change.operations.deployments.compactMap(\.relation.schema) {
@@ -43,5 +65,22 @@ extension CatalogChanges {
             }
         }
         if !bounds.isEmpty { change.endEras { bounds[$0] ?? [:] } }
+    }
+}
+
+extension ControlState {
+    /// The tables that an input of a sink reads. nil unless the log has all their records.
+    fileprivate func wholeTables(under input: SinkInput) -> [SinkInput.Table]? {
+        var tables: [SinkInput.Table] = []
+        for id in GraphInputs(of: input.nodes, catalog).tables.sorted() {
+            guard let relation: Relation = catalog[id],
+                let topic: Topic = relation.schema.flatMap({ topics[$0.topic] }),
+                topic.trimmed.isEmpty, let own: Topic.Table = topic.tables.first(where: { $0.schema.id == id })
+            else { return nil }
+            let deployment: Deployment = Deployment(
+                relation: relation, graph: Graph(nodes: catalog.nodes(ownedBy: [id])))
+            tables.append(SinkInput.Table(deployment, start: own.start))
+        }
+        return tables
     }
 }

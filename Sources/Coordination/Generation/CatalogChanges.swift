@@ -101,6 +101,7 @@ internal import Log
             try checkCount(deployments.count - request.operations.dropped.count)
             try await resolveTopics(of: &change)
             try await endEras(of: &change)
+            keepFormerInputs(in: &change)
             try generation.progress.checkReadable(deployments, state)
             if let reason = deployments.lazy.compactMap({ [state] in state.obstacle(toFollowing: $0.relation) }).first {
                 throw CoordinationError(.refused, reason)
@@ -206,6 +207,10 @@ internal import Log
         if !request.operations.onlyDrop { change.wire = max(change.wire, WireVersions.relations) }
         if state.catalog.relations.count >= Self.hashedMax, state.member(below: WireVersions.statePieces) == nil {
             change.wire = max(change.wire, WireVersions.statePieces)
+        }
+        for case .release(let release) in request.operations
+        where state.catalog.obstacle(to: release) != nil && state.member(below: WireVersions.workflows) == nil {
+            change.wire = max(change.wire, WireVersions.workflows)
         }
         return change
     }

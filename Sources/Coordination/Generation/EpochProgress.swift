@@ -45,6 +45,8 @@ package struct EpochProgress: Sendable {
     package var pending: Set<Int64> { parts.changes.pending }
     /// Whether names are on their way to other versions.
     var isSwitching: Bool { parts.changes.switches.hasReleases }
+    /// The inputs that a sink's last batch named when its log was last opened.
+    func inputs(writtenBy sink: Int64) -> Set<Int64> { parts.sinks.writtenInputs[sink] ?? [] }
     /// Relations in the main lane, and the epoch from which their rows are correct.
     var activeSince: [RelationID: Epoch] { lane.activeSince }
     /// The reason, by relation.

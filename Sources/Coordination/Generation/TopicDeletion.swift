@@ -166,7 +166,10 @@ internal import Logging
                 for release in state.catalog.releases.all {
                     guard let topic: String = release.erasure?.topic else { continue }
                     let former: [String] = state.topics[topic]?.tables.compactMap(\.schema.formerTopic) ?? []
-                    for name in names.intersection(former + [topic]) { busy[name] = "an erasure in it is not finished" }
+                    let unread: [String] = release.erasure?.unreadRecords?.keys.sorted() ?? []
+                    for name in names.intersection(former + unread + [topic]) {
+                        busy[name] = "an erasure in it is not finished"
+                    }
                 }
                 return (busy, Set(open))
             }

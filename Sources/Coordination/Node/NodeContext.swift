@@ -95,6 +95,8 @@ enum PlatformTopic {
     static let signs = TopicPartition(prefix + "signs", 0)
     /// The topic in which readers say which snapshots and records they need. The first of them creates it.
     static let holds = TopicPartition(prefix + "holds", 0)
+    /// The rows of transactions that also change the catalog, until they are in their topics. The first of them creates it.
+    static let commits: TopicPartition = TopicPartition(prefix + "commits", 0)
     /// The audit log: changes, and apart from them log-ins and refusals. Its first entry creates it.
     static let changesAudit: TopicPartition = TopicPartition(prefix + "audit", 0)
     static let entriesAudit: TopicPartition = TopicPartition(prefix + "audit", 1)

@@ -216,15 +216,18 @@ struct BackfillPlanner {
             default: return .wait
             }
         }
+        let past: ControlState = fold.withFormerTables(of: first)
         let planner = ResumePlanner(
-            lane: lane, badSnapshots: queue.badSnapshots, isAllowed: sinks.isResumable, fold: fold)
+            lane: lane, badSnapshots: queue.badSnapshots, isAllowed: sinks.isResumable, fold: past)
         let (group, choice) = planner.choose(relations, batches, pointsPassed: change.departed?.pointsPassed)
         guard group.count == relations.count else { return .first(Set(group.map(\.id))) }
         // It may have inherited operators that still run, from a relation that was dropped since.
         let new: [GraphNode] = own.filter { !lane.nodes.contains($0.id) }
         switch choice {
         case .afresh: return decide(new, resuming: nil)
-        case .resume(let resumption): return decide(new, resuming: resumption)
+        case .resume(let resumption):
+            return BackfillPlanner(change: change, lane: lane, queue: queue, sinks: sinks, fold: past)
+                .decide(new, resuming: resumption)
         case .impossible(let reason): return sinks.isResumable ? .suspend(reason) : .fail(reason)
         }
     }

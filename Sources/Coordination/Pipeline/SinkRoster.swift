@@ -36,6 +36,8 @@ package struct SinkRoster: Sendable {
     package private(set) var awaitingSnapshot: Set<Int64> = []
     /// Sinks whose last batch could not be read. No snapshot has them, because it would not know what they have written.
     private(set) var unreadable: Set<RelationID> = []
+    /// By sink, the ``SinkInput/sequence`` of both ends of its last batch, when its log was last opened.
+    private(set) var writtenInputs: [Int64: Set<Int64>] = [:]
     /// Sinks whose changes have stayed in the main lane while their log is opened again.
     private var keptUp: Set<Int64> = []
     /// The versions of the catalog, the control state and the active relations at the last review, or nil if the next
@@ -64,6 +66,7 @@ package struct SinkRoster: Sendable {
             }
             let state = state(after: opening.sinks[sink.relation], reached: opening.last?.epoch ?? 0)
             states[sink.id] = state
+            note(opening.sinks[sink.relation], of: sink.id)
             written[sink.relation] = if case .resting(let last) = state { sink.written(last) } else { nil }
         }
         return written
@@ -74,6 +77,10 @@ package struct SinkRoster: Sendable {
         sinks.filter { sink in
             written[sink.relation].map { ($0.from ?? $0.to).input != sink.input || $0.to.input != sink.input } == true
         }.map(\.relation)
+    }
+
+    private mutating func note(_ last: SinkRecord?, of id: Int64) {
+        writtenInputs[id] = Set([last?.from, last?.to].compactMap { $0.map { $0.input ?? id } })
     }
 
     /// A batch beyond the epochs is that of a later driver, or of another log.
@@ -98,6 +105,7 @@ package struct SinkRoster: Sendable {
                 return ended(id, .fenced, &pass)
             }
             states[id] = state(after: last, reached: lane.committed.epoch)
+            note(last, of: id)
         }
         if !queue.waiting.isEmpty { pass.effects.append(.hurry) }
     }
@@ -131,6 +139,7 @@ package struct SinkRoster: Sendable {
         let ids = Set(sinks.map(\.id))
         awaitingSnapshot.formIntersection(ids)
         keptUp.formIntersection(ids)
+        writtenInputs = writtenInputs.filter { ids.contains($0.key) }
         for (id, state) in states.sorted(by: { $0.key < $1.key }) where !ids.contains(id) {
             switch state {
             case .running: stopSink(id, &pass)

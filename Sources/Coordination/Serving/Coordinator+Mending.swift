@@ -20,11 +20,10 @@ extension Coordinator {
     ///
     /// - Throws: `conflict` if the table has changed, or has got another version.
     package func dismiss(_ amendment: Amendment, of table: Relation) async throws(CoordinationError) {
-        let staged: Int? = control.state.catalog.releases.open?.number
         while true {
             let state: ControlState = control.state
             guard state.catalog[table.id]?.kind == table.kind, state.catalog[table.id]?.standby == nil,
-                [staged, nil].contains(state.catalog.releases.open?.number)
+                !state.catalog.releases.open.contains(where: { $0.ids.contains(table.id) })
             else {
                 throw CoordinationError(.conflict, "\"\(table.name)\" was changed meanwhile; run the statement again")
             }
@@ -113,7 +112,7 @@ extension Coordinator {
             } catch {
                 guard error.code == .conflict else { throw error }
             }
-            try await Task.sleep(for: .milliseconds(20))
+            try await readControlLog()
         }
     }
 
@@ -121,18 +120,14 @@ extension Coordinator {
     package func readControlLog() async throws(CoordinationError) { try await control.readOn() }
 }
 
-extension Releases {
-    package var nextNumber: Int { (all.last?.number ?? 0) + 1 }
-}
-
 extension AppendResult {
-    /// Where the records of its appends are. Each must be for another partition of one topic.
+    /// Where the records of its appends are. All must be for one topic.
     func offsets(of appends: [PartitionAppend]) -> OffsetSet {
         var ranges: [Int: [Range<Int64>]] = [:]
         for (place, append) in appends.enumerated() {
             let whole: OffsetRun = OffsetRun(offset: firstOffsets[place], count: Int64(append.count))
             let own: [OffsetRun] = runs.isEmpty || runs[place].isEmpty ? [whole] : runs[place]
-            ranges[append.partition.partition] = own.map { $0.offset..<$0.end }
+            ranges[append.partition.partition, default: []] += own.map { $0.offset..<$0.end }
         }
         return OffsetSet(ranges)
     }

@@ -17,14 +17,12 @@ extension Coordinator {
             topic.plan.origin.isStored
         else { throw refuse("its records are not in the log; remove them at their source, and replay its views") }
         guard takesReleases else { throw refuse("a node runs an older build; upgrade it first") }
-        if let open: Release = state.catalog.releases.open {
-            throw refuse("release \(open.number) is \(open.state.rawValue); it must be over first")
-        }
         let tables: [RelationID] = topic.tables.map(\.schema.id).filter { state.catalog[$0]?.standby == nil }
         if let other: RelationID = tables.first(where: { $0 != table.id }) {
             throw refuse("\"\(state.catalog.name(of: other))\" reads the same topic; drop that table first")
         }
-        for id in state.catalog.ordered.map(\.id) where state.catalog[id]?.hasShards == true {
+        for id in state.catalog.ordered.map(\.id)
+        where state.catalog[id]?.hasShards == true && !state.catalog.isInOpenRelease(id) {
             // Its last state is in old snapshots, and these have to go.
             if let reason: String = state.suspension(of: id) { throw refuse(reason) }
         }
@@ -39,12 +37,14 @@ extension Coordinator {
         }
     }
 
-    /// Waits until an epoch covers all records that a table has now.
+    /// The frontier that covers all records that a table has now.
+    package func end(of table: TableSchema) async throws(CoordinationError) -> Frontier {
+        Frontier(try await context.bounds(control.state.topics[table.topic]?.partitions ?? []).mapValues(\.end))
+    }
+
+    /// Waits until an epoch covers them.
     package func catchUp(with table: TableSchema) async throws(CoordinationError) {
-        let ends: [TopicPartition: PartitionBounds] = try await context.bounds(
-            control.state.topics[table.topic]?.partitions ?? [])
-        guard await served.gate.wait(for: Frontier(ends.mapValues(\.end)), atMost: context.configuration.changeLimit)
-        else {
+        guard await served.gate.wait(for: try await end(of: table), atMost: context.configuration.changeLimit) else {
             throw CoordinationError(
                 .timeout, "the table's newest records were not read in time; run the statement again")
         }
@@ -77,11 +77,11 @@ extension Coordinator {
         await held.release()
     }
 
-    /// The same for the topic that a table was copied from, unless another table reads that now.
+    /// The same for a topic, unless a table reads it.
     package nonisolated func forEachBatch(
-        ofFormerTopicOf table: TableSchema, _ body: (RecordBatch, _ partition: Int) throws -> Void
+        ofUnread name: String, _ body: (RecordBatch, _ partition: Int) throws -> Void
     ) async throws {
-        guard let name: String = table.formerTopic, await tables(of: name).isEmpty,
+        guard await tables(of: name).isEmpty,
             let count: Int = try await context.log.topics().first(where: { $0.name == name })?.configuration.partitions
         else { return }
         for (partition, bounds) in try await context.bounds((0..<count).map { TopicPartition(name, $0) }) {

@@ -56,7 +56,7 @@ extension ControlState {
     /// - Parameter hasDeparted: whether a sink no longer needs its former input.
     func obstacle(toDroppingTablesFor after: ControlState, hasDeparted: (Relation) -> Bool) -> String? {
         for sink in after.catalog.relations(with: .sink) {
-            guard let input = sink.history?.inputs.last, !hasDeparted(sink) else { continue }
+            guard let input = sink.history?.inputs.last, input.tables == nil, !hasDeparted(sink) else { continue }
             let read = Set(input.nodes.flatMap(\.inputs)).subtracting(input.nodes.map(\.id))
             guard let gone = nodes.first(where: { read.contains($0.id) && after.catalog[$0.owner] == nil }) else {
                 continue

@@ -99,10 +99,12 @@ package struct TopicRecords: Sendable {
 extension Coordinator {
     /// Appends to several topics, all or nothing. With turns, the append counts only if they still hold, and ends them.
     ///
+    /// - Parameter once: the key of an append without turns.
     /// - Parameter judge: gets the tables of each topic in which records can be late, each part of it, and where that is.
     /// - Throws: as ``append(topic:records:requests:idempotency:)`` does, and `conflict` if a turn was lost.
     @concurrent package nonisolated func append(
-        _ writes: [String: TopicRecords], in turn: TableTurn?, judge: ([TableSchema], RecordSet, AppendReceipt) -> Void
+        _ writes: [String: TopicRecords], in turn: TableTurn?, once: Idempotency? = nil,
+        judge: @Sendable ([TableSchema], RecordSet, AppendReceipt) -> Void
     ) async throws(CoordinationError) -> Frontier {
         let start: Int64 = MonotonicClock.nanoseconds
         var all: [PartitionAppend] = []
@@ -118,7 +120,7 @@ extension Coordinator {
             result = try await turn.commit(all)
         } else {
             do throws(LogError) {
-                result = try await writer.append(all, idempotency: nil)
+                result = try await writer.append(all, idempotency: once)
             } catch {
                 throw error.code == .topicUnknown
                     ? CoordinationError(.topicUnknown, error.message) : CoordinationError(error)

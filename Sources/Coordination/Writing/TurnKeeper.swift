@@ -54,9 +54,10 @@ internal import Log
         self.seat = seat
         seat.events.listen(self) { keeper, _ in keeper.followCluster() }
         control.accepted.listen(self) { keeper, accepted in
+            guard case .change(let change) = accepted.record else { return }
+            if case .committed? = change.operations.first { for waiter in keeper.waiters { waiter.bell.ring() } }
             // The offsets of a later topic with the same name begin anew.
-            guard case .change(let change) = accepted.record, case .deleteTopics(let names)? = change.operations.first
-            else { return }
+            guard case .deleteTopics(let names)? = change.operations.first else { return }
             for name in names { keeper.reign?.ends[name] = nil }
         }
     }
@@ -139,7 +140,11 @@ internal import Log
             let holder: Holder? = reign.turns[waiter.topic]?.holder
             // The answer to its last request may have been lost.
             if holder == waiter.holder { return reign.committing.contains(waiter.holder) ? .no : .yes }
-            if holder == nil, waiters.first(where: { $0.topic == waiter.topic })?.bell === waiter.bell { return .yes }
+            if holder == nil, waiters.first(where: { $0.topic == waiter.topic })?.bell === waiter.bell,
+                control.state.catalog.commits.allSatisfy({ $0.rows[waiter.topic] == nil })
+            {
+                return .yes
+            }
             guard .now < deadline, !Task.isCancelled else { break }
             if waitsForItself(waiter, in: reign) { return .deadlock }
             await waiter.bell.wait(atMost: deadline - .now)
@@ -157,6 +162,8 @@ internal import Log
         }
         return false
     }
+
+    func isTaken(prefix: String) -> Bool { reign?.turns.keys.contains { $0.hasPrefix(prefix) } == true }
 
     private func wake(_ topic: String) { waiters.first { $0.topic == topic }?.bell.ring() }
 

@@ -88,6 +88,9 @@ package final class TableTurn: Sendable {
         numbering = Numbering(context, control: control, keeper: keeper)
     }
 
+    /// On the driver: whether a transaction has the turn of a topic whose name begins so.
+    func isTaken(prefix: String) -> Bool { keeper.isTaken(prefix: prefix) }
+
     // MARK: Answers
 
     /// - Parameter caller: nil for this node.

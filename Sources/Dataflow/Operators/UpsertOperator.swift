@@ -80,6 +80,8 @@ final class UpsertOperator: Operator {
                     set(slot, to: -1)
                 } else if let newestBy, isOlder(numbers[row], than: current[Int(slot)], by: newestBy) {
                     rows.remove(numbers[row])
+                } else if let basis: Int64 = UpsertWeight.basis(of: weight), isNewer(current[Int(slot)], than: basis) {
+                    rows.remove(numbers[row])
                 } else if UpsertWeight.keepsAny(weight), current[Int(slot)] >= 0 {
                     set(slot, to: merge(numbers[row], with: current[Int(slot)], weight))
                 } else {
@@ -124,6 +126,12 @@ final class UpsertOperator: Operator {
     private func isOlder(_ number: Int32, than stored: Int32, by column: Int) -> Bool {
         guard stored >= 0, !rows.isNull(column: column, row: stored) else { return false }
         return rows.isNull(column: column, row: number) || rows.compare(column: column, number, stored) < 0
+    }
+
+    private func isNewer(_ stored: Int32, than offset: Int64) -> Bool {
+        // Behind `_offset` are the append time and, in some tables, the place in the request.
+        let column: Int = rows.types.count - (rows.types.last == .integer ? 3 : 2)
+        return stored >= 0 && rows.timestamp(column: column, row: stored) > offset
     }
 
     static func isTruncation(_ delta: Delta) -> Bool {

@@ -65,6 +65,12 @@ final class VersionsOperator: Operator {
                 continue
             }
             let state: State = states[index]
+            if let basis: Int64 = UpsertWeight.basis(of: weight), state.isLive,
+                rows.timestamp(column: spec.width + 1, row: state.row) > basis
+            {
+                leaving.append(record)
+                continue
+            }
             var row: Int32 = record
             if UpsertWeight.keepsAny(weight), state.isLive {
                 row = merge(record, with: state.row, weight)

@@ -45,7 +45,7 @@ struct DevCommand: AsyncParsableCommand {
             var display = Display(json: json, settings: assembly.settings)
             try await display.waitUntilReady(assembly.coordinator)
             try await pipeline.deploy(to: assembly, replacing: replace, force: force, atStart: true)
-            if let open: Release = await assembly.coordinator.catalog().0.releases.open, open.isAutomatic {
+            if let open: Release = await assembly.coordinator.catalog().0.releases.open.first(where: \.isAutomatic) {
                 Logger.node(json: json).warning(
                     "a release waits for the copy of a source, and the last version serves until then",
                     metadata: ["release": "\(open.number)"])

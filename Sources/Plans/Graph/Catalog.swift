@@ -24,6 +24,8 @@ package struct Catalog: Sendable {
     package private(set) var leftAmendments: [String: [Amendment]] = [:]
     /// Topics of the log that are being deleted. No new relation can use them until they are gone.
     package private(set) var deletedTopics: Set<String> = []
+    /// The oldest first.
+    package private(set) var commits: [PendingCommit] = []
     /// The next operator id to assign. Ids are never reused, not even after a drop.
     package private(set) var nextOperator = 1
     /// The deployed nodes. They are not encoded with the catalog: see ``restore(nodes:)``.
@@ -179,6 +181,8 @@ package struct Catalog: Sendable {
             deletedTopics.formUnion(names)
             for name in names { leftAmendments[name] = nil }
         case .topicsDeleted(let names): deletedTopics.subtract(names)
+        case .commit(let commit): commits.append(commit)
+        case .committed(let id): commits.removeAll { $0.id == id }
         case .dropSchema(let name): namespaces[name] = nil
         case .connection(let name, let connection):
             connections[name] = connection
@@ -319,7 +323,7 @@ extension Catalog: Hashable {
 
 extension Catalog: Codable {
     private enum CodingKeys: String, CodingKey {
-        case relations, leftAmendments, deletedTopics, nextOperator, namespaces, connections, releases
+        case relations, leftAmendments, deletedTopics, nextOperator, namespaces, connections, releases, commits
     }
 
     package init(from decoder: any Decoder) throws {
@@ -330,6 +334,7 @@ extension Catalog: Codable {
         connections = try values.decodeIfPresent([String: Connection].self, forKey: .connections) ?? [:]
         leftAmendments = try values.decodeIfPresent([String: [Amendment]].self, forKey: .leftAmendments) ?? [:]
         deletedTopics = try values.decodeIfPresent(Set<String>.self, forKey: .deletedTopics) ?? []
+        commits = try values.decodeIfPresent([PendingCommit].self, forKey: .commits) ?? []
         let all: [RelationID: Relation] = try values.decode([RelationID: Relation].self, forKey: .relations)
         restore(relations: all.values.sorted { $0.sequence < $1.sequence })
     }
@@ -340,6 +345,7 @@ extension Catalog: Codable {
         try values.encode(nextOperator, forKey: .nextOperator)
         if !leftAmendments.isEmpty { try values.encode(leftAmendments, forKey: .leftAmendments) }
         if !deletedTopics.isEmpty { try values.encode(deletedTopics.sorted(), forKey: .deletedTopics) }
+        if !commits.isEmpty { try values.encode(commits, forKey: .commits) }
         if !connections.isEmpty { try values.encode(connections, forKey: .connections) }
         if namespaces != Self.firstNamespaces { try values.encode(namespaces, forKey: .namespaces) }
         if !releases.all.isEmpty { try values.encode(releases, forKey: .releases) }
@@ -390,6 +396,10 @@ package enum CatalogOperation: Hashable, Sendable, Codable {
     case deleteTopics([String])
     /// Says that they are gone.
     case topicsDeleted([String])
+    /// Adds to ``Catalog/commits``.
+    case commit(PendingCommit)
+    /// Says that its rows are in their topics.
+    case committed(Int64)
 }
 
 extension [CatalogOperation] {

@@ -50,6 +50,8 @@ package struct Release: Hashable, Sendable, Codable {
         /// It is empty once the release is over.
         package var statement: String
         package var owner: String?
+        /// The relation as it was, while it waits to be built again after an amendment. nil at all other times.
+        package var outdated: Relation?
 
         package init(_ relation: Relation, kind: String, statement: String) {
             (id, self.kind) = (relation.kind == .sink ? nil : relation.id, kind)
@@ -103,9 +105,26 @@ package struct Release: Hashable, Sendable, Codable {
         package var records: OffsetSet = OffsetSet()
         /// Those of the topic that the table was copied from.
         package var formerRecords: OffsetSet = OffsetSet()
+        /// Those of topics that no table reads. nil if there are none.
+        package var unreadRecords: [String: OffsetSet]?
         package var acceptsLoss: Bool
 
         package init(topic: String, acceptsLoss: Bool) { (self.topic, self.acceptsLoss) = (topic, acceptsLoss) }
+    }
+
+    /// The error that has ended a release, for the client that waits for it. Its message is the release's note.
+    package struct Failure: Hashable, Sendable, Codable {
+        /// The SQLSTATE.
+        package var state: String
+        /// The node's own code. nil if the statement is at fault.
+        package var code: String?
+        package var hint: String?
+
+        package init(state: String, code: String?, hint: String?) {
+            self.state = state
+            self.code = code
+            self.hint = hint
+        }
     }
 
     package var number: Int
@@ -133,6 +152,7 @@ package struct Release: Hashable, Sendable, Codable {
     package var rolledBack: Act?
     /// What else there is to say, such as why it was blocked.
     package var note: String?
+    package var failure: Failure?
     /// nil unless it is an erasure that is not finished.
     package var erasure: Erasure?
 
@@ -145,6 +165,12 @@ package struct Release: Hashable, Sendable, Codable {
 
     /// Whether it waits for its switch.
     package var isOpen: Bool { state == .staged || state == .blocked }
+
+    /// Whether the version that does not serve waits to be built again.
+    package var isOutdated: Bool { members.contains { $0.old?.outdated != nil || $0.new?.outdated != nil } }
+
+    /// The ids of both versions.
+    package var ids: [RelationID] { members.flatMap { [$0.old?.id, $0.new?.id] }.compactMap { $0 } }
 
     /// When the version that does not serve is dropped. nil if there is none, or if it waits for a switch.
     package var keptUntil: Int64? {
@@ -180,8 +206,13 @@ package struct Releases: Hashable, Sendable, Codable {
 
     package subscript(number: Int) -> Release? { all.last { $0.number == number } }
 
-    /// There is one at most.
-    package var open: Release? { all.last { $0.isOpen || $0.state == .replaying } }
+    /// Those that wait for their switch, and a partial replay that runs.
+    package var open: [Release] { all.filter { $0.isOpen || $0.state == .replaying } }
+
+    /// Those that have a version which does not serve.
+    package var kept: [Release] { all.filter(\.isKept) }
+
+    package var nextNumber: Int { (all.last?.number ?? 0) + 1 }
 
     /// Beyond the newest ones, files are forgotten once all their relations are gone.
     mutating func forgetFiles(_ isGone: (_ relation: String) -> Bool) {
@@ -197,9 +228,11 @@ package struct Releases: Hashable, Sendable, Codable {
             if let file: Release.File = serves ? release.file : release.formerFile { files.append(file) }
         }
         if let place { all[place] = release } else { all.append(release) }
-        if all.count > Release.keptMax, let oldest: Int = all.firstIndex(where: { !$0.isKept && $0.erasure == nil }) {
-            all.remove(at: oldest)
-        }
+        // The newest one has the highest number.
+        guard all.count > Release.keptMax,
+            let oldest: Int = all.dropLast().firstIndex(where: { !$0.isKept && $0.erasure == nil })
+        else { return }
+        all.remove(at: oldest)
     }
 }
 

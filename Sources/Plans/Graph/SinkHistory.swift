@@ -10,7 +10,7 @@ package struct SinkHistory: Hashable, Sendable, Codable {
     /// What was written of this input and earlier ones no longer counts: the sink has begun anew. nil if it never has.
     package var forgetsUpTo: Int64?
 
-    /// A sink whose target has taken nothing during so many exchanges cannot be built again.
+    /// So many of the newest inputs are kept. The driver adds the older ones that the sink's last batch names.
     package static let inputsMax = 8
 }
 
@@ -20,6 +20,19 @@ package struct SinkInput: Hashable, Sendable, Codable {
     package var sequence: Int64
     /// In topological order, so the sink's own node is the last. Those of tables are not among them.
     package var nodes: [GraphNode]
+    /// The versions of tables that it has read, so that these can be dropped. nil if the sink does without them.
+    package var tables: [Table]?
+
+    package struct Table: Hashable, Sendable, Codable {
+        package var deployment: Deployment
+        /// By partition, the offset of its first record.
+        package var start: [Int: Int64]
+
+        package init(_ deployment: Deployment, start: [Int: Int64]) {
+            self.deployment = deployment
+            self.start = start
+        }
+    }
 
     /// The former inputs of a sink, and its present one last.
     package static func all(of sink: Relation, _ catalog: Catalog) -> [SinkInput] {

@@ -12,6 +12,13 @@ package enum UpsertWeight {
         weight == truncation ? .max : weight <= .min + 1 << 61 ? weight - .min : nil
     }
 
+    /// The weight of a row that was computed from the record at this offset. It replaces no row of a later record.
+    package static func derived(from offset: Int64) -> Int64 { 1 << 61 | offset & (1 << 61 - 1) }
+
+    /// That offset. nil for other weights.
+    @inlinable
+    package static func basis(of weight: Int64) -> Int64? { weight >> 61 == 1 ? weight - 1 << 61 : nil }
+
     /// So many of a table's first columns can keep their values.
     package static var keptColumnsMax: Int { 62 }
 

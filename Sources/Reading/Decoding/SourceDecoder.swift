@@ -22,6 +22,8 @@ package final class SourceDecoder {
     private let readsKeptColumns: Bool
     /// The keys with marks in the batch. Pushed records of one origin that follow each other share an entry.
     private var marks: [(records: Range<Int>, key: UnsafeRawBufferPointer)] = []
+    /// The records of the batch that have a ``RecordBasis``, in order.
+    private var bases: [(record: Int32, offset: Int64)] = []
     /// For each row from the parser, its record's number in the batch.
     private var numbers: [Int32] = []
     private var tombstones: [Bool] = []
@@ -186,6 +188,7 @@ package final class SourceDecoder {
             }
         }
         var columns = parser.finish()
+        if !bases.isEmpty { keeping += weightsOfBases() }
         if let era { convert(&columns, &keeping, by: era, records, dead) }
         let parsed = numbers.count
         let malformed = records.count - markCount - parsed
@@ -280,18 +283,22 @@ package final class SourceDecoder {
     /// Sets ``marks``. Returns how many bytes the records have.
     private func findMarks(_ records: RawRecords) -> Int {
         marks.removeAll(keepingCapacity: true)
+        bases.removeAll(keepingCapacity: true)
         var (total, keyBytes): (Int, Int) = (0, 0)
         for index in 0..<records.count {
             keyBytes &+= Int(max(records.lengths.load(fromByteOffset: index &* 8, as: Int32.self), 0))
             total &+= Int(max(records.lengths.load(fromByteOffset: index &* 8 &+ 4, as: Int32.self), 0))
         }
         total += keyBytes
-        guard schema.eventTime != nil else { return total }
+        let hasTime: Bool = schema.eventTime != nil
+        guard hasTime || !schema.primaryKey.isEmpty else { return total }
         var (index, position): (Int, Int) = (0, 0)
         while keyBytes > 0 {
             let length: Int = Int(max(records.lengths.load(fromByteOffset: index &* 8, as: Int32.self), 0))
             let key = UnsafeRawBufferPointer(start: records.bytes + position, count: length)
-            if readsMarks ? RecordMark.isMarked(key) : RecordMark.isErased(key) {
+            if let offset: Int64 = RecordBasis.offset(in: key) {
+                if !schema.primaryKey.isEmpty { bases.append((Int32(index), offset)) }
+            } else if hasTime, readsMarks ? RecordMark.isMarked(key) : RecordMark.isErased(key) {
                 if let last = marks.last, last.records.upperBound == index, Self.isSameSender(key, last.key) {
                     marks[marks.count - 1].records = last.records.lowerBound..<index + 1
                 } else {
@@ -302,6 +309,17 @@ package final class SourceDecoder {
             (keyBytes, index) = (keyBytes - length, index + 1)
         }
         return total
+    }
+
+    /// The weights of the parsed rows that have a basis.
+    private func weightsOfBases() -> [(row: Int, weight: Int64)] {
+        var (weights, row): ([(row: Int, weight: Int64)], Int) = ([], 0)
+        for (record, offset) in bases {
+            while row < numbers.count, numbers[row] < record { row += 1 }
+            guard row < numbers.count, numbers[row] == record, !tombstones[row] else { continue }
+            weights.append((row, UpsertWeight.derived(from: offset)))
+        }
+        return weights
     }
 
     /// Whether both keys are the same ``RecordMark/only(_:)``.

@@ -55,6 +55,10 @@ package struct ReleaseDraft: StatementAction {
     /// Whether it needs no staging if it only adds relations.
     package var addsAtOnce: Bool = true
 
+    /// For versions that are built again: their release, and how they stand by.
+    package var number: Int?
+    package var role: Standby.Role = .staged
+
     /// For a pipeline file: its name. Relations that it had and no longer has are dropped.
     package var file: String?
     /// The statements whose columns come from their sources, by their places.

@@ -30,13 +30,10 @@ package struct ReleaseExchange: Sendable {
             (toNew ? $0.old : $0.new, toNew ? $0.new : $0.old, $0.change == .renamed)
         }
         try check(pairs, toNew: toNew, created: Set(creating?.map(\.relation.id) ?? []))
-        for other in catalog.releases.all where other.isKept && other.number != release.number {
-            // The versions from before the transaction serve until it has taken effect.
-            if creating != nil, catalog.isUncommitted(other) { continue }
-            add(catalog.ending(other))
-        }
+        add(catalog.makingWay(for: release))
+        if !toNew { dropAddedIndexes() }
         let role: Standby.Role = toNew ? .previous : .staged
-        let schema: String = catalog.schema(for: role)
+        let schema: String = catalog.schema(for: role, of: pairs.compactMap(\.from?.name), release: release.number)
         var leaving: [(Relation, RelationID?)] = []
         let serving: [Relation?] = pairs.map { $0.from.flatMap { catalog[named: $0.name] } }
         let taken: Set<String> = Set(pairs.filter(\.isRename).compactMap(\.to?.name))
@@ -57,7 +54,7 @@ package struct ReleaseExchange: Sendable {
             add(leaving.map { .standBy($0.id, Standby(role, serving: $1)) } + creating.map(CatalogOperation.create))
         }
         // New versions have their numbers already, so the schema must take a later one.
-        if !leaving.isEmpty { add(catalog.openingSchema(for: role)) }
+        if !leaving.isEmpty { add(catalog.opening(schema: schema)) }
         let unborn: [RelationID] = creating == nil ? [] : passOver(&leaving)
         for (old, heir) in leaving {
             add([.move(old.id, schema: schema, name: old.name, statement: old.statement)])
@@ -74,8 +71,11 @@ package struct ReleaseExchange: Sendable {
             if let old: Relation = from?.id.flatMap({ catalog[$0] }) { handOver(from: old, to: new) }
         }
         for (from, to, isRename) in pairs where !isRename {
-            if let to, to.id == nil { try create(sink: to, follows: from != nil) }
+            guard var to, to.id == nil else { continue }
+            if let from, let present: String = changedStatement(of: from) { to.statement = present }
+            try create(sink: to, follows: from != nil)
         }
+        pointRivalsToNewVersions()
         if !unborn.isEmpty { add([.drop(DropBinder.withDependents(unborn, catalog))]) }
         for text in toNew ? release.additions : [] {
             let found: [CatalogOperation] = try catalog.additions(of: ReleaseDraft.Statement(text), connectors)
@@ -93,6 +93,45 @@ package struct ReleaseExchange: Sendable {
         release.state = toNew ? .switched : .rolledBack
         if toNew { (release.switched, release.note) = (act, note) } else { release.rolledBack = act }
         add([.release(release)])
+    }
+
+    /// The indexes that came with the file go with it.
+    private mutating func dropAddedIndexes() {
+        for text in release.additions where ReleaseDraft.Statement(text).createsIndex {
+            let made: [CatalogOperation]
+            do { made = try catalog.operations(of: ReleaseDraft.Statement(text), connectors) } catch {
+                // Its relation or its column is gone, and so is the index.
+                continue
+            }
+            for case .index(let id, _, let index?) in made {
+                guard let own: RelationIndex = catalog[id]?.indexes?.last(where: index.isLike) else { continue }
+                additions.append(.index(id, name: own.name, nil))
+                add([.index(id, name: own.name, nil)])
+            }
+        }
+    }
+
+    /// The statement of a sink that was changed since the release was planned. nil if it was not.
+    private func changedStatement(of version: Release.Version) -> String? {
+        guard version.id == nil, let sink: Relation = before[named: version.name], sink.kind == .sink,
+            let known: CreateText = CreateText(version.statement), !known.describes(sink, in: before)
+        else { return nil }
+        return sink.statementForRelease(in: before)
+    }
+
+    /// The rivals that are left have the same logic on the side that serves, so they go on with the new versions.
+    private mutating func pointRivalsToNewVersions() {
+        guard release.onlyRebuilds else { return }
+        var heirs: [RelationID?: RelationID] = [:]
+        for member in release.members where member.old?.id != nil { heirs[member.old?.id] = member.new?.id }
+        for other in catalog.rivals(of: release) {
+            var record: Release = other
+            for (place, member) in other.members.enumerated() {
+                if let heir: RelationID = heirs[member.old?.id] { record.members[place].old?.id = heir }
+                if let heir: RelationID = heirs[member.new?.id] { record.members[place].new?.id = heir }
+            }
+            if record != other { add([.release(record)]) }
+        }
     }
 
     /// Takes out the versions that the same transaction has made. They never run, so their heirs follow their elders.
@@ -115,7 +154,7 @@ package struct ReleaseExchange: Sendable {
                 message: "release \(release.number) cannot be \(toNew ? "switched" : "rolled back"): \(reason)",
                 hint: toNew ? "Discard it, and stage it again." : hint ?? "Release the earlier file instead.")
         }
-        var (own, leaving): (Set<RelationID>, Set<RelationID>) = ([], [])
+        var leaving: Set<RelationID> = []
         let freed: Set<String> = Set(pairs.compactMap(\.from?.name))
         for (from, to, isRename) in pairs {
             if let from {
@@ -123,7 +162,11 @@ package struct ReleaseExchange: Sendable {
                 else {
                     throw refusal("\"\(from.name)\" was dropped or renamed meanwhile")
                 }
-                own.insert(old.id)
+                if let to, changedStatement(of: from) != nil,
+                    CreateText(to.statement)?.body != CreateText(from.statement)?.body
+                {
+                    throw refusal("it changes sink \"\(from.name)\", which was changed meanwhile")
+                }
                 if !isRename { leaving.insert(old.id) }
             }
             guard let to else { continue }
@@ -197,10 +240,22 @@ extension Catalog {
         return name
     }
 
+    /// The same for relations with these names. If other versions of them are there, their release gets its own.
+    func schema(for role: Standby.Role, of names: [String], release: Int) -> String {
+        var name: String = schema(for: role)
+        while namespaces[name] != nil,
+            !isForStandby(schema: name)
+                || names.contains(where: { self[named: Namespace.fullName($0, in: name)] != nil })
+        {
+            name += "_\(release)"
+        }
+        return name
+    }
+
     /// Whether it stands by, and no release waits to switch to it.
     func isFormerVersion(_ id: RelationID) -> Bool {
         guard let role: Standby.Role = self[id]?.standby?.role else { return false }
-        return role == .previous || releases.open == nil
+        return role == .previous || !releases.open.contains { $0.ids.contains(id) }
     }
 
     /// Versions that stand by come and go with their release, so nothing else may be built on them.
@@ -214,8 +269,8 @@ extension Catalog {
 
     func isForStandby(schema name: String) -> Bool { namespaces[name]?.comment == Self.standbyComment }
 
-    func openingSchema(for role: Standby.Role) -> [CatalogOperation] {
-        var namespace: Namespace = Namespace(name: schema(for: role), number: nextOperator)
+    func opening(schema name: String) -> [CatalogOperation] {
+        var namespace: Namespace = Namespace(name: name, number: nextOperator)
         namespace.comment = Self.standbyComment
         return namespaces[namespace.name] == nil ? [.setSchema(namespace)] : []
     }
@@ -236,10 +291,9 @@ extension Catalog {
     }
 
     /// The change that drops the version of a release that does not serve.
-    package func ending(_ release: Release, note: String? = nil) -> [CatalogOperation] {
-        let own: [RelationID] = release.members.flatMap { [$0.old?.id, $0.new?.id] }.compactMap { $0 }
+    package func ending(_ release: Release, note: String? = nil, failure: Release.Failure? = nil) -> [CatalogOperation]
+    {
         let role: Standby.Role = release.state == .switched ? .previous : .staged
-        let ids: [RelationID] = DropBinder.withDependents(own.filter { self[$0]?.standby?.role == role }, self)
         var record: Release = release
         (record.isKept, record.additions, record.rules, record.note) = (false, [], [], note ?? release.note)
         if record.isOpen { record.state = .discarded }
@@ -247,29 +301,41 @@ extension Catalog {
         for place in record.members.indices {
             record.members[place].old?.statement = ""
             record.members[place].new?.statement = ""
+            record.members[place].old?.outdated = nil
+            record.members[place].new?.outdated = nil
         }
+        record.failure = failure
+        return dropping(release.ids.filter { self[$0]?.standby?.role == role }) + [.release(record)]
+    }
+
+    /// Drops versions that stand by, and the schemas that are empty then.
+    func dropping(_ versions: [RelationID]) -> [CatalogOperation] {
+        let ids: [RelationID] = DropBinder.withDependents(versions, self)
         var rest: Catalog = self
         rest.remove(Set(ids))
-        return (ids.isEmpty ? [] : [.drop(ids)]) + rest.closingSchemas + [.release(record)]
+        return (ids.isEmpty ? [] : [.drop(ids)]) + rest.closingSchemas
+    }
+
+    /// What a comment or an index of a pipeline file would change if there were no indexes yet.
+    fileprivate func operations(of statement: ReleaseDraft.Statement, _ connectors: [ConnectorDescription])
+        throws(SQLError) -> [CatalogOperation]
+    {
+        var bare: Catalog = self
+        for relation in statement.createsIndex ? ordered : [] {
+            for index in relation.indexes ?? [] { bare.apply(.index(relation.id, name: index.name, nil)) }
+        }
+        guard case .change(let found, _) = try statement.bind(bare, connectors) else { return [] }
+        return found
     }
 
     /// What a comment or an index of a pipeline file changes. Nothing, if it is there already.
     func additions(of statement: ReleaseDraft.Statement, _ connectors: [ConnectorDescription]) throws(SQLError)
         -> [CatalogOperation]
     {
-        var bare: Catalog = self
-        let isIndex: Bool =
-            Lexer.tokens(Array(statement.text.utf8)).first?.isWord("create", in: Array(statement.text.utf8)) == true
-        for relation in ordered where isIndex {
-            for index in relation.indexes ?? [] { bare.apply(.index(relation.id, name: index.name, nil)) }
-        }
-        guard case .change(let found, _) = try statement.bind(bare, connectors) else { return [] }
-        return found.filter { operation in
+        try operations(of: statement, connectors).filter { operation in
             switch operation {
-            case .index(let id, _, let index?) where isIndex:
-                return self[id]?.indexes?.contains {
-                    $0.definition == index.definition && $0.isUnique == index.isUnique
-                } != true
+            case .index(let id, _, let index?) where statement.createsIndex:
+                return self[id]?.indexes?.contains(where: index.isLike) != true
             case .index(let id, _, _), .comment(let id, _, _):
                 var next: Catalog = self
                 next.apply(operation)
@@ -278,5 +344,19 @@ extension Catalog {
             default: return true
             }
         }
+    }
+}
+
+extension ReleaseDraft.Statement {
+    /// For a comment or an index: whether it is the latter.
+    fileprivate var createsIndex: Bool {
+        let bytes: [UInt8] = Array(text.utf8)
+        return Lexer.tokens(bytes).first?.isWord("create", in: bytes) == true
+    }
+}
+
+extension RelationIndex {
+    fileprivate func isLike(_ other: RelationIndex) -> Bool {
+        definition == other.definition && isUnique == other.isUnique
     }
 }

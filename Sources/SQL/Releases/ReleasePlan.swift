@@ -26,6 +26,9 @@ package struct ReleasePlan: Sendable {
     package private(set) var notes: [String] = []
     /// Whether it only adds relations, which can serve as soon as they are built.
     package private(set) var isDirect: Bool = false
+    /// Where the new versions stand by, and what creates that schema.
+    private var schema: String = ""
+    private(set) var opening: [CatalogOperation] = []
     private var before: Catalog
     private let draft: ReleaseDraft
     private let connectors: [ConnectorDescription]
@@ -38,7 +41,7 @@ package struct ReleasePlan: Sendable {
         owner: String? = nil, limit: (Catalog) -> Catalog = { $0 }
     ) throws(SQLError) {
         (self.draft, self.connectors, before, after) = (draft, connectors, catalog, catalog)
-        release = Release(number: (catalog.releases.all.last?.number ?? 0) + 1, source: draft.source, staged: act)
+        release = Release(number: draft.number ?? catalog.releases.nextNumber, source: draft.source, staged: act)
         (release.digest, release.keep, release.rules) = (draft.digest, draft.keep, draft.rules)
         for statement in draft.schemas { try addPrelude(statement) }
         for operation in draft.operations { after.apply(operation) }
@@ -46,8 +49,13 @@ package struct ReleasePlan: Sendable {
         let changes: ReleaseChanges = try ReleaseChanges(draft, after, connectors)
         (release.file, release.formerFile, notes) = (changes.file, changes.formerFile, changes.notes)
         isDirect = draft.addsAtOnce && draft.operations.isEmpty && changes.items.allSatisfy { $0.change == .added }
+        schema = after.schema(for: draft.role, of: changes.items.map(\.name.text), release: release.number)
+        if schema != after.schema(for: draft.role) {
+            notes.append("another release has staged these relations too, so this one has the schema \(schema)")
+        }
         // The schema uses up a number.
-        for operation in isDirect ? [] : after.openingSchema(for: .staged) { after.apply(operation) }
+        opening = isDirect ? [] : after.opening(schema: schema)
+        for operation in opening { after.apply(operation) }
         for item in changes.items {
             if let old: Relation = item.old, old.name != item.name.text { after.apply(old.freeingName) }
         }
@@ -203,19 +211,20 @@ package struct ReleasePlan: Sendable {
     package func staging(isAutomatic: Bool) -> [CatalogOperation] {
         var record: Release = release.stored
         record.isAutomatic = isAutomatic
-        let schema: String = before.schema(for: .staged)
-        let creates: [CatalogOperation] = versions.filter { $0.new.relation.kind != .sink }.map { version in
-            var new: Deployment = version.new
-            new.relation.standBy(Standby(.staged, serving: version.old?.id), in: schema)
-            new.isBackground = true
-            return .create(new)
-        }
-        return prelude + draft.operations + before.openingSchema(for: .staged) + creates + [.release(record)]
+        let creates: [Deployment] = versions.filter { $0.new.relation.kind != .sink }.map(standing)
+        return prelude + draft.operations + opening + creates.map(CatalogOperation.create) + [.release(record)]
+    }
+
+    /// A new version as it is built beside the one that serves.
+    func standing(_ version: Version) -> Deployment {
+        var new: Deployment = version.new
+        new.relation.standBy(Standby(draft.role, serving: version.old?.id), in: schema)
+        new.isBackground = true
+        return new
     }
 
     /// Staging and switch as one change. Queries get the old versions until the new ones have their rows.
     package func atOnce() throws(SQLError) -> [CatalogOperation] {
-        let opening: [CatalogOperation] = isDirect ? [] : before.openingSchema(for: .staged)
         var catalog: Catalog = before
         for operation in opening { catalog.apply(operation) }
         var exchange: ReleaseExchange = ReleaseExchange(release.stored, catalog, connectors)
@@ -287,9 +296,10 @@ extension RelationIndex {
     func moved(from old: Relation, to new: Relation) -> RelationIndex? {
         guard new.kind != .view else { return nil }
         var index: RelationIndex = self
+        let names: [String: String] = old.columnNames(in: new)
         for (place, key) in keys.enumerated() {
             let former: String = old.columns[key.column].name
-            let name: String = new.schema?.lineage?.renamed[former] ?? former
+            let name: String = names[former] ?? former
             index.definition = ReadingView.renaming(index.definition, [former: name])
             guard let column: Int = new.columns.firstIndex(where: { $0.name == name }),
                 (new.columns[column].type.element ?? new.columns[column].type) != .json

@@ -83,8 +83,10 @@ struct Definition {
         }
     }
 
-    /// `key` is a primary key to add, and `topic` takes the place of the table's own.
-    func table(named name: String, key: String? = nil, topic: String? = nil) throws(Failure) -> String {
+    /// `key` is a primary key to add, and `topic` takes the place of the table's own. `setting` changes options.
+    func table(named name: String, key: String? = nil, topic: String? = nil, setting: [(String, String?)] = [])
+        throws(Failure) -> String
+    {
         let syntax: CreateTableSyntax = try tableSyntax()
         var lines: [String] = columns(syntax)
         for constraint in relation.allConstraints {
@@ -93,8 +95,12 @@ struct Definition {
             lines.append(head + constraint.definition(of: relation, in: catalog))
         }
         if let key { lines.append(key) }
-        return "CREATE TABLE \(name) (\n    \(lines.joined(separator: ",\n    "))\n)"
-            + Self.with(options(syntax.options, topic: topic))
+        var options: [(String, String)] = options(syntax.options, topic: topic)
+        for (name, value) in setting {
+            options.removeAll { $0.0 == name }
+            if let value { options.append((name, value)) }
+        }
+        return "CREATE TABLE \(name) (\n    \(lines.joined(separator: ",\n    "))\n)" + Self.with(options)
     }
 
     /// The definitions of the columns, without the constraints in them.

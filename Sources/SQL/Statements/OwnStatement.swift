@@ -1,6 +1,6 @@
 /// A statement that Dataprism parses itself. One type has its grammar, its checks and what it does.
 ///
-/// docs/architecture.md says how to add one.
+/// docs/internals.md says how to add one.
 package protocol OwnStatement: Sendable {
     /// How it is written, such as `ALTER SINK name PAUSE`. Hints show it. The statement is tried for every text that
     /// begins with the words in capitals at its front.

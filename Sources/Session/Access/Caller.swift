@@ -77,7 +77,10 @@ package struct Caller: Sendable {
             return value
         } catch {
             // After a conflict, it is tried again.
-            if error.origin != .node(.conflict) { await record(action(), rights, failure: error.message) }
+            guard error.origin != .node(.conflict) else { throw error }
+            // Such a message may quote a row, and nothing is erased from the audit log.
+            let quotesRow: Bool = error.code.isDataException || error.code.text.hasPrefix("23")
+            await record(action(), rights, failure: quotesRow ? "a value was refused (\(error.code))" : error.message)
             throw error
         }
     }

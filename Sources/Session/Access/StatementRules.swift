@@ -82,7 +82,7 @@ extension Caller {
             let known: [Demand] = reach(table.connector, table.options)
             return [.own(id)] + reach(table.connector, options).filter { !known.contains($0) }
         case .release: return []
-        case .deleteTopics, .topicsDeleted: return [.right(.admin)]
+        case .deleteTopics, .topicsDeleted, .commit, .committed: return [.right(.admin)]
         case .own(let id, let owner): return [.own(id), .member(owner ?? Access.admin)]
         case .bind(let id, _, _), .setDeadLetters(let id, _), .limit(let id, _), .promise(let id, _): return [.own(id)]
         case .comment(let id, _, _), .addConstraint(let id, _), .dropConstraint(let id, _): return [.own(id)]

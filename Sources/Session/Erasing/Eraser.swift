@@ -4,75 +4,104 @@ internal import Dataflow
 internal import Log
 internal import SQL
 
-/// Carries out an erasure on the driver. It knows only offsets, and each of its steps can be repeated.
-/// docs/decisions/0040-erasing.md has the reasons for their order.
+/// Takes one step of an ``ErasureWorkflow``, on the driver.
 struct Eraser: Sendable {
-    let release: Release
-    let erasure: Release.Erasure
-    let sessions: Sessions
+    private let release: Release
+    private let erasure: Release.Erasure
+    private let catalog: Catalog
+    private let version: Int64
+    private let sessions: Sessions
 
     private var coordinator: Coordinator { sessions.coordinator }
+    /// nil if it was dropped since.
+    private var table: Relation? { catalog.servingTable(of: erasure.topic) }
     /// How long it waits for sinks to write the deletions.
     private static let waitLimit: Duration = .seconds(15)
 
-    /// Returns why it must run again. nil if all is gone.
-    func run() async throws -> String? {
-        var (records, texts, reasons): (OffsetSet, Set<String>, [String]) = (erasure.records, [], [])
-        // The table may have been dropped since.
-        if let table: Relation = await current()?.table, let schema: TableSchema = table.schema {
+    init(_ release: Release, _ erasure: Release.Erasure, _ catalog: Catalog, _ version: Int64, _ sessions: Sessions) {
+        self.release = release
+        self.erasure = erasure
+        self.catalog = catalog
+        self.version = version
+        self.sessions = sessions
+    }
+
+    func take(_ step: ErasureWorkflow.Step, _ attempt: inout ErasureWorkflow.Attempt) async throws {
+        switch step {
+        case .deleteRows: try await find(&attempt)
+        case .rebuild(let records):
+            guard let table else { return }
+            let amendment: Amendment = Amendment(.erase, void: records, user: release.staged.user)
+            _ = try await context.amend(
+                [try await context.numbered(amendment, of: table)], acceptsLoss: erasure.acceptsLoss)
+        case .makeWay(let operations): try await context.releaser.drop(operations, after: version)
+        case .amend(let kind, let records):
+            guard let table else { return }
             try await coordinator.checkErasable(table, rebuilds: false)
-            records = OffsetSet(joining: [records, try await deleteRows(of: table, &texts)])
-            try await coordinator.catchUp(with: schema)
-            var (rows, tombstones): ([Int: [Int64]], [Int: [Int64]]) = ([:], [:])
-            try await coordinator.forEachRow(of: table.id, at: records) { found in
-                texts.formUnion(found.texts)
-                for (row, (partition, offset)) in found.places(at: schema.columns.count).enumerated() {
-                    if found.weight(at: row) < 0 {
-                        tombstones[partition, default: []].append(offset)
-                    } else {
-                        rows[partition, default: []].append(offset)
-                    }
+            let amendment: Amendment = Amendment(kind, void: records, user: release.staged.user)
+            try await coordinator.change(
+                [.dismiss(table.id, try await context.numbered(amendment, of: table).changed)], after: version)
+        case .replaceSnapshots: try await replaceSnapshots(&attempt)
+        case .overwrite: try await overwrite(&attempt)
+        }
+    }
+
+    private func find(_ attempt: inout ErasureWorkflow.Attempt) async throws {
+        guard let table, let schema: TableSchema = table.schema else {
+            return attempt.found = (erasure.records, OffsetSet(), OffsetSet())
+        }
+        try await coordinator.checkErasable(table, rebuilds: false)
+        var texts: Set<String> = []
+        let records: OffsetSet = OffsetSet(joining: [erasure.records, try await deleteRows(of: table, &texts)])
+        try await coordinator.catchUp(with: schema)
+        var rows: [Int: [Int64]] = [:]
+        var tombstones: [Int: [Int64]] = [:]
+        try await coordinator.forEachRow(of: table.id, at: records) { found in
+            texts.formUnion(found.texts)
+            for (row, (partition, offset)) in found.places(at: schema.columns.count).enumerated() {
+                if found.weight(at: row) < 0 {
+                    tombstones[partition, default: []].append(offset)
+                } else {
+                    rows[partition, default: []].append(offset)
                 }
             }
-            try await dropOldVersions()
-            let counted: OffsetSet = OffsetSet(offsets: rows).subtracting(schema.erased)
-            if !counted.isEmpty, await coordinator.catalog().0.rebuildsToErase(table) {
-                let amendment: Amendment = Amendment(.erase, void: counted, user: release.staged.user)
-                _ = try await context.amend(table, by: amendment, acceptsLoss: erasure.acceptsLoss)
-                try await dropOldVersions()
-            }
-            // Tombstones must count until the snapshots are replaced.
-            try await amend(.dismiss, records.subtracting(OffsetSet(offsets: tombstones)))
         }
-        reasons += await laggingSinks().map { "sink \"\($0)\" has not written the deletions" }
-        for sink in await coordinator.catalog().0.sinks(over: erasure.topic) {
+        attempt.found = (records, OffsetSet(offsets: rows), OffsetSet(offsets: tombstones))
+        attempt.texts = texts
+    }
+
+    private func replaceSnapshots(_ attempt: inout ErasureWorkflow.Attempt) async throws {
+        attempt.reasons += await laggingSinks().map { "sink \"\($0)\" has not written the deletions" }
+        for sink in catalog.sinks(over: erasure.topic) {
             // Nothing says which record a sink's dead letter came of, so its text decides.
-            _ = try await coordinator.eraseDeadLetters(of: sink) { letter in
+            _ = try await coordinator.eraseDeadLetters(of: sink) { [texts = attempt.texts] letter in
                 let lower: String = letter.lowercased()
                 return texts.contains { lower.contains($0) }
             }
         }
-        if try await !coordinator.replaceSnapshots() { reasons.append("a backup or a query still reads old snapshots") }
-        try await amend(.erase, records)
-        let schema: TableSchema? = await current()?.table.schema
-        if let former: String = schema?.formerTopic, await coordinator.tables(of: former).isEmpty {
-            try await coordinator.overwrite(erasure.formerRecords, of: former, readBy: nil)
+        if try await !coordinator.replaceSnapshots() {
+            attempt.reasons.append("a backup or a query still reads old snapshots")
         }
-        try await coordinator.overwrite(schema?.erased ?? records, of: erasure.topic, readBy: schema)
+        attempt.hasReplacedSnapshots = true
+    }
+
+    private func overwrite(_ attempt: inout ErasureWorkflow.Attempt) async throws {
+        let schema: TableSchema? = table?.schema
+        var unread: [String: OffsetSet] = erasure.unreadRecords ?? [:]
+        if let former: String = schema?.formerTopic { unread[former] = erasure.formerRecords }
+        for (topic, records) in unread where await coordinator.tables(of: topic).isEmpty {
+            try await coordinator.overwrite(records, of: topic, readBy: nil)
+        }
+        let own: OffsetSet = schema?.erased ?? attempt.found?.all ?? erasure.records
+        try await coordinator.overwrite(own, of: erasure.topic, readBy: schema)
+        if try await !coordinator.emptyJournal() { attempt.reasons.append("a transaction is being committed") }
         try await coordinator.scrubLog()
-        return reasons.isEmpty ? nil : reasons.joined(separator: "; ")
     }
 
     private var context: Action.Context {
         Action.Context(
             coordinator: coordinator, sessions: sessions, caller: Caller(.node, coordinator), rights: nil, version: 0,
             connection: nil)
-    }
-
-    /// The table's newest version.
-    private func current() async -> (table: Relation, version: Int64)? {
-        let (catalog, version): (Catalog, Int64) = await coordinator.catalog()
-        return catalog.ordered.first { $0.schema?.topic == erasure.topic && $0.standby == nil }.map { ($0, version) }
     }
 
     /// Deletes the rows of a table with a key that came of the records. Returns where their tombstones are.
@@ -105,36 +134,12 @@ struct Eraser: Sendable {
         return try await coordinator.append(tombstones: sets, named: name, to: schema.topic)
     }
 
-    private func dropOldVersions() async throws {
-        let catalog: Catalog = await coordinator.catalog().0
-        let old: Set<RelationID?> = Set(catalog.oldVersions(over: erasure.topic).map(\.id))
-        for other in catalog.releases.all
-        where other.isKept && !other.isOpen
-            && !old.isDisjoint(with: other.members.flatMap { [$0.old?.id, $0.new?.id] })
-        {
-            let note: String? = other.keep > 0 ? "release \(release.number) has erased rows of its other version" : nil
-            try await context.releaser.end(other.number, note: note)
-        }
-    }
-
-    /// Adds an amendment that changes no row, unless earlier ones have these records.
-    private func amend(_ kind: Amendment.Kind, _ records: OffsetSet) async throws {
-        guard let (now, version) = await current() else { return }
-        let new: OffsetSet = records.subtracting(
-            (kind == .erase ? now.schema?.erased : now.schema?.void) ?? OffsetSet())
-        guard !new.isEmpty else { return }
-        try await coordinator.checkErasable(now, rebuilds: false)
-        let given: Amendment = Amendment(kind, void: new, user: release.staged.user)
-        let amendment: Amendment = try await context.numbered(given, of: now).0
-        try await coordinator.change([.dismiss(now.id, amendment)], after: version)
-    }
-
     /// What a sink has not written is in snapshots too. Waits for a while, and returns those that stay behind.
     private func laggingSinks() async -> [String] {
-        let (began, catalog): (ContinuousClock.Instant, Catalog) = (.now, await coordinator.catalog().0)
+        let began: ContinuousClock.Instant = .now
+        let news: News = coordinator.news(of: .status)
         var open: [String] = catalog.sinks(over: erasure.topic).map { catalog.name(of: $0.relation) }
-        while !open.isEmpty, .now < began + Self.waitLimit, !Task.isCancelled {
-            await Doorbell().wait(atMost: .milliseconds(50))
+        while !open.isEmpty, .now < began + Self.waitLimit, await news.next() {
             let status: PipelineStatus = await coordinator.status()
             open.removeAll { name in
                 let lag: Duration = .microseconds(status.connectors[name]?.lag ?? 0)
@@ -145,69 +150,11 @@ struct Eraser: Sendable {
     }
 }
 
-extension Sessions {
-    /// On the driver: carries out erasures, until the task is cancelled.
-    package func tendErasures() async {
-        // By release: how often it was tried, and when to try again.
-        var tries: [Int: (count: Int, next: ContinuousClock.Instant)] = [:]
-        while true {
-            do { try await Task.sleep(for: .seconds(1)) } catch { return }
-            guard await coordinator.drives, await coordinator.findsRows else { continue }
-            for release in await coordinator.catalog().0.releases.all {
-                guard let erasure: Release.Erasure = release.erasure, tries[release.number]?.next ?? .now <= .now else {
-                    continue
-                }
-                let count: Int = (tries[release.number]?.count ?? 0) + 1
-                var next: Release = release
-                do {
-                    next.note = try await Eraser(release: release, erasure: erasure, sessions: self).run()
-                } catch {
-                    // Most failures are soon over, such as a conflict with another change.
-                    guard count > 3 else {
-                        tries[release.number] = (count, .now)
-                        continue
-                    }
-                    next.note =
-                        (error as? SessionError)?.message ?? (error as? CoordinationError)?.message ?? "\(error)"
-                }
-                // The client waits for a while, because readers of snapshots are mostly soon done.
-                if next.note != nil, WallClock.microseconds - release.staged.time < 14_000_000 { continue }
-                if next.note == nil {
-                    (next.state, next.erasure) = (.erased, nil)
-                    next.switched = Release.Act(user: release.staged.user, time: WallClock.microseconds)
-                }
-                tries[release.number] = next.note == nil ? nil : (count, .now + .seconds(min(600, count * count)))
-                // If this fails, the erasure runs again.
-                if next != release { _ = await Task { [next] in try await coordinator.store { _ in next } }.result }
-            }
-        }
-    }
-}
-
 extension SessionSettings {
     /// For the queries of work that takes as long as its table is large.
     static var patient: SessionSettings {
         var settings: SessionSettings = SessionSettings()
         settings.statementLimit = noLimit
         return settings
-    }
-}
-
-extension Catalog {
-    /// The tables of a topic, and all that reads them.
-    private func readers(of topic: String) -> [Relation] {
-        let tables: [Relation] = ordered.filter { $0.schema?.topic == topic }
-        let ids: Set<RelationID> = Set((tables + tables.flatMap { dependents(of: $0.id) }).map(\.id))
-        return ordered.filter { ids.contains($0.id) }
-    }
-
-    /// What a release keeps for a rollback.
-    func oldVersions(over topic: String) -> [Relation] { readers(of: topic).filter { $0.standby != nil } }
-
-    func sinks(over topic: String) -> [SinkDefinition] { readers(of: topic).compactMap { SinkDefinition($0, self) } }
-
-    /// Tombstones do not take back rows without a key, nor a key's former versions.
-    func rebuildsToErase(_ table: Relation) -> Bool {
-        table.key.isEmpty || nodes.contains { $0.kind == .records(table: table.id) }
     }
 }

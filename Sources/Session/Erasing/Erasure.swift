@@ -2,8 +2,9 @@ internal import Actors
 internal import Coordination
 internal import Dataflow
 internal import Log
+internal import SQL
 
-/// One run of ``Erase``. It finds the records, and writes their offsets down. The driver's ``Eraser`` does the rest.
+/// One run of ``Erase``. It finds the records, and writes their offsets down. The driver's ``ErasureWorkflow`` does the rest.
 struct Erasure: Sendable {
     let table: Relation
     let search: RecordSearch
@@ -27,28 +28,62 @@ struct Erasure: Sendable {
 
     func preview() async throws -> [[Datum]] {
         let (found, rows): (RecordSearch.Found, [Delta]) = try await find()
-        let old: [Relation] = await coordinator.catalog().0.oldVersions(over: schema.topic)
-        return counts("would erase", found, rows)
+        let catalog: Catalog = await coordinator.catalog().0
+        let lost: [Release] = catalog.releases(over: schema.topic).filter { catalog.obstacle(toRebuilding: $0) != nil }
+        let old: [Relation] = lost.flatMap(\.ids).compactMap { catalog[$0] }.filter { $0.standby != nil }
+        return counts("would erase", found, rows, try await findUnread())
             + old.map { [.text("would drop the old version"), .null, .text($0.name)] }
     }
 
-    private func counts(_ verb: String, _ found: RecordSearch.Found, _ rows: [Delta]) -> [[Datum]] {
+    private func counts(_ verb: String, _ found: RecordSearch.Found, _ rows: [Delta], _ unread: [String: OffsetSet])
+        -> [[Datum]]
+    {
         let count: Int64 = rows.reduce(0) { $0 + Int64($1.count) }
         return [[.text("\(verb) records"), .bigint(found.all.count), .text(table.name)]]
             + (schema.primaryKey.isEmpty ? [] : [[.text("\(verb) rows"), .bigint(count), .text(table.name)]])
+            + unread.sorted { $0.key < $1.key }.map {
+                [.text("\(verb) records"), .bigint($0.value.count), .text("topic \"\($0.key)\", which no table reads")]
+            }
+    }
+
+    /// The records of dropped tables that have the condition's columns and texts.
+    private func findUnread() async throws -> [String: OffsetSet] {
+        guard search.namesText, await coordinator.canOverwrite, await coordinator.takesWorkflows else { return [:] }
+        var found: [String: OffsetSet] = [:]
+        for topic in try await coordinator.unreadTopicsWithRecords() where topic != schema.formerTopic {
+            let records: OffsetSet = try await search.run(coordinator, inUnread: topic)
+            if !records.isEmpty { found[topic] = records }
+        }
+        return found
+    }
+
+    /// An open transaction that has read the rows could write them again. So it ends first, and later ones wait.
+    private func lock() async throws -> TableTurn {
+        let turn: TableTurn = coordinator.makeTurn()
+        guard !schema.primaryKey.isEmpty else { return turn }
+        while true {
+            if case .taken = try await turn.take(schema.topic, waits: true, until: .now + .seconds(10)) { return turn }
+            if Task.isCancelled { throw SessionError.cancelled }
+            context.connection?.ask(.notice("ERASE waits for a transaction that changes \"\(table.name)\""))
+        }
     }
 
     func run() async throws -> [[Datum]] {
+        let turn: TableTurn = try await lock()
+        defer { withExtendedLifetime(turn) {} }
         let (found, rows): (RecordSearch.Found, [Delta]) = try await find()
-        var (answer, copies): ([[Datum]], [String]) = (counts("erased", found, rows), try await unsearched(found))
+        let unread: [String: OffsetSet] = try await findUnread()
+        var answer: [[Datum]] = counts("erased", found, rows, unread)
+        var copies: [String] = try await unsearched(found)
         let catalog: Catalog = await coordinator.catalog().0
         // What an earlier erasure or a retention has removed from the log may still be elsewhere.
-        if !found.all.isEmpty || !schema.erased.isEmpty || table.cut != nil {
+        if !found.all.isEmpty || !unread.isEmpty || !schema.erased.isEmpty || table.cut != nil {
             let counted: OffsetSet = OffsetSet(offsets: found.rows).inOwnTopic.subtracting(schema.erased)
             try await coordinator.checkErasable(
                 table, rebuilds: catalog.rebuildsToErase(table) && !counted.isEmpty && !acceptsLoss)
             var erasure: Release.Erasure = Release.Erasure(topic: schema.topic, acceptsLoss: acceptsLoss)
             (erasure.records, erasure.formerRecords) = (withReplaced(found.all.inOwnTopic), found.all.inFormerTopic)
+            erasure.unreadRecords = unread.isEmpty ? nil : unread
             _ = try await context.numbered(Amendment(.erase, void: erasure.records), of: table)
             for sink in catalog.sinks(over: schema.topic) {
                 _ = try await coordinator.eraseDeadLetters(of: sink, where: search.isNamed)
@@ -75,13 +110,14 @@ struct Erasure: Sendable {
 
     /// Until it is finished, or the driver says what holds it up.
     private func wait(for number: Int) async throws(SessionError) -> Release {
+        let news: News = coordinator.news(of: .catalog)
         while true {
             if let release: Release = await coordinator.catalog().0.releases[number],
                 release.erasure == nil || release.note != nil
             {
                 return release
             }
-            do { try await Task.sleep(for: .milliseconds(20)) } catch { throw .cancelled }
+            try await news.wait()
         }
     }
 
@@ -125,6 +161,14 @@ struct Erasure: Sendable {
         }
         if table.lostRows != nil {
             copies.append("rows of views that were made of records which the retention has deleted")
+        }
+        if table.cut != nil, table.dropsDeadLetters != true {
+            copies.append("the dead letters of \"\(table.name)\" whose records the retention has deleted")
+        }
+        for alert in catalog.alerts(over: schema.topic) {
+            copies.append(
+                "the labels and annotations of alert \"\(alert.name)\"; ERASE FROM \(SQLText.typed(alert)) removes them"
+            )
         }
         let hasSource: Bool = coordinator.connectors.hasTask(schema)
         if hasSource { copies.append("the source of the \(schema.connector) connector") }

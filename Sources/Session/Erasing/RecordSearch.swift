@@ -148,6 +148,38 @@ struct RecordSearch: Sendable {
         }
     }
 
+    /// Whether each record that passes has one of the condition's texts. A number alone says nothing in another table.
+    var namesText: Bool { Self.namesText(.and(conditions)) }
+
+    private static func namesText(_ condition: Expression) -> Bool {
+        switch condition {
+        case .call(let key, let operands, _) where key.hasPrefix("=("):
+            operands.contains { if case .literal(.text(let text), _) = $0 { !text.isEmpty } else { false } }
+        case .and(let terms): terms.contains(where: namesText)
+        case .or(let terms): terms.allSatisfy(namesText)
+        default: false
+        }
+    }
+
+    /// Nothing says how the records of a dropped table are read. Those count that have the condition's fields and texts.
+    func run(_ coordinator: Coordinator, inUnread topic: String) async throws -> OffsetSet {
+        let columns: Set<Int> = conditions.reduce(into: []) { $0.formUnion($1.columns) }
+        let fields: [String] = columns.filter { $0 < table.columns.count }.map {
+            "\"\(table.columns[$0].name.lowercased())\""
+        }
+        var found: [Int: [Int64]] = [:]
+        try await coordinator.forEachBatch(ofUnread: topic) { batch, partition in
+            for (offset, record) in zip(batch.firstOffset..., batch.records.records) {
+                let text: String = Self.plain(Self.text(record))
+                guard fields.allSatisfy({ text.contains($0) }), isNamed(.and(conditions), in: text) == true else {
+                    continue
+                }
+                found[partition, default: []].append(offset)
+            }
+        }
+        return OffsetSet(offsets: found)
+    }
+
     func isNamed(in text: String) -> Bool { isNamed(.and(conditions), in: Self.plain(text)) == true }
 
     private static func text(_ record: Record) -> String {
@@ -248,7 +280,9 @@ struct RecordSearch: Sendable {
                 }
             }
         }
-        try await coordinator.forEachBatch(ofFormerTopicOf: table) { try decode($0, $1, as: -1 - $1) }
+        if let former: String = table.formerTopic {
+            try await coordinator.forEachBatch(ofUnread: former) { try decode($0, $1, as: -1 - $1) }
+        }
         try await coordinator.forEachBatch(of: table) { batch, partition in
             let end: Int64 = frontier?[TopicPartition(table.topic, partition)] ?? .max
             if let own: RecordBatch = batch.slice(0..<end) { try decode(own, partition, as: partition) }

@@ -86,10 +86,11 @@ struct ExplainStop: OwnStatement {
 
     /// A node that has just begun needs a moment for its first samples.
     private static func survey(_ context: Action.Context, _ catalog: Catalog) async throws -> Survey {
-        for _ in 0..<6 {
+        let (news, end): (News, ContinuousClock.Instant) = (context.coordinator.news(of: .catalog), .now + .seconds(3))
+        while .now < end {
             let survey: Survey = await Survey(context.coordinator, catalog, context.rights)
             if !survey.measures.nodes.isEmpty { return survey }
-            try await Task.sleep(for: .milliseconds(500))
+            try await news.wait(within: .milliseconds(500))
         }
         throw SessionError(
             .execution, .objectNotInPrerequisiteState,

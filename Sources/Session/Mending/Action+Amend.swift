@@ -3,25 +3,30 @@ internal import Dataflow
 internal import Log
 internal import SQL
 
+/// A table, and the amendments that it is to have.
+struct AmendedTable: Sendable {
+    var table: Relation
+    var all: [Amendment]
+    /// What they differ in from its present ones.
+    var changed: Amendment
+    /// What the list of releases calls it.
+    var source: String
+}
+
 /// Amendments: a new version of a table that has them, and new versions of all that reads it.
 extension Action.Context {
     /// With more changed records, views are built whole.
     private static let narrowedMax: Int64 = 200_000
 
-    /// Adds an amendment to a table. Returns what to tell the client, once queries see it.
-    func amend(_ table: Relation, by given: Amendment, acceptsLoss: Bool) async throws(SessionError) -> String {
-        let (amendment, all): (Amendment, [Amendment]) = try await numbered(given, of: table)
-        let source: String = "\(amendment.kind.rawValue.uppercased()) \(table.name), amendment \(amendment.number)"
-        let built: String = try await replace(
-            table, with: all, changing: amendment, source: source, acceptsLoss: acceptsLoss)
-        let undo: String =
-            amendment.kind == .erase
-            ? "" : " UNDO AMENDMENT \(amendment.number) OF \(SQLText.typed(table)) takes it back."
-        return "This is amendment \(amendment.number) of \"\(table.name)\".\(built)\(undo)"
+    /// Gives tables their amendments, all or none. Returns what to tell the client, once queries see it.
+    func amend(_ tables: [AmendedTable], acceptsLoss: Bool) async throws(SessionError) -> String {
+        let (draft, told): (ReleaseDraft, String) = try await draft(
+            of: tables, await coordinator.catalog().0, narrows: tables.count == 1, acceptsLoss: acceptsLoss)
+        return ([told] + (try await rebuild(draft))).filter { !$0.isEmpty }.joined(separator: " ")
     }
 
-    /// The amendment as the table will have it, and all of the table's, if there is room for it.
-    func numbered(_ given: Amendment, of table: Relation) async throws(SessionError) -> (Amendment, [Amendment]) {
+    /// The table with one more amendment, if there is room for it.
+    func numbered(_ given: Amendment, of table: Relation) async throws(SessionError) -> AmendedTable {
         var new: Amendment = given
         (new.time, new.user) = (WallClock.microseconds, given.user ?? rights?.user)
         // Up to the number that earlier releases allowed, all stay apart and can be undone.
@@ -39,51 +44,64 @@ extension Action.Context {
                 "\"\(table.name)\" would have \(all.count) amendments with \(ranges) runs of records; the limits are \(Amendment.countMax) and \(Amendment.rangesMax)",
                 hint: "Copy the rows to keep into a new table, or give the table a primary key.")
         }
-        return (all[all.count - 1], all)
+        let last: Amendment = all[all.count - 1]
+        let source: String = "\(last.kind.rawValue.uppercased()) \(table.name), amendment \(last.number)"
+        return AmendedTable(table: table, all: all, changed: last, source: source)
     }
 
-    /// Gives a table these amendments. They differ from its present ones by `changed`.
-    func replace(
-        _ table: Relation, with amendments: [Amendment], changing changed: Amendment, source: String, acceptsLoss: Bool
-    ) async throws(SessionError) -> String {
-        try await besideReleases(source) { () async throws(SessionError) in
-            try await release(table, with: amendments, changing: changed, source: source, acceptsLoss: acceptsLoss)
+    /// The release that makes the amendments, and what to tell the client. With `narrows`, views build only the keys that
+    /// can differ.
+    func draft(of tables: [AmendedTable], _ catalog: Catalog, narrows: Bool, acceptsLoss: Bool)
+        async throws(SessionError) -> (ReleaseDraft, String)
+    {
+        var draft: ReleaseDraft = ReleaseDraft(source: tables.map(\.source).joined(separator: "; "), tag: "ALTER TABLE")
+        var (told, splice): ([String], Splice?) = ([], nil)
+        for own in tables {
+            let table: Relation = own.table
+            guard catalog[table.id]?.kind == table.kind, catalog[table.id]?.standby == nil else {
+                throw Self.changedMeanwhile("\"\(table.name)\"")
+            }
+            try checkLosses(below: [table.id], catalog, accepted: acceptsLoss || own.changed.kind == .truncate)
+            let isNew: Bool = own.all.last == own.changed
+            let plan: SlicePlan = SlicePlan(
+                amending: table, rows: narrows ? try await rows(of: own.changed, table, catalog) : nil, isNew: isNew,
+                catalog)
+            splice = narrows ? plan.splice : nil
+            if isNew { told.append("This is amendment \(own.changed.number) of \"\(table.name)\".") }
+            told += built(by: plan, catalog)
+            if isNew, own.changed.kind != .erase {
+                told.append("UNDO AMENDMENT \(own.changed.number) OF \(SQLText.typed(table)) takes it back.")
+            }
         }
+        draft.rebuilt = Set(tables.map(\.table.id))
+        draft.acceptsLoss = acceptsLoss || tables.contains { $0.changed.kind == .truncate }
+        // Old versions may give their state to the new ones, so nothing can go back to them.
+        draft.keep = 0
+        // No new version may begin with state that the void records are part of.
+        draft.prepare = { _, catalog in
+            catalog.sharing = tables.allSatisfy { $0.table.cut == nil } ? .ordinary : .nothing
+        }
+        let readers: [[RelationID]] = tables.map { catalog.dependents(of: $0.table.id).map(\.id) }
+        draft.adjust = { [splice] new, old, newest in
+            guard let place: Int = tables.firstIndex(where: { $0.table.id == old?.id }) else { return }
+            new.set(amendments: tables[place].all)
+            // A view that has come since may need more.
+            if newest.dependents(of: tables[place].table.id).map(\.id) == readers[place] { new.splice = splice }
+        }
+        return (draft, told.joined(separator: " "))
     }
 
-    private func release(
-        _ table: Relation, with amendments: [Amendment], changing changed: Amendment, source: String, acceptsLoss: Bool
-    ) async throws(SessionError) -> String {
-        let catalog: Catalog = await coordinator.catalog().0
-        guard catalog[table.id]?.kind == table.kind, catalog[table.id]?.standby == nil else {
-            throw Self.changedMeanwhile("\"\(table.name)\"")
-        }
-        let plan: SlicePlan = SlicePlan(
-            amending: table, rows: try await rows(of: changed, table, catalog), isNew: amendments.last == changed,
-            catalog)
+    private func built(by plan: SlicePlan, _ catalog: Catalog) -> [String] {
         let lists: [(String, [RelationID])] = [
             ("Built again in the changed keys", plan.narrowed),
             ("Built again whole", plan.whole.filter { catalog[$0]?.kind != .sink }),
             ("Sinks that get the difference", plan.whole.filter { catalog[$0]?.kind == .sink }),
         ]
-        let shown: Catalog = catalog.limited(to: rights)
-        let built: String = lists.map { title, ids in
+        return lists.compactMap { title, ids in
             let serving: [RelationID] = ids.filter { catalog[$0]?.standby == nil }
-            return serving.isEmpty ? "" : " \(title): \(shown.names(of: serving).joined(separator: ", "))."
-        }.joined()
-        var draft: ReleaseDraft = ReleaseDraft(source: source, tag: "ALTER TABLE")
-        draft.rebuilt = [table.id]
-        // No new version may begin with state that the void records are part of.
-        draft.prepare = { _, catalog in catalog.sharing = table.cut == nil ? .ordinary : .nothing }
-        let readers: [RelationID] = catalog.dependents(of: table.id).map(\.id)
-        draft.adjust = { new, old, newest in
-            guard old?.id == table.id else { return }
-            new.set(amendments: amendments)
-            // A view that has come since may need more.
-            if newest.dependents(of: table.id).map(\.id) == readers { new.splice = plan.splice }
+            return serving.isEmpty
+                ? nil : "\(title): \(catalog.limited(to: rights).names(of: serving).joined(separator: ", "))."
         }
-        try await rebuild(draft, acceptsLoss: acceptsLoss || changed.kind == .truncate)
-        return built
     }
 
     /// The rows that come or go. nil if the views must be built whole.
@@ -110,16 +128,12 @@ extension Action.Context {
         return rows
     }
 
-    /// Releases new versions that are computed from the log, unless views would lose what came of deleted records.
-    func rebuild(_ given: ReleaseDraft, acceptsLoss: Bool) async throws(SessionError) {
-        var draft: ReleaseDraft = given
-        // Old versions may give their state to the new ones, so nothing can go back to them.
-        (draft.keep, draft.acceptsLoss) = (0, acceptsLoss)
-        let catalog: Catalog = await coordinator.catalog().0
-        let all: [Relation] = draft.rebuilt.flatMap { [catalog[$0]].compactMap { $0 } + catalog.dependents(of: $0) }
+    /// Refuses if views would lose what came of deleted records when these relations are built again.
+    func checkLosses(below ids: Set<RelationID>, _ catalog: Catalog, accepted: Bool) throws(SessionError) {
+        let all: [Relation] = ids.flatMap { [catalog[$0]].compactMap { $0 } + catalog.dependents(of: $0) }
         let losing: Set<RelationID> = Set(
             all.filter { $0.node != nil && $0.standby == nil && catalog.readsDeletedRecords($0) }.map(\.id))
-        guard acceptsLoss || losing.isEmpty else {
+        guard accepted || losing.isEmpty else {
             throw SessionError(
                 .statement, .objectNotInPrerequisiteState,
                 "\(catalog.limited(to: rights).names(of: losing).joined(separator: ", ")) would be built again, and lose what came of records that were deleted",
@@ -127,35 +141,25 @@ extension Action.Context {
                     "For an amendment, SET accept_loss = on allows that. A replay of a later range of time needs no such records."
             )
         }
-        while true {
-            do throws(SessionError) {
-                // Nothing is left to build if another release has replaced these versions.
-                let now: Catalog = await coordinator.catalog().0
-                guard draft.rebuilt.allSatisfy({ now[$0]?.kind == catalog[$0]?.kind && now[$0]?.standby == nil }),
-                    try await release(draft) != nil
-                else { throw Self.changedMeanwhile("what it builds") }
-                return
-            } catch {
-                // One that switches by itself is soon over.
-                guard error.code == .objectInUse,
-                    await coordinator.catalog().0.releases.open?.isAutomatic != false
-                else { throw error }
-                do { try await Task.sleep(for: .milliseconds(100)) } catch { throw .cancelled }
-            }
+    }
+
+    /// Releases new versions that are computed from the log. Returns what becomes of other releases.
+    func rebuild(_ draft: ReleaseDraft) async throws(SessionError) -> [String] {
+        let (own, notes): (Release?, [String]) = try await releaser.runWithNotes(draft)
+        guard let own else { throw Self.changedMeanwhile("what it builds") }
+        // The client's next statement finds their versions again, unless they wait for something else.
+        let news: News = coordinator.news(of: .catalog)
+        while case let catalog = await coordinator.catalog().0,
+            catalog.rivals(of: own).contains(where: { ReleaseWorkflow.isDue(toRebuild: $0, in: catalog) })
+        {
+            guard await news.next() else { break }
         }
+        return notes
     }
 
     static func changedMeanwhile(_ what: String) -> SessionError {
         SessionError(
             .node(.conflict), .serializationFailure, "could not serialize access: \(what) was changed meanwhile",
             hint: "Run the statement again.")
-    }
-}
-
-extension Catalog {
-    func readsDeletedRecords(_ relation: Relation) -> Bool {
-        relation.dependencies.compactMap { self[$0] }.contains {
-            $0.kind == .view ? readsDeletedRecords($0) : $0.lostRows != nil
-        }
     }
 }

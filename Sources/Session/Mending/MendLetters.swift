@@ -92,14 +92,14 @@ private struct Letters {
         guard !void.isEmpty else { return (0, nil) }
         // The other version may have accepted these records.
         let catalog: Catalog = await context.coordinator.catalog().0
-        if catalog.ordered.contains(where: { $0.standby?.serving == table.id }),
-            catalog.releases.all.contains(where: { $0.isKept && ($0.isOpen || $0.keep > 0) })
+        if catalog.releases.kept.contains(where: { ($0.isOpen || $0.keep > 0) && $0.ids.contains(table.id) }),
+            catalog.relations(with: .topic(schema.topic)).contains(where: { $0.standby?.serving == table.id })
         {
             throw SessionError(
                 .statement, .objectNotInPrerequisiteState, "a release keeps another version of \"\(table.name)\"",
                 hint: "Wait until that release is over, or discard it.")
         }
-        let amendment: Amendment = try await context.numbered(Amendment(.dismiss, void: void), of: table).0
+        let amendment: Amendment = try await context.numbered(Amendment(.dismiss, void: void), of: table).changed
         try await context.coordinator.dismiss(amendment, of: table)
         return (void.count, nil)
     }
@@ -123,7 +123,8 @@ private struct Letters {
         var notices: [String] = []
         if !admitted.isEmpty {
             let amendment: Amendment = Amendment(kind, admitted: admitted, earliest: earliest)
-            notices.append(try await context.amend(table, by: amendment, acceptsLoss: acceptsLoss))
+            notices.append(
+                try await context.amend([try await context.numbered(amendment, of: table)], acceptsLoss: acceptsLoss))
         }
         if kind == .retry, admitted.count < open.count {
             notices.append(
@@ -159,7 +160,9 @@ private struct Letters {
             }
         }
         guard schema.primaryKey.isEmpty else { return try await upsert(pending) }
-        return (pending.void.count, try await pending.make(context, acceptsLoss: acceptsLoss))
+        guard !pending.void.isEmpty else { return (0, nil) }
+        let amended: [AmendedTable] = try await context.prepare([pending], acceptsLoss: acceptsLoss)
+        return (pending.void.count, try await context.amend(amended, acceptsLoss: acceptsLoss))
     }
 
     /// A table with a key takes corrections like any rows. If that is cut short, a second try appends nothing.
@@ -252,10 +255,11 @@ struct UndoAmendment: OwnStatement {
             var mark: Amendment = Amendment(.undo, time: WallClock.microseconds)
             mark.number = all.last?.number ?? number
             let rest: [Amendment] = all.filter { $0.number != number && $0.kind != .undo }
-            let built: String = try await context.replace(
-                table, with: rest.last?.number == mark.number ? rest : rest + [mark], changing: changed,
-                source: "UNDO AMENDMENT \(number) OF \(table.name)", acceptsLoss: found.value.withLock { $0.1 })
-            return StatementResult(.session("UNDO AMENDMENT"), notice: built.isEmpty ? nil : String(built.dropFirst()))
+            let amended: AmendedTable = AmendedTable(
+                table: table, all: rest.last?.number == mark.number ? rest : rest + [mark], changed: changed,
+                source: "UNDO AMENDMENT \(number) OF \(table.name)")
+            let told: String = try await context.amend([amended], acceptsLoss: found.value.withLock { $0.1 })
+            return StatementResult(.session("UNDO AMENDMENT"), notice: told.isEmpty ? nil : told)
         }
         action.onSession = { session throws(SessionError) in
             let acceptsLoss: Bool = session.settings.acceptsLoss

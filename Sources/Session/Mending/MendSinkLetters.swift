@@ -74,6 +74,7 @@ extension LetterOrder {
     {
         let began: ContinuousClock.Instant = .now
         var told: Int = 0
+        let news: News = coordinator.news(of: .status)
         while try await coordinator.letters(of: sink).contains(where: { $0.isOpen && keys.contains($0.key) }) {
             let (catalog, version): (Catalog, Int64) = await coordinator.catalog()
             var orders: SinkOrders = catalog[sink.relation]?.orders ?? SinkOrders()
@@ -90,7 +91,7 @@ extension LetterOrder {
                     guard error.code == .conflict else { throw error }
                 }
             }
-            try await Task.sleep(for: .milliseconds(100))
+            try await news.wait()
         }
         return true
     }

@@ -46,12 +46,10 @@ struct Replay: OwnStatement {
             var draft: ReleaseDraft = ReleaseDraft(source: "REPLAY \(view.name)", tag: "REPLAY")
             draft.rebuilt = plan.splice == nil ? [view.id] : Set(plan.whole)
             draft.prepare = { _, catalog in catalog.sharing = .nothing }
+            draft.keep = 0
             if !draft.rebuilt.isEmpty {
-                let told: String = try await context.besideReleases(draft.source) { () async throws(SessionError) in
-                    try await context.rebuild(draft, acceptsLoss: false)
-                    return ""
-                }
-                if !told.isEmpty { notes.append(String(told.dropFirst())) }
+                try context.checkLosses(below: draft.rebuilt, await context.coordinator.catalog().0, accepted: false)
+                notes += try await context.rebuild(draft)
             }
             return StatementResult(
                 .rows(Rows(Self.columns, [row]), of: .show), notice: notes.isEmpty ? nil : notes.joined(separator: " "))
@@ -73,27 +71,28 @@ struct Replay: OwnStatement {
             do { return try await step(catalog, version) } catch {
                 guard (error as? CoordinationError)?.code == .conflict else { throw error }
             }
-            try await Task.sleep(for: .milliseconds(20))
+            try await context.coordinator.readControlLog()
         }
     }
 
-    /// The list of releases has it, so that no other one runs meanwhile.
+    /// The list of releases has it, so that no release of these views runs meanwhile.
     private static func begin(
         _ view: Relation, _ views: [RelationID], _ context: Action.Context, _ catalog: Catalog, _ version: Int64
     )
         async throws -> Release
     {
-        if let open: Release = catalog.releases.open {
-            // One that switches by itself is soon over.
-            guard open.isAutomatic else { throw Releaser.busy(with: open) }
-            throw CoordinationError(.conflict, "release \(open.number) comes first")
-        }
         var release: Release = Release(
             number: catalog.releases.nextNumber, source: "REPLAY \(view.name)", staged: try await context.releaser.act()
         )
         (release.state, release.isKept, release.isAutomatic) = (.replaying, false, true)
         release.members = views.compactMap { catalog[$0] }.map {
             Release.Member(.rebuilt, old: nil, new: Release.Version($0, kind: "MATERIALIZED VIEW", statement: ""))
+        }
+        let takesSeveral: Bool = await context.coordinator.takesWorkflows
+        if let open: Release = catalog.releases.open.first(where: { !takesSeveral || release.overlaps($0, catalog) }) {
+            guard open.isAutomatic else { throw Releaser.busy(with: open) }
+            try await context.releaser.awaitEnd(of: open)
+            throw CoordinationError(.conflict, "release \(open.number) came first")
         }
         try await context.coordinator.change([.release(release)], after: version)
         try await context.coordinator.readControlLog()
@@ -107,15 +106,12 @@ struct Replay: OwnStatement {
         var release: Release = try await planned(view, readers, context) {
             try await begin(view, views, context, $0, $1)
         }
-        let watch: Task<Void, Never> = Task {
-            while true {
-                do { try await Task.sleep(for: .seconds(2)) } catch { return }
-                guard let progress: Progress = await context.coordinator.replayProgress(of: view.id) else { continue }
-                context.connection?.ask(
-                    .notice("\"\(view.name)\" is being replayed: \(progress.done) of \(progress.total) records"))
+        let watch: Task<Void, Never>? = context.connection?.tellProgress {
+            await context.coordinator.replayProgress(of: view.id).map {
+                "\"\(view.name)\" is being replayed: \($0.done) of \($0.total) records"
             }
         }
-        defer { watch.cancel() }
+        defer { watch?.cancel() }
         // The driver goes on with it, whether this task is cancelled or not.
         let outcome: Result<SpliceReport, any Error> = await Task {
             try await planned(view, readers, context) { try await context.coordinator.replay(splice, after: $1) }
@@ -145,35 +141,5 @@ extension Catalog {
     /// What reads a view and serves. nil unless the view serves itself.
     fileprivate func readers(ofServing id: RelationID) -> [RelationID]? {
         self[id] == nil || self[id]?.standby != nil ? nil : dependents(of: id).filter { $0.standby == nil }.map(\.id)
-    }
-}
-
-extension Sessions {
-    /// On the driver: ends the records of partial replays whose nodes have failed, until the task is cancelled.
-    package func tendReplays() async {
-        // For how many seconds a release has had no lane.
-        var idle: (number: Int, seconds: Int) = (0, 0)
-        while true {
-            do { try await Task.sleep(for: .seconds(1)) } catch { return }
-            guard await coordinator.drives, let open: Release = await coordinator.catalog().0.releases.open,
-                open.state == .replaying, let view: RelationID = open.members.first?.new?.id,
-                await coordinator.replayProgress(of: view) == nil
-            else {
-                idle = (0, 0)
-                continue
-            }
-            idle = (open.number, idle.number == open.number ? idle.seconds + 1 : 1)
-            guard idle.seconds >= 5 else { continue }
-            // If this fails, it is tried again.
-            _ = await Task {
-                try await coordinator.store { releases in
-                    var release: Release = releases[open.number] ?? open
-                    if release.state == .replaying {
-                        (release.state, release.note) = (.discarded, "it was cut off; run it again")
-                    }
-                    return release
-                }
-            }.result
-        }
     }
 }

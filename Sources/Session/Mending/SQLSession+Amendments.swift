@@ -40,20 +40,8 @@ struct PendingAmendment {
         earliest = rows.columns[time].withValues(as: Int64.self) { $0.prefix(rows.count).reduce(earliest ?? .max, min) }
     }
 
-    func make(_ context: Action.Context, acceptsLoss: Bool) async throws(SessionError) -> String? {
-        guard let schema: TableSchema = table.schema, !void.isEmpty else { return nil }
-        _ = try await context.numbered(Amendment(kind, void: void), of: table)
-        let admitted: OffsetSet
-        do {
-            admitted = try await context.coordinator.append(
-                replacements: try await records(context.coordinator), to: schema)
-        } catch { throw (error as? CoordinationError).map { SessionError($0) } ?? .cancelled }
-        return try await context.amend(
-            table, by: Amendment(kind, void: void, admitted: admitted, earliest: earliest), acceptsLoss: acceptsLoss)
-    }
-
     /// The new rows. After an UPDATE, they have the fields of the former records that no column reads.
-    private func records(_ coordinator: Coordinator) async throws -> [Int: [[UInt8]]] {
+    fileprivate func records(_ coordinator: Coordinator) async throws -> [Int: [[UInt8]]] {
         var records: [Int: [[UInt8]]] = replacements.mapValues { $0.map(\.record) }
         guard kind == .update, let schema: TableSchema = table.schema, schema.format == .json else { return records }
         let places: [Int: [Int64: Int]] = replacements.mapValues { Dictionary(zip($0.map(\.former), 0...)) { $1 } }
@@ -67,6 +55,29 @@ struct PendingAmendment {
             }
         }
         return records
+    }
+}
+
+extension Action.Context {
+    /// Checks all that can refuse the amendments, and then appends their new rows. These count for nobody yet.
+    func prepare(_ all: [PendingAmendment], acceptsLoss: Bool) async throws(SessionError) -> [AmendedTable] {
+        let catalog: Catalog = await coordinator.catalog().0
+        for own in all {
+            try await caller.require([.own(own.table.id)], rights, in: catalog, for: "amend \(own.table.name)")
+            try checkLosses(below: [own.table.id], catalog, accepted: acceptsLoss || own.kind == .truncate)
+            _ = try await numbered(Amendment(own.kind, void: own.void), of: own.table)
+        }
+        var tables: [AmendedTable] = []
+        for own in all {
+            guard let schema: TableSchema = own.table.schema else { continue }
+            let admitted: OffsetSet
+            do {
+                admitted = try await coordinator.append(replacements: try await own.records(coordinator), to: schema)
+            } catch { throw SessionError(any: error) }
+            let amendment: Amendment = Amendment(own.kind, void: own.void, admitted: admitted, earliest: own.earliest)
+            tables.append(try await numbered(amendment, of: own.table))
+        }
+        return tables
     }
 }
 
@@ -178,20 +189,6 @@ extension SQLSession {
             .statement, .featureNotSupported,
             "this transaction has amended table \"\(table.name)\", and cannot read or change it again",
             hint: "COMMIT first.")
-    }
-
-    /// Returns what to tell the client.
-    func commitAmendments(of ended: Transaction) async throws(SessionError) -> [String?] {
-        var notices: [String?] = []
-        // It may have dropped the table since.
-        for pending in ended.work.amendments where ended.work.catalog.map({ $0[pending.table.id] != nil }) != false {
-            let context: Action.Context = Action.Context(
-                coordinator: platform.coordinator, sessions: platform.sessions, caller: platform.caller,
-                rights: try await platform.caller.rights(), version: await platform.catalog().version,
-                connection: connection)
-            notices.append(try await pending.make(context, acceptsLoss: settings.acceptsLoss))
-        }
-        return notices
     }
 }
 

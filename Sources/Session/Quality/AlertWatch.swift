@@ -8,12 +8,13 @@ extension Sessions {
     /// holds up no other. `failed` is called once for each reason why an alert's state cannot be written.
     package func watchAlerts(failed: @escaping @Sendable (_ alert: String, _ reason: String) -> Void) async {
         var tasks: [RelationID: Task<Void, Never>] = [:]
+        let news: News = coordinator.news(of: .catalog)
         while !Task.isCancelled {
             let all: [Relation] = await coordinator.drives ? await coordinator.catalog().0.relations(with: .alert) : []
             let ids: Set<RelationID> = Set(all.lazy.filter { $0.standby == nil }.map(\.id))
             for id in tasks.keys where !ids.contains(id) { tasks.removeValue(forKey: id)?.cancel() }
             for id in ids where tasks[id] == nil { tasks[id] = Task { await watch(id, failed) } }
-            do { try await Task.sleep(for: .milliseconds(500)) } catch { break }
+            _ = await news.next()
         }
         for task in tasks.values { task.cancel() }
         for task in tasks.values { await task.value }

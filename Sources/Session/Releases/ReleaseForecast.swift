@@ -68,8 +68,8 @@ extension Releaser {
                 $0.standby == nil && !touched.contains($0.name)
             }.map(\.name)
         }
-        if let open: Release = catalog.releases.open, open.state != .blocked {
-            forecast.notes.append(Self.busy(with: open).message + ", and must end first")
+        for other in catalog.rivals(of: plan.release) where other.state == .staged {
+            forecast.notes.append(Self.busy(with: other).message + ". The first of both that switches ends the other")
         }
         var meter: BuildMeter? = measuring ? await BuildMeter(plan, catalog, coordinator) : nil
         let lost: [String] = plan.release.losses(in: plan.after)

@@ -35,9 +35,10 @@ extension Releaser {
     /// - Throws: if a source has not gone on for a while.
     func awaitCopies(of number: Int) async throws(SessionError) {
         var (due, failures): (ContinuousClock.Instant, Int) = (.now + .seconds(2), 0)
+        let news: News = coordinator.news(of: .status)
         while case let catalog = await platform.catalog().0, let release: Release = catalog.releases[number] {
             guard let table: Relation = await awaitedCopy(of: release, catalog) else { return }
-            do { try await Task.sleep(for: .milliseconds(50)) } catch { throw .cancelled }
+            try await news.wait()
             guard .now >= due else { continue }
             due = .now + .seconds(5)
             let name: String = catalog.name(of: table.standby?.serving ?? table.id)
@@ -84,7 +85,8 @@ extension Releaser {
     /// On the driver: gives a source that names no columns those that its database's table has got.
     ///
     /// - Parameter tried: what was tried with this catalog.
-    func addNewColumns(_ tried: inout (version: Int64, tables: Set<RelationID>)) async throws(SessionError) {
+    fileprivate func addNewColumns(_ tried: inout (version: Int64, tables: Set<RelationID>)) async throws(SessionError)
+    {
         let (catalog, version): (Catalog, Int64) = await platform.catalog()
         // It would take the way back from somebody's release.
         guard !catalog.releases.all.contains(where: \.isKept) else { return }
@@ -110,6 +112,28 @@ extension Releaser {
             else { continue }
             _ = try await begin(draft, isAutomatic: true)
             return
+        }
+    }
+}
+
+extension Sessions {
+    /// On the driver: releases the columns that the databases of sources get, until the task is cancelled. `failed` is called
+    /// once for each reason why it cannot.
+    package func watchColumns(failed: @Sendable (String) -> Void) async {
+        let (releaser, news): (Releaser, News) = (Releaser(self, for: .node), coordinator.news(of: .catalog))
+        var tried: (version: Int64, tables: Set<RelationID>) = (0, [])
+        var told: String?
+        var due: ContinuousClock.Instant = .now
+        while await news.next() {
+            guard .now >= due, await coordinator.drives, await coordinator.findsRows else { continue }
+            do throws(SessionError) {
+                try await releaser.addNewColumns(&tried)
+                told = nil
+            } catch {
+                if error.isFinal, told != error.message { failed(error.message) }
+                told = error.isFinal ? error.message : nil
+            }
+            due = .now + .milliseconds(told == nil ? 900 : 10_000)
         }
     }
 }

@@ -51,7 +51,7 @@ package struct ReleaseOutcome: Sendable, Codable {
     package var isBlocked: Bool { result == Release.State.blocked.rawValue }
 }
 
-/// The steps as users take them. `number` names the release that they mean; without it, it is the newest that fits.
+/// The steps as users take them. `number` names the release that they mean; without it, it must be clear which fits.
 extension Releaser {
     private static let nothingChanges: ReleaseOutcome = ReleaseOutcome(result: "unchanged", message: "nothing changes")
 
@@ -91,7 +91,7 @@ extension Releaser {
     ) async throws(SessionError) -> (Release, Catalog) {
         let catalog: Catalog = await platform.catalog().0
         let all: [Release] = catalog.releases.all.filter { number == nil || $0.number == number }
-        guard let release: Release = all.last(where: { $0.isKept && fits($0) }) else {
+        guard let release: Release = try await meant(among: all, where: fits) else {
             guard let last: Release = all.last(where: { $0.keep > 0 }) ?? all.last,
                 try await list().contains(where: { $0.number == last.number })
             else {
@@ -105,6 +105,24 @@ extension Releaser {
         }
         try await require(release, catalog)
         return (release, catalog)
+    }
+
+    /// An open release comes first, and the client's own before those of others. Of the rest, only the one counts that has
+    /// changed names last. So a step that is sent twice never reaches an older release.
+    private func meant(among all: [Release], where fits: (Release) -> Bool) async throws(SessionError) -> Release? {
+        guard all.count > 1 else { return all.first { $0.isKept && fits($0) } }
+        let user: String = try await act().user
+        var open: [Release] = all.filter { $0.isOpen && !$0.onlyRebuilds && fits($0) }
+        if open.contains(where: { $0.staged.user == user }) { open.removeAll { $0.staged.user != user } }
+        guard open.count <= 1 else {
+            let names: String = open.map { "\($0.number) (\($0.source))" }.joined(separator: ", ")
+            throw Self.refusal("several releases are staged: \(names)", hint: "Give the number of one.")
+        }
+        func time(_ release: Release) -> Int64 { max(release.switched?.time ?? 0, release.rolledBack?.time ?? 0) }
+        let exchanged: [Release] = all.filter {
+            $0.keep > 0 && $0.switched != nil && ($0.isKept || $0.switched != $0.staged)
+        }
+        return open.first ?? exchanged.max { time($0) < time($1) }.flatMap { $0.isKept && fits($0) ? $0 : nil }
     }
 
     package func stage(_ draft: ReleaseDraft, replacing: Bool, waits: Bool) async throws(SessionError) -> ReleaseOutcome
@@ -130,9 +148,11 @@ extension Releaser {
 
     /// Compares the two versions. The gate's verdict is stored, so that a mended file can take a blocked one's place.
     package func diff(_ number: Int?, samples: Int, onlyRuled: Bool = false) async throws(SessionError) -> ReleaseDiff {
-        let release: Release = try await kept(number, lack: "there are no two versions to compare") { _ in true }.0
-        try await wait(for: release.number)
-        let comparison: ReleaseComparison = ReleaseComparison(release, await platform.catalog().0, platform)
+        let meant: Release = try await kept(number, lack: "there are no two versions to compare") { _ in true }.0
+        try await wait(for: meant.number, withFormer: true)
+        let catalog: Catalog = await platform.catalog().0
+        let release: Release = catalog.releases[meant.number] ?? meant
+        let comparison: ReleaseComparison = ReleaseComparison(release, catalog, platform)
         let diff: ReleaseDiff = try await comparison.run(samples: samples, onlyRuled: onlyRuled)
         try await mark(release.number, blocked: diff.rules.first { !$0.holds }.map { "\($0.rule): \($0.finding)" })
         return diff
@@ -152,7 +172,8 @@ extension Releaser {
             outcome.message = "release \(release.number) is blocked: \(broken.rule): \(broken.finding)"
             return outcome
         }
-        try Self.checkLosses(of: release, await platform.catalog().0, accepted: force)
+        let catalog: Catalog = await platform.catalog().0
+        try Self.checkLosses(of: catalog.releases[release.number] ?? release, catalog, accepted: force)
         _ = try await exchange(release.number, toNew: true, note: force ? "it was forced" : nil)
         var outcome: ReleaseOutcome = try await outcome(release.number)
         outcome.diff = diff
@@ -160,16 +181,7 @@ extension Releaser {
     }
 
     package func rollBack(_ number: Int?) async throws(SessionError) -> ReleaseOutcome {
-        let (release, catalog): (Release, Catalog) = try await kept(number, lack: "there is nothing to roll back") {
-            $0.state == .switched
-        }
-        for id in release.members.compactMap(\.old?.id) where catalog[id]?.standby != nil && catalog[id]?.kind != .view
-        {
-            do throws(CoordinationError) {
-                guard try await coordinator.isBeingBuilt(id) else { continue }
-            } catch { throw SessionError(error) }
-            throw SessionError(CoordinationError(.notReady, "\"\(catalog.name(of: id))\" is being built again"))
-        }
+        let release: Release = try await kept(number, lack: "there is nothing to roll back") { $0.state == .switched }.0
         _ = try await exchange(release.number, toNew: false)
         return try await outcome(release.number)
     }

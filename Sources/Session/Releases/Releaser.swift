@@ -4,13 +4,14 @@ package import Dataflow
 internal import Log
 package import SQL
 
-/// Takes the steps of releases for one client. All that it knows is in the control log, so any node can take the next step.
+/// Stages, switches and ends releases, with the rights of one client. ``ReleaseWorkflow`` says what follows by itself.
 package struct Releaser: Sendable {
     let platform: Platform
     var coordinator: Coordinator { platform.coordinator }
 
     /// For how many microseconds the other version of a file's release runs on, unless the user says otherwise.
     package static let standardKeep: Int64 = 3_600_000_000
+    private static let conflictsMax: Int = 100
     /// How long a step waits for a cluster that recovers.
     private static let recoveryLimit: Duration = .seconds(600)
 
@@ -31,7 +32,7 @@ package struct Releaser: Sendable {
             .node(.notWritable), .objectInUse,
             "release \(open.number) (\(open.source)) of \"\(open.staged.user)\" is \(open.state.rawValue) since "
                 + TextFormat.string(.timestamptz(open.staged.time / 1_000_000 * 1_000_000)),
-            hint: "There is one release at a time. Wait for it"
+            hint: "It changes the same relations. Wait for it"
                 + (open.isOpen ? ", or end it with SWITCH RELEASE or DISCARD RELEASE." : "."))
     }
 
@@ -63,27 +64,50 @@ package struct Releaser: Sendable {
     private func retrying<Value>(
         _ step: (Catalog, Int64) async throws(SessionError) -> Value?
     ) async throws(SessionError) -> Value {
-        for _ in 0..<SQLSession.conflictsMax {
+        var conflicts: Int = 0
+        while !Task.isCancelled {
             let (catalog, version): (Catalog, Int64) = await platform.catalog()
             do {
                 if let value: Value = try await step(catalog, version) { return value }
             } catch {
-                guard error.origin == .node(.conflict) else { throw error }
-                try await pause()
+                conflicts += 1
+                guard error.origin == .node(.conflict), conflicts < Self.conflictsMax else { throw error }
+                try await readControlLog()
             }
         }
-        throw SessionError(CoordinationError(.conflict, "other changes came first too often; try again"))
+        throw .cancelled
     }
 
-    private func pause() async throws(SessionError) {
-        do { try await Task.sleep(for: .milliseconds(20)) } catch { throw .cancelled }
+    private func readControlLog() async throws(SessionError) {
+        do throws(CoordinationError) { try await coordinator.readControlLog() } catch { throw SessionError(error) }
     }
 
     /// Returns once this node has the change.
-    private func change(_ operations: [CatalogOperation], after version: Int64) async throws(SessionError) {
+    func change(_ operations: [CatalogOperation], after version: Int64) async throws(SessionError) {
         guard !operations.isEmpty else { return }
         try await platform.change(operations, after: version)
-        while await platform.catalog().version == version { try await pause() }
+        let news: News = coordinator.news(of: .catalog)
+        while await platform.catalog().version == version { try await news.wait() }
+    }
+
+    /// The same for a change that drops versions.
+    func drop(_ operations: [CatalogOperation], after version: Int64) async throws(SessionError) {
+        do throws(SessionError) { try await change(operations, after: version) } catch {
+            // A sink needs its former tables until a snapshot has it.
+            guard error.origin == .node(.refused) else { throw error }
+            let refusal: SessionError = error
+            do throws(CoordinationError) { _ = try await coordinator.makeSnapshot() } catch { throw refusal }
+            try await change(operations, after: version)
+        }
+    }
+
+    /// Waits until a release that goes on by itself is over. One that waits for a copy may take hours, so that is refused.
+    func awaitEnd(of running: Release) async throws(SessionError) {
+        let news: News = coordinator.news(of: .catalog)
+        while case let catalog = await platform.catalog().0, catalog.releases[running.number]?.isRunning == true {
+            guard await awaitedCopy(of: running, catalog) == nil else { throw Self.busy(with: running) }
+            try await news.wait()
+        }
     }
 
     // MARK: Staging
@@ -122,15 +146,11 @@ package struct Releaser: Sendable {
         } catch { throw SessionError(error) }
     }
 
-    /// The plan, if the client may release it. It is made for the catalog without the staged versions of other releases.
-    /// Its prelude comes back with the owners of what it creates.
+    /// The plan, if the client may release it. Its prelude comes back with the owners of what it creates.
     func permitted(
         _ draft: ReleaseDraft, _ given: Catalog
     ) async throws(SessionError) -> (plan: ReleasePlan, prelude: [CatalogOperation]) {
         var catalog: Catalog = given
-        for other in given.releases.all where other.isKept && other.state != .switched {
-            for operation in catalog.ending(other) { catalog.apply(operation) }
-        }
         let plan: ReleasePlan = try await compile(draft, catalog)
         guard let rights: Rights = try await platform.caller.rights() else { return (plan, plan.prelude) }
         func permit(_ operations: [CatalogOperation], _ catalog: Catalog) async throws(SessionError) -> BoundStatement {
@@ -172,23 +192,23 @@ package struct Releaser: Sendable {
         if !isAutomatic { draft.addsAtOnce = false }
         let user: String = try await act().user
         return try await retrying { catalog, version async throws(SessionError) in
-            let open: Release? = catalog.releases.open
             // Its client has lost the connection, and asks again.
-            if let open, open.digest == draft.digest, open.staged.user == user, !draft.statements.isEmpty,
-                draft.rebuilt.isEmpty, draft.operations.isEmpty, open.isAutomatic == isAutomatic, !replacing
-            {
-                return (open, [])
+            if let same: Release = catalog.releases.open.last(where: {
+                $0.digest == draft.digest && $0.staged.user == user && $0.isAutomatic == isAutomatic
+            }), !draft.statements.isEmpty, draft.rebuilt.isEmpty, draft.operations.isEmpty, !replacing {
+                return (same, [])
             }
+            try draft.checkVersions(in: catalog)
             let (plan, prelude): (ReleasePlan, [CatalogOperation]) = try await permitted(draft, catalog)
             guard !plan.isEmpty else {
+                let open: [Release] = catalog.releases.open.filter { $0.file?.name == draft.file }
                 // The file was mended by taking its change back.
-                if let open, open.state == .blocked, !isAutomatic, open.staged.user == user,
-                    draft.file == open.file?.name
+                if !isAutomatic, let own: Release = open.last(where: { $0.state == .blocked && $0.staged.user == user })
                 {
-                    try await end(open.number)
+                    try await end(own.number)
                     return nil
                 }
-                if plan.changesFile, open == nil { try await record(plan, after: version) }
+                if plan.changesFile, open.isEmpty { try await record(plan, after: version) }
                 return (nil, [])
             }
             if isAutomatic, await coordinator.pluginPause != nil {
@@ -198,13 +218,14 @@ package struct Releaser: Sendable {
                     if try await coordinator.giveUp(withoutPlugins: replaced) { return nil }
                 } catch { throw SessionError(error) }
             }
-            if let open, open.state != .blocked || isAutomatic {
-                guard replacing else { throw Self.busy(with: open) }
-                try await require(open, catalog)
+            if let running: Release = plan.after.running(beside: plan.release), !replacing || !running.isOpen {
+                try await awaitEnd(of: running)
+                return nil
             }
-            if let other: Release = catalog.releases.all.last(where: { $0.isKept && $0.state != .switched }) {
+            if let other: Release = await replaced(by: plan, replacing: replacing, catalog) {
+                if other.state == .staged, replacing { try await require(other, catalog) }
                 if other.state == .rolledBack, !draft.acceptsLoss { try Self.checkReturn(after: other, plan, catalog) }
-                try await change(catalog.ending(other), after: version)
+                try await drop(catalog.ending(other), after: version)
                 return nil
             }
             if plan.isDirect {
@@ -215,9 +236,56 @@ package struct Releaser: Sendable {
                 throw Self.refusal("a node runs a build without releases", hint: "Upgrade all nodes first.")
             }
             if isAutomatic { try Self.checkLosses(of: plan.release, plan.after, accepted: draft.acceptsLoss) }
+            let fates: [String] = isAutomatic ? catalog.fates(ofRivalsOf: plan.release) : []
+            try await checkRoom(isAutomatic: isAutomatic, catalog)
             try await stage(plan, prelude, isAutomatic: isAutomatic, after: version)
-            return (await platform.catalog().0.releases[plan.release.number] ?? plan.release, plan.notes)
+            return (await platform.catalog().0.releases[plan.release.number] ?? plan.release, plan.notes + fates)
         }
+    }
+
+    /// A release that must end before this plan is staged.
+    private func replaced(by plan: ReleasePlan, replacing: Bool, _ catalog: Catalog) async -> Release? {
+        let takesSeveral: Bool = await coordinator.takesWorkflows
+        let new: Release = plan.release
+        return catalog.releases.kept.last { other in
+            let isRival: Bool = new.overlaps(other, plan.after)
+            let isOwn: Bool = other.staged.user == new.staged.user && !other.isAutomatic
+            switch other.state {
+            case .switched: return false
+            case .rolledBack: return isRival && !new.onlyRebuilds
+            case .blocked: return !takesSeveral || !new.onlyRebuilds && (isRival || isOwn && new.file == other.file)
+            default: return replacing && (isRival || isOwn || !takesSeveral)
+            }
+        }
+    }
+
+    private func checkRoom(isAutomatic: Bool, _ catalog: Catalog) async throws(SessionError) {
+        if let open: Release = catalog.releases.open.last, await !coordinator.takesWorkflows {
+            var error: SessionError = Self.busy(with: open)
+            error.hint =
+                "A node runs a build that takes one release at a time. Wait for that one, or upgrade all nodes."
+            throw error
+        }
+        guard !isAutomatic, catalog.releases.open.count >= Catalog.keptReleasesMax else { return }
+        throw SessionError(
+            .statement, .programLimitExceeded, "\(Catalog.keptReleasesMax) releases are staged already",
+            hint: "SHOW RELEASES lists them. DISCARD RELEASE ends one.")
+    }
+
+    /// Staging and switch as one change, for a transaction. nil if nothing changes.
+    func atOnce(_ draft: ReleaseDraft, _ catalog: Catalog) async throws(SessionError) -> [CatalogOperation]? {
+        var plan: ReleasePlan = try await compile(draft, catalog)
+        guard !plan.isEmpty else { return nil }
+        if let running: Release = plan.after.running(beside: plan.release) { throw Self.busy(with: running) }
+        // The change drops the other versions of its rivals, so the new ones must not share their operators.
+        let way: [CatalogOperation] = catalog.makingWay(for: plan.release)
+        if !way.isEmpty {
+            var rest: Catalog = catalog
+            for operation in way { rest.apply(operation) }
+            plan = try await compile(draft, rest)
+        }
+        try Self.checkLosses(of: plan.release, plan.after, accepted: draft.acceptsLoss)
+        do throws(SQLError) { return try way + plan.atOnce() } catch { throw SessionError(error) }
     }
 
     /// If the driver fails before it answers, the control log says whether the release is staged.
@@ -269,14 +337,13 @@ package struct Releaser: Sendable {
 
     // MARK: Building
 
-    /// How far the new versions are. nil if all have their rows.
+    /// How far the versions are that stand by. nil if all have their rows.
     ///
     /// - Throws: if one will get none.
     func progress(of release: Release) async throws(SessionError) -> Progress? {
         let catalog: Catalog = await platform.catalog().0
-        var found: Progress?
-        for id in release.members.compactMap(\.new?.id) where catalog[id]?.standby != nil && catalog[id]?.kind != .view
-        {
+        var found: Progress? = release.isOutdated ? Progress(done: 0, total: 0) : nil
+        for id in release.ids where catalog[id]?.standby != nil && catalog[id]?.kind != .view {
             do throws(CoordinationError) {
                 guard try await coordinator.isBeingBuilt(id) else { continue }
             } catch {
@@ -289,27 +356,55 @@ package struct Releaser: Sendable {
         return found
     }
 
-    /// Waits until the new versions have their rows, and tells the client how far they are.
-    package func wait(for number: Int, withCopies: Bool = true) async throws(SessionError) {
+    /// Waits until the new versions have their rows, and tells the client how far they are. `withFormer`: also old ones that
+    /// are built again.
+    package func wait(for number: Int, withCopies: Bool = true, withFormer: Bool = false) async throws(SessionError) {
         if withCopies { try await awaitCopies(of: number) }
-        var watch: BuildWatch?
+        var watch: BuildWatch = BuildWatch([], coordinator, platform.connection)
         while true {
             let catalog: Catalog = await platform.catalog().0
-            guard let release: Release = catalog.releases[number], release.state != .discarded else {
-                let reason: String = catalog.releases[number]?.note.map { ": \($0)" } ?? ""
-                throw Self.refusal("release \(number) was discarded\(reason)")
-            }
-            guard release.isKept, release.state != .switched, try await progress(of: release) != nil else {
+            let release: Release = try Self.release(number, in: catalog)
+            guard release.isKept, release.state != .switched || withFormer, try await progress(of: release) != nil
+            else {
                 if withCopies { try await awaitRecords(of: copiedTables(of: release, catalog)) }
                 return
             }
-            let views: [Relation] = release.members.compactMap { $0.new?.id.flatMap { catalog[$0] } }
-            watch = watch ?? BuildWatch(views.filter(\.hasShards), coordinator, platform.connection)
-            guard await watch?.pause() == true else { throw .cancelled }
+            watch.views = release.ids.compactMap { catalog[$0] }.filter { $0.standby != nil && $0.hasShards }
+            guard await watch.pause() else { throw .cancelled }
         }
     }
 
-    /// All steps of a release without a gate. Returns nil if it changes nothing.
+    /// - Throws: why it was discarded.
+    private static func release(_ number: Int, in catalog: Catalog) throws(SessionError) -> Release {
+        let release: Release? = catalog.releases[number]
+        if let release, release.state != .discarded { return release }
+        if let failure: Release.Failure = release?.failure { throw SessionError(failure, release?.note ?? "") }
+        throw refusal("release \(number) was discarded\(release?.note.map { ": \($0)" } ?? "")")
+    }
+
+    /// Waits until the driver has switched an automatic release, and queries see that.
+    private func awaitSwitch(of begun: Release) async throws(SessionError) -> Release {
+        // Only the client knows the roles of an identity provider's user.
+        if case .guest = platform.caller.client.identity { return try await exchange(begun.number, toNew: true) }
+        let news: News = coordinator.news(of: .catalog)
+        while true {
+            let catalog: Catalog = await platform.catalog().0
+            let release: Release = try Self.release(begun.number, in: catalog)
+            guard release.isOpen else {
+                if platform.caller.isAudited {
+                    await platform.caller.record(
+                        CatalogOperation.release(release).text(catalog), try await platform.caller.rights(),
+                        failure: nil)
+                }
+                await awaitReaders(of: release, toNew: true)
+                return release
+            }
+            _ = try await progress(of: release)
+            try await news.wait()
+        }
+    }
+
+    /// Stages a release without a gate, and waits until the driver has switched it. Returns nil if it changes nothing.
     ///
     /// - Parameter atStart: a source that does not go on must not keep a node from starting. The release then stays
     ///   open, and the driver switches it when it has the copy.
@@ -320,18 +415,17 @@ package struct Releaser: Sendable {
 
     func runWithNotes(_ draft: ReleaseDraft, atStart: Bool = false) async throws(SessionError) -> (Release?, [String]) {
         let (begun, notes): (Release?, [String]) = try await begin(draft, isAutomatic: true)
-        guard let begun, await platform.catalog().0.releases[begun.number]?.isOpen == true else {
-            return (begun, notes)
-        }
+        guard let begun, begun.isAutomatic else { return (begun, notes) }
         do throws(SessionError) { if atStart { try await awaitCopies(of: begun.number) } } catch {
             guard error.isFinal else { throw error }
             return (begun, notes)
         }
         var firstFailure: ContinuousClock.Instant?
+        let news: News = coordinator.news(of: .epochs)
         while true {
             do throws(SessionError) {
                 try await wait(for: begun.number)
-                let release: Release = try await exchange(begun.number, toNew: true)
+                let release: Release = try await awaitSwitch(of: begun)
                 return (release, notes + (await copyNotes(of: release)))
             } catch {
                 // What it has changed besides its relations stays, so it must go on.
@@ -351,7 +445,7 @@ package struct Releaser: Sendable {
                         hint: "Do not run the statement again. SHOW RELEASES says when it is switched.")
                 }
                 firstFailure = since
-                await Doorbell().wait(atMost: .milliseconds(100))
+                try await news.wait()
             }
         }
     }
@@ -361,57 +455,81 @@ package struct Releaser: Sendable {
     /// Lets the other version serve, which must have its rows. It asks no gate.
     func exchange(_ number: Int, toNew: Bool, note: String? = nil) async throws(SessionError) -> Release {
         let release: Release = try await retrying { catalog, version async throws(SessionError) in
-            guard let release: Release = catalog.releases[number], release.state != .discarded else {
-                throw Self.refusal("release \(number) was discarded")
-            }
+            let release: Release = try Self.release(number, in: catalog)
             // Another has made the change.
             guard (release.state == .switched) != toNew else { return release }
             // The old version of an amendment has given its state away.
             guard release.isKept, toNew || release.keep > 0 else {
-                throw Self.refusal("the other version of release \(number) is no longer kept")
+                throw Self.refusal(
+                    "the other version of release \(number) is no longer kept\(release.note.map { ": \($0)" } ?? "")")
             }
-            if let open: Release = catalog.releases.open, open.number != number, open.state != .blocked {
-                throw Self.busy(with: open)
-            }
-            var act: Release.Act = try await act()
-            if platform.caller.client.identity == .node { act.user = release.staged.user }
-            let exchange: ReleaseExchange
-            do throws(SQLError) {
-                exchange = try await SQLCompiler.inBackground(bytes: 0) { [act] () throws(SQLError) in
-                    var exchange: ReleaseExchange = ReleaseExchange(
-                        release, catalog, coordinator.connectors.descriptions)
-                    try exchange.run(toNew: toNew, by: act, note: note)
-                    return exchange
-                }
-            } catch { throw SessionError(error) }
-            try await require(exchange, of: release, toNew: toNew, catalog)
-            // That may take time, and the switch must not.
-            if let other: Release = catalog.releases.all.first(where: { $0.isKept && $0.number != number }) {
-                let ends: Bool = release.keep == 0 && other.keep > 0
-                try await end(other.number, note: ends ? "release \(number) has dropped its other version" : nil)
+            if !release.isRunning, let running: Release = catalog.running(beside: release) {
+                try await awaitEnd(of: running)
                 return nil
             }
-            try await change(exchange.operations, after: version)
+            guard try await progress(of: release) == nil else {
+                try await wait(for: number, withCopies: false, withFormer: true)
+                return nil
+            }
+            guard catalog.makingWay(for: release).isEmpty else {
+                try await makeWay(for: release, toNew: toNew, catalog, version)
+                return nil
+            }
+            try await change(try await checked(release, toNew: toNew, note: note, catalog).operations, after: version)
             return await platform.catalog().0.releases[number] ?? release
         }
-        await awaitReaders(of: release.members.compactMap { (toNew ? $0.new : $0.old)?.id })
+        if platform.caller.client.identity != .node || !release.isAutomatic {
+            await awaitReaders(of: release, toNew: toNew)
+        }
         return release
+    }
+
+    /// That may take time, and the switch must not. Nobody gives way to a release that would be refused.
+    func makeWay(for release: Release, toNew: Bool, _ catalog: Catalog, _ version: Int64) async throws(SessionError) {
+        _ = try await checked(release, toNew: toNew, note: nil, catalog)
+        var operations: [CatalogOperation] = catalog.makingWay(for: release)
+        if await !coordinator.takesWorkflows {
+            let cause: String = "release \(release.number) (\(release.source))"
+            operations = catalog.giving(wayTo: cause, catalog.rivals(of: release), keeps: false)
+        }
+        try await drop(operations, after: version)
+    }
+
+    /// The exchange, if it is possible and allowed now.
+    private func checked(_ release: Release, toNew: Bool, note: String?, _ catalog: Catalog) async throws(SessionError)
+        -> ReleaseExchange
+    {
+        var act: Release.Act = try await act()
+        if platform.caller.client.identity == .node { act.user = release.staged.user }
+        let exchange: ReleaseExchange
+        do throws(SQLError) {
+            exchange = try await SQLCompiler.inBackground(bytes: 0) { [act] () throws(SQLError) in
+                var exchange: ReleaseExchange = ReleaseExchange(release, catalog, coordinator.connectors.descriptions)
+                try exchange.run(toNew: toNew, by: act, note: note)
+                return exchange
+            }
+        } catch { throw SessionError(error) }
+        try await require(exchange, of: release, toNew: toNew, catalog)
+        return exchange
     }
 
     /// Waits until queries on all nodes get these versions. If the nodes change at a switch, queries have the former
     /// ones until the next generation has caught up, and that may have to build the new ones again.
-    private func awaitReaders(of ids: [RelationID]) async {
+    private func awaitReaders(of release: Release, toNew: Bool) async {
         let end: ContinuousClock.Instant = .now + Self.recoveryLimit
-        for id in ids {
-            while await isUnseen(id), .now < end, !Task.isCancelled { await Doorbell().wait(atMost: .milliseconds(2)) }
+        let (news, catalog): (News, Catalog) = (coordinator.news(of: .epochs), await platform.catalog().0)
+        let versions: [Release.Version] = release.members.compactMap { toNew ? $0.new : $0.old }
+        for case let id? in versions.map({ $0.id ?? catalog[named: $0.name]?.id }) {
+            while await isUnseen(id), .now < end, await news.next() {}
         }
-        _ = await coordinator.spread(Frontier(), created: ids, until: end)
+        _ = await coordinator.spread(Frontier(), created: versions.compactMap(\.id), until: end)
     }
 
     private func isUnseen(_ id: RelationID) async -> Bool {
-        guard let relation: Relation = await platform.catalog().0[id] else { return false }
+        // Another release may have replaced it already.
+        guard let relation: Relation = await platform.catalog().0[id], relation.standby == nil else { return false }
         if await platform.catalogForQueries()[named: relation.name]?.id != id { return true }
-        guard relation.hasShards || relation.schema != nil else { return false }
+        guard relation.hasShards || relation.schema != nil || relation.kind == .sink else { return false }
         do throws(CoordinationError) { return try await coordinator.isBeingBuilt(id) } catch {
             return error.code == .notReady
         }
@@ -430,72 +548,41 @@ package struct Releaser: Sendable {
     }
 
     /// Drops the version that does not serve.
-    func end(_ number: Int, ifOpen: Bool = false, note: String? = nil) async throws(SessionError) {
-        var hasSnapshot: Bool = false
+    func end(_ number: Int, ifOpen: Bool = false, note: String? = nil, failure: Release.Failure? = nil)
+        async throws(SessionError)
+    {
+        let failure: Release.Failure? = await coordinator.takesWorkflows ? failure : nil
         _ = try await retrying { catalog, version async throws(SessionError) -> Bool? in
-            guard let release: Release = catalog.releases[number], release.isKept, release.isOpen || !ifOpen else {
-                return true
+            if let release: Release = catalog.releases[number], release.isKept, release.isOpen || !ifOpen {
+                try await drop(catalog.ending(release, note: note, failure: failure), after: version)
             }
-            do throws(SessionError) {
-                try await change(catalog.ending(release, note: note), after: version)
-                return true
-            } catch {
-                // A sink needs its former tables until a snapshot has it.
-                guard error.origin == .node(.refused), !hasSnapshot else { throw error }
-                let refusal: SessionError = error
-                do throws(CoordinationError) { _ = try await coordinator.makeSnapshot() } catch { throw refusal }
-                hasSnapshot = true
-                return nil
-            }
+            return true
         }
     }
 }
 
-extension SessionError {
-    /// Whether trying again would not help.
-    var isFinal: Bool {
-        guard case .node(let code) = origin else { return code != .queryCanceled }
-        return [.refused, .notWritable, .sourceFailed, .tooLarge].contains(code)
-    }
-}
-
-extension Sessions {
-    /// On the driver: switches the releases whose clients do not, and drops versions whose time is over. It runs until
-    /// the task is cancelled, and calls `failed` once for each reason why it cannot.
-    package func tendReleases(failed: @Sendable (String) -> Void) async {
-        let releaser: Releaser = Releaser(self, for: .node)
-        var told: String?
-        var tried: (version: Int64, tables: Set<RelationID>) = (0, [])
-        while true {
-            do { try await Task.sleep(for: .seconds(told == nil ? 1 : 10)) } catch { return }
-            guard await coordinator.drives, await coordinator.findsRows else { continue }
-            do throws(SessionError) {
-                for release in await coordinator.catalog().0.releases.all where release.isKept {
-                    try await releaser.tend(release)
-                }
-                try await releaser.addNewColumns(&tried)
-                told = nil
-            } catch {
-                if error.isFinal, told != error.message { failed(error.message) }
-                told = error.isFinal ? error.message : nil
-            }
+extension ReleaseDraft {
+    /// Checks that the versions for which it was bound still serve.
+    func checkVersions(in catalog: Catalog) throws(SessionError) {
+        let ids: [RelationID] = statements.compactMap(\.replaces) + rebuilt.sorted()
+        guard let id: RelationID = ids.first(where: { catalog[$0] == nil || catalog[$0]?.standby != nil }) else {
+            return
         }
+        throw Action.Context.changedMeanwhile("\"\(id.label)\"")
     }
 }
 
-extension Releaser {
-    fileprivate func tend(_ release: Release) async throws(SessionError) {
-        if let time: Int64 = release.keptUntil, time <= WallClock.microseconds { return try await end(release.number) }
-        guard release.isOpen else { return }
-        do {
-            // Only the driver knows all builds that have failed.
-            guard try await progress(of: release) == nil, release.isAutomatic,
-                await awaitedCopy(of: release, platform.catalog().0) == nil
-            else { return }
-            _ = try await exchange(release.number, toNew: true)
-        } catch {
-            guard error.isFinal else { throw error }
-            try await end(release.number, ifOpen: true, note: error.message)
+extension Catalog {
+    /// What to tell the client about the releases that give way to its own.
+    func fates(ofRivalsOf release: Release) -> [String] {
+        rivals(of: release).filter { !$0.onlyRebuilds }.compactMap { other in
+            let loss: String = other.state == .switched ? "can no longer be rolled back" : "must be staged again"
+            guard release.onlyRebuilds else { return other.isOpen ? "release \(other.number) \(loss)" : nil }
+            if let obstacle: String = obstacle(toRebuilding: other) {
+                return "Release \(other.number) \(loss): \(obstacle)."
+            }
+            let stands: Bool = other.isOutdated || other.ids.contains { self[$0]?.standby != nil }
+            return stands ? "The other version of release \(other.number) is being built again." : nil
         }
     }
 }

@@ -85,9 +85,10 @@ struct OrderSource: OwnStatement {
                 group.tables.map(Demand.steer), context.rights, for: "pause \(source.name)")
             try await order([source.schema?.topic]) { $0.isPaused = true }
             let end: ContinuousClock.Instant = .now + OrderSource.patience
+            let news: News = context.coordinator.news(of: .status)
             while let state: ConnectorStatus.State = await status?.state, state != .paused, state != .stopped {
                 guard .now < end else { return "some tasks of \"\(source.name)\" have not ended yet" }
-                try await Task.sleep(for: .milliseconds(20))
+                try await news.wait()
             }
             return others.map { "these tables share its position, and wait too: \($0)" }
         }

@@ -88,9 +88,10 @@ struct OrderSink: OwnStatement {
         }
         try await order(sink, context) { $0.skipped = place }
         let end: ContinuousClock.Instant = .now + (before.state == .paused ? .zero : skipPatience)
+        let news: News = context.coordinator.news(of: .status)
         while await status(of: sink, context)?.refusedAt == place {
             guard .now < end else { return "sink \"\(sink.name)\" skips the row when its target refuses it again" }
-            try await Task.sleep(for: .milliseconds(50))
+            try await news.wait()
         }
         return "rows that were skipped are in \(SQLText.identifier(sink.name + RelationID.deadSuffix))"
     }

@@ -37,16 +37,12 @@ struct Verify: OwnStatement {
 
     /// Tells a client with a connection how far it is.
     private static func verify(_ view: Relation, _ context: Action.Context) async throws -> Verification {
-        let watch: Task<Void, any Error> = Task {
-            while let connection: OpenSession = context.connection {
-                try await Task.sleep(for: .seconds(2))
-                guard let progress: Progress = await context.coordinator.lastVerifications()[view.id]?.progress else {
-                    continue
-                }
-                connection.ask(.notice("\"\(view.name)\": \(progress.done) of \(progress.total) records are read"))
+        let watch: Task<Void, Never>? = context.connection?.tellProgress {
+            await context.coordinator.lastVerifications()[view.id]?.progress.map {
+                "\"\(view.name)\": \($0.done) of \($0.total) records are read"
             }
         }
-        defer { watch.cancel() }
+        defer { watch?.cancel() }
         return try await context.coordinator.verify(view.id)
     }
 

@@ -27,7 +27,7 @@ final class OwnTable {
     var isEmptied: Bool?
 
     /// Own rows have no offsets yet. They come after all others.
-    private static let firstOffset: Int64 = 1 << 62
+    static let firstOffset: Int64 = 1 << 62
 
     init(_ schema: TableSchema, isNew: Bool) {
         (self.schema, own, isEmptied) = (schema, OwnRows(schema, replacesAll: isNew), isNew ? true : nil)

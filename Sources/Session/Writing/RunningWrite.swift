@@ -11,8 +11,20 @@ final class RunningWrite {
         let rows: Delta
         let written: [Int]
         let deletes: Bool
-        /// For each row, the hash of its ``FormerKey``, if it had one. It may be empty.
-        let formerKeys: [UInt64?]
+        /// For each row, the key of its record: a ``FormerKey``, a ``RecordBasis``, or none. It may be empty.
+        let keys: [RecordKey?]
+    }
+
+    enum RecordKey: Sendable {
+        case former(UInt64)
+        case basis(Int64)
+
+        fileprivate var bytes: [UInt8] {
+            switch self {
+            case .former(let hash): FormerKey.key(hash)
+            case .basis(let offset): RecordBasis.key(offset)
+            }
+        }
     }
 
     /// Records that the table has judged.
@@ -39,6 +51,8 @@ final class RunningWrite {
     /// How many rows of its source it has seen, and how many it has written.
     var seenCount: Int = 0
     var count: Int = 0
+    /// For ON CONFLICT: by the slots of their keys, the offsets of the committed rows that it has found.
+    var presentOffsets: [Int32: Int64] = [:]
     /// What RETURNING is given.
     var returned: [Delta] = []
     var returnedBytes: Int = 0
@@ -68,13 +82,26 @@ final class RunningWrite {
 
     var table: TableSchema { target.schema }
 
-    func add(_ rows: Delta, written: [Int], deletes: Bool = false, formerKeys: [UInt64?] = []) {
+    func add(_ rows: Delta, written: [Int], deletes: Bool = false, keys: [RecordKey?] = []) {
         guard rows.count > 0 else { return }
-        waiting.append(Batch(rows: rows, written: written, deletes: deletes, formerKeys: formerKeys))
+        waiting.append(Batch(rows: rows, written: written, deletes: deletes, keys: keys))
         waitingBytes += rows.byteCount
         guard waitingBytes >= Self.taskBytes else { return }
         let (batches, table): ([Batch], TableSchema) = (takeWaiting(), table)
         encoding.append(Task { @concurrent in RunningWrite.encode(batches, table, isLarge: true) })
+    }
+
+    /// Notes the rows that an update has read, so that COMMIT can check them. `offsets` are those of their records.
+    func note(updated rows: Delta, offsets: Column, haveBasis: Bool) {
+        let read: Delta = Delta(columns: table.primaryKey.map { rows.columns[$0] } + [offsets], count: rows.count)
+        let all: [Int64] = read.offsets(at: read.columns.count - 1)
+        let committed: Delta = read.kept { all[$0] < OwnTable.firstOffset }
+        guard committed.count > 0 else { return }
+        var own: TransactionWork.Rows = open.work.topics.removeValue(forKey: table.topic) ?? TransactionWork.Rows()
+        own.updated.append(committed)
+        own.updatedBytes += committed.byteCount
+        own.lacksBasis = own.lacksBasis || !haveBasis
+        open.work.topics[table.topic] = own
     }
 
     private func takeWaiting() -> [Batch] {
@@ -109,6 +136,7 @@ final class RunningWrite {
             rows.records.append(encoded.records)
         }
         rows.tables.insert(table.id)
+        rows.refusedCount += encoded.refusedCount
         if target.relation.isUncommittedVersion { rows.isOfNewVersion = true }
         rows.needsTurn = rows.needsTurn || target.tables.contains { !$0.primaryKey.isEmpty }
         open.work.topics[table.topic] = rows
@@ -120,9 +148,9 @@ final class RunningWrite {
             joining: batches.map { batch in
                 let own: RecordSet = RecordEncoder.records(
                     batch.rows, of: table, written: batch.written, deletes: batch.deletes)
-                guard !batch.formerKeys.isEmpty else { return own }
-                return zip(batch.formerKeys, own.records).reduce(into: RecordSet()) {
-                    $0.append(key: $1.0.map(FormerKey.key), value: $1.1.value)
+                guard !batch.keys.isEmpty else { return own }
+                return zip(batch.keys, own.records).reduce(into: RecordSet()) {
+                    $0.append(key: $1.0?.bytes, value: $1.1.value)
                 }
             })
         var encoded: Encoded = isLarge ? Encoded(packed: PackedRecords(records)) : Encoded(records: records)

@@ -3,8 +3,10 @@ internal import Coordination
 internal import Dataflow
 internal import Log
 internal import SQL
+internal import Synchronization
 
-/// COMMIT: first the change of the catalog, and then one append of all rows.
+/// COMMIT. All that can refuse it comes first. Then one step commits it: an append if it has only rows, and otherwise a change
+/// of the catalog.
 extension SQLSession {
     func commit(_ ended: Transaction) async throws(SessionError) -> StatementResult {
         var result: StatementResult = StatementResult(.session("COMMIT"))
@@ -20,15 +22,37 @@ extension SQLSession {
         for id in ended.work.topics.values.flatMap(\.tables) where newest[id] == nil && ended.work.created[id] == nil {
             throw Self.concurrent("\"\(id.label)\" was dropped")
         }
-        let work: TransactionWork = try await changeCatalog(ended.work)
-        var notices: [String?] = try await commitAmendments(of: ended)
+        try await checkRows(of: ended, newest)
+        let context: Action.Context = try await platform.context()
+        // It may have dropped the table since.
+        let pending: [PendingAmendment] = ended.work.amendments.filter {
+            !$0.void.isEmpty && (ended.work.catalog ?? newest)[$0.table.id] != nil || newest[$0.table.id] == nil
+        }
+        let amended: [AmendedTable] = try await context.prepare(pending, acceptsLoss: settings.acceptsLoss)
+        var (work, commit, notices): (TransactionWork, PendingCommit?, [String?]) = (ended.work, nil, [])
+        if !work.operations.isEmpty || !amended.isEmpty && !work.topics.isEmpty {
+            commit = try await journal(ended)
+            notices = try await changeCatalog(&work, amended, commit, ended.turn, context)
+        } else if !amended.isEmpty {
+            notices.append(try await context.amend(amended, acceptsLoss: settings.acceptsLoss))
+        }
         if !work.topics.isEmpty {
-            let (frontier, late): (Frontier, Verdict.Lateness)
             do throws(SessionError) {
-                (frontier, late) = try await append(work, in: ended.turn)
-            } catch { throw await undoCatalog(work, after: error) }
-            (result.frontier, ended.lateCount) = (frontier, late.count)
-            notices.append(late.warning)
+                let (frontier, late): (Frontier, Verdict.Lateness) = try await append(work, commit, in: ended.turn)
+                (result.frontier, ended.lateCount) = (frontier, late.count)
+                notices.append(late.warning)
+            } catch var error {
+                guard commit != nil || !work.operations.isEmpty || !amended.isEmpty else { throw error }
+                error.code = .transactionResolutionUnknown
+                error.detail =
+                    commit == nil
+                    ? "The transaction's changes of the catalog have taken effect, but its rows may not be written."
+                    : "The transaction is committed, and its rows follow by themselves. Do not run it again."
+                throw error
+            }
+        }
+        for new in work.created.values {
+            notices.append(await platform.notice(ofNew: new.relation, beginsEmpty: new.beginsEmpty == true))
         }
         await ended.turn?.release()
         notices.append(await handOverNumbers(of: work))
@@ -48,7 +72,7 @@ extension SQLSession {
         return result
     }
 
-    private static func concurrent(_ reason: String) -> SessionError {
+    static func concurrent(_ reason: String) -> SessionError {
         SessionError(
             .node(.conflict), .serializationFailure, "could not serialize access: \(reason) meanwhile",
             hint: "Run the transaction again.")
@@ -74,21 +98,77 @@ extension SQLSession {
         }
     }
 
-    /// Returns the work as it was done.
-    private func changeCatalog(_ given: TransactionWork) async throws(SessionError) -> TransactionWork {
-        var work: TransactionWork = given
+    /// Writes the rows to the journal. nil if there are none, or if a node runs a build without one.
+    private func journal(_ ended: Transaction) async throws(SessionError) -> PendingCommit? {
+        guard !ended.work.topics.isEmpty, await platform.coordinator.takesWorkflows else { return nil }
+        let turn: TableTurn = ended.turn ?? platform.coordinator.makeTurn()
+        ended.turn = turn
+        do throws(CoordinationError) {
+            return try await platform.coordinator.journal(ended.work.topics.mapValues(\.records), in: turn)
+        } catch {
+            // Nothing is committed yet, whatever has become of these records.
+            throw SessionError(error.code == .indefinite ? CoordinationError(.notReady, error.message) : error)
+        }
+    }
+
+    /// Makes one change of all definitions and amendments. `work` becomes the work as it was done. Returns what to tell the client.
+    private func changeCatalog(
+        _ work: inout TransactionWork, _ amended: [AmendedTable], _ commit: PendingCommit?, _ turn: TableTurn?,
+        _ context: Action.Context
+    ) async throws(SessionError) -> [String?] {
+        let refreshed: Set<RelationID> = work.refreshed
         var attempt: Int = 0
-        while !work.operations.isEmpty {
+        while true {
             attempt += 1
+            let (newest, version): (Catalog, Int64) = await platform.catalog()
+            let (more, notices): ([CatalogOperation], [String]) = try await amending(amended, work, newest, context)
+            let operations: [CatalogOperation] = work.operations.awaiting(refreshed) + more
+            guard !operations.isEmpty || commit != nil else { return [] }
+            do throws(CoordinationError) {
+                if let commit, let turn { try await platform.coordinator.confirm(turn, for: commit) }
+            } catch { throw SessionError(error) }
             do throws(SessionError) {
-                try await platform.change(work.operations.awaiting(given.refreshed), after: work.version)
-                return work
+                try await platform.change(
+                    operations + (commit.map { [.commit($0)] } ?? []),
+                    after: work.catalog == nil ? version : work.version)
+                return notices
             } catch {
-                guard error.origin == .node(.conflict), attempt < Self.conflictsMax else { throw error }
+                guard error.origin == .node(.conflict), attempt < Self.commitsMax else { throw error }
+            }
+            do throws(CoordinationError) { try await platform.coordinator.readControlLog() } catch {
+                throw SessionError(error)
             }
             work = try await boundAgain(work)
         }
-        return work
+    }
+
+    /// How often a commit tries its change.
+    private static let commitsMax: Int = 100
+
+    /// The operations that make amendments after the work's own, and what to tell the client.
+    private func amending(
+        _ given: [AmendedTable], _ work: TransactionWork, _ newest: Catalog, _ context: Action.Context
+    )
+        async throws(SessionError) -> ([CatalogOperation], [String])
+    {
+        guard !given.isEmpty else { return ([], []) }
+        let catalog: Catalog = work.catalog ?? newest
+        var tables: [AmendedTable] = given
+        for (place, own) in given.enumerated() {
+            guard newest[own.table.id]?.kind == own.table.kind, newest[own.table.id]?.standby == nil,
+                // The transaction may have altered it.
+                let present: Relation = catalog[catalog.serving(for: own.table.id)]
+            else { throw Self.concurrent("\"\(own.table.name)\" was changed") }
+            tables[place].table = present
+        }
+        let (draft, told): (ReleaseDraft, String) = try await context.draft(
+            of: tables, catalog, narrows: false, acceptsLoss: settings.acceptsLoss)
+        let operations: [CatalogOperation]
+        do throws(SessionError) { operations = try await context.releaser.atOnce(draft, catalog) ?? [] } catch {
+            throw error.code == .objectInUse ? Self.concurrent("another change of its tables has begun") : error
+        }
+        guard case .release(let release)? = operations.last else { throw Self.concurrent("its tables were changed") }
+        return (operations, [told] + catalog.fates(ofRivalsOf: release))
     }
 
     /// The same work for the newest catalog. Its rows are kept if their tables come out the same.
@@ -123,43 +203,33 @@ extension SQLSession {
     }
 
     /// A cancel does not end the append, because nobody would know its outcome then.
-    private func append(_ work: TransactionWork, in turn: TableTurn?) async throws(SessionError) -> (
-        Frontier, Verdict.Lateness
-    ) {
+    private func append(_ work: TransactionWork, _ commit: PendingCommit?, in turn: TableTurn?)
+        async throws(SessionError) -> (
+            Frontier, Verdict.Lateness
+        )
+    {
         let (coordinator, writes): (Coordinator, [String: TopicRecords]) = (
             platform.coordinator, work.topics.mapValues(\.records)
         )
         let appending: Task<Result<(Frontier, Verdict.Lateness), CoordinationError>, Never> = Task { @concurrent in
-            var late: Verdict.Lateness = Verdict.Lateness()
+            let late: Mutex<Verdict.Lateness> = Mutex(Verdict.Lateness())
+            @Sendable func judge(_ tables: [TableSchema], _ records: RecordSet, _ receipt: AppendReceipt) {
+                // Each statement has told what else is wrong with its rows.
+                var verdict: Verdict = Verdict(records, tables: tables, appendTime: receipt.appendTime ?? 0)
+                verdict.add(verdict.outlook(coordinator.lateForecast, receipt, [AppendRequest(count: records.count)]))
+                late.withLock { $0.add(verdict) }
+            }
             do throws(CoordinationError) {
-                let frontier: Frontier = try await coordinator.append(writes, in: turn) { tables, records, receipt in
-                    // Each statement has told what else is wrong with its rows.
-                    var verdict: Verdict = Verdict(records, tables: tables, appendTime: receipt.appendTime ?? 0)
-                    verdict.add(
-                        verdict.outlook(coordinator.lateForecast, receipt, [AppendRequest(count: records.count)]))
-                    late.add(verdict)
-                }
-                return .success((frontier, late))
+                let frontier: Frontier =
+                    if let commit {
+                        try await coordinator.complete(commit, writes, judge: judge)
+                    } else {
+                        try await coordinator.append(writes, in: turn, judge: judge)
+                    }
+                return .success((frontier, late.withLock { $0 }))
             } catch { return .failure(error) }
         }
         do throws(CoordinationError) { return try await appending.value.get() } catch { throw SessionError(error) }
-    }
-
-    /// The catalog has changed, but the rows were not appended. What was only created is dropped again.
-    private func undoCatalog(_ work: TransactionWork, after failure: SessionError) async -> SessionError {
-        guard !work.operations.isEmpty, failure.code != .transactionResolutionUnknown else { return failure }
-        var error: SessionError = failure
-        error.code = .transactionResolutionUnknown
-        error.detail = "The transaction's changes of the catalog have taken effect, but its rows were not written."
-        let created: [RelationID] = work.operations.deployments.map(\.relation.id)
-        guard created.count == work.operations.count else { return error }
-        do throws(SessionError) {
-            try await platform.change([.drop(created.reversed())], after: await platform.catalog().version)
-            return failure
-        } catch let other {
-            error.hint = "Drop what it has created: \(other.message)."
-            return error
-        }
     }
 
     /// From now on, the cluster numbers the rows of the tables that were created or restarted. Returns a warning.

@@ -68,7 +68,8 @@ extension SQLSession {
 
     /// Writes rows that count for the statement's answer. They have the columns that RETURNING is given.
     private func add(
-        _ rows: Delta, _ written: [Int], deletes: Bool = false, formerKeys: [UInt64?] = [], _ write: RunningWrite
+        _ rows: Delta, _ written: [Int], deletes: Bool = false, keys: [RunningWrite.RecordKey?] = [],
+        _ write: RunningWrite
     )
         async throws(SessionError)
     {
@@ -77,7 +78,7 @@ extension SQLSession {
             guard let row: Int = unique.note(rows) else { continue }
             throw write.target.duplicate(of: unique.key.name, unique.key.columns, unique.values(of: rows).columns, row)
         }
-        write.add(rows, written: written, deletes: deletes, formerKeys: formerKeys)
+        write.add(rows, written: written, deletes: deletes, keys: keys)
         write.count += rows.count
         if write.plan.returning != nil {
             write.returned.append(rows)
@@ -132,6 +133,10 @@ extension SQLSession {
         var found: [Delta] =
             committed.count == 0
             ? [] : try await storedRows(of: write, keys: table.primaryKey.map { committed.columns[$0] })
+        write.presentOffsets = [:]
+        for stored in found where stored.columns.count > table.columns.count {
+            write.presentOffsets.merge(zip(keys.slots(of: stored), stored.offsets(at: table.columns.count + 1))) { $1 }
+        }
         if committed.count < rows.count {
             let wanted: Set<Int32> = Set(slots)
             for change in try keys.rows(write.open.work.topics[table.topic]?.records ?? TopicRecords()).changes {
@@ -160,7 +165,8 @@ extension SQLSession {
         let (table, deletes): (TableSchema, Bool) = (write.table, write.plan.verb == .delete)
         // With `newest_by`, only a deletion makes room for a row that is older.
         let removesFirst: Bool = !deletes && (rules.rewrite.movesKey || write.target.keepsNewest)
-        var moved: [(rows: Delta, formerKeys: [UInt64?])] = []
+        var moved: [(rows: Delta, formerKeys: [RunningWrite.RecordKey?])] = []
+        let takesBasis: Bool = await platform.coordinator.takesWorkflows && !removesFirst
         while let batch: Delta = try await source.pull() {
             let slots: [Int32] = keys.slots(of: batch)
             let old: Delta = batch.kept { row in
@@ -174,14 +180,22 @@ extension SQLSession {
                 : try await rows(from: old, rules, write)
             rows.columns += old.columns[rules.rewrite.carried]
             if write.plan.conflict == nil { rows.columns.append(Self.places(rows.count, write)) }
+            var offsets: [Int64] = rules.rewrite.readsOffset ? old.offsets(at: rules.rewrite.carried.upperBound) : []
+            if !write.presentOffsets.isEmpty {
+                offsets = keys.slots(of: old).map { write.presentOffsets[$0] ?? OwnTable.firstOffset }
+            }
+            if !offsets.isEmpty { write.note(updated: old, offsets: Column.bigints(offsets), haveBasis: takesBasis) }
             guard removesFirst else {
-                try await add(rows, deletes ? table.primaryKey : rules.rewrite.written, deletes: deletes, write)
+                let bases: [RunningWrite.RecordKey?] =
+                    takesBasis ? offsets.map { $0 < OwnTable.firstOffset ? .basis($0) : nil } : []
+                try await add(
+                    rows, deletes ? table.primaryKey : rules.rewrite.written, deletes: deletes, keys: bases, write)
                 continue
             }
             write.add(old, written: table.primaryKey, deletes: true)
-            let formerKeys: [UInt64?] = (0..<(rules.rewrite.movesKey ? old.count : 0)).map { row in
+            let formerKeys: [RunningWrite.RecordKey?] = (0..<(rules.rewrite.movesKey ? old.count : 0)).map { row in
                 let key: [UInt8] = table.key(of: old, row)
-                return key == table.key(of: rows, row) ? nil : FormerKey.hash(key)
+                return key == table.key(of: rows, row) ? nil : .former(FormerKey.hash(key))
             }
             moved.append((rows, formerKeys))
             write.returnedBytes += rows.byteCount
@@ -191,7 +205,7 @@ extension SQLSession {
         for (rows, formerKeys) in moved {
             write.returnedBytes -= rows.byteCount
             try await claim(rows, rules, keys, write)
-            try await add(rows, rules.rewrite.written, formerKeys: formerKeys, write)
+            try await add(rows, rules.rewrite.written, keys: formerKeys, write)
         }
     }
 

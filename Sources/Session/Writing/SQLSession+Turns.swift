@@ -109,7 +109,7 @@ extension SQLSession {
         let room: MemoryBudget.Share = open.room ?? platform.coordinator.memory.share(.buffers)
         open.room = room
         let records: Int = open.work.topics.values.reduce(open.savepoints.last?.bytes ?? 0) {
-            $0 + $1.records.byteCount
+            $0 + $1.records.byteCount + $1.updatedBytes
         }
         guard !room.set(open.ownTables.values.reduce(records + more) { $0 + $1.byteCount }) else { return }
         throw SessionError(

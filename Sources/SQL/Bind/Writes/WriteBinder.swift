@@ -134,14 +134,18 @@ struct WriteBinder {
         try checkChangeable(target, by: verb, at: syntax.name.location)
         let carries: Bool = !syntax.clauses.items.isEmpty && !syntax.clauses.from.isEmpty
         let all: ExpressionSyntax = ExpressionSyntax(.star(qualifier: carries ? nil : syntax.tableName))
-        // An amendment names records. Their places come behind what is carried.
-        let place: [ExpressionSyntax] = (target.schema.primaryKey.isEmpty ? ["_partition", "_offset"] : []).map {
-            ExpressionSyntax(.column(qualifier: syntax.tableName, name: $0))
-        }
+        // An amendment names records, and an update of a row names the one that it has read.
+        let readsOffset: Bool =
+            verb == .update && !target.schema.primaryKey.isEmpty && target.relation.standby == nil
+            && !target.relation.isUncommittedVersion && catalog.refusal?(.read, target.relation.id) == nil
+        let names: [String] =
+            target.schema.primaryKey.isEmpty ? ["_partition", "_offset"] : readsOffset ? ["_offset"] : []
+        let place: [ExpressionSyntax] = names.map { ExpressionSyntax(.column(qualifier: syntax.tableName, name: $0)) }
         var (rewrite, scope): (WritePlan.Rewrite, Scope) = try rewrite(
             target, assignments, beside: [all] + place, QueryBinder(catalog: catalog, mode: .adHoc)
         ) { items throws(Failure) in try found(by: syntax, items: items) }
         rewrite.carried = rewrite.carried.dropLast(place.count)
+        rewrite.readsOffset = readsOffset
         let carried: [Scope.Column] =
             carries ? try scope.star(nil, at: -1)[rewrite.carried].map { scope.columns[$0] } : []
         return WritePlan(

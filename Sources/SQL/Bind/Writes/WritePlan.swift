@@ -31,6 +31,8 @@ package struct WritePlan: Sendable {
         package var carried: Range<Int> = 0..<0
         /// Whether an old row may get another key.
         package var movesKey: Bool = false
+        /// Whether the offset of the old row's record comes behind what is carried, in a table with a key.
+        package var readsOffset: Bool = false
     }
 
     /// What an INSERT does with a row whose key is there already.

@@ -1,0 +1,170 @@
+internal import Actors
+package import Dataflow
+package import Log
+internal import Logging
+
+/// The workflow of a transaction that changes the catalog and also writes rows.
+///
+/// 1. Its rows go to a journal. They count for nobody.
+/// 2. One change has its operations and a ``PendingCommit``. From here on the transaction is committed.
+/// 3. The rows go to their topics, under a key that lets this happen only once. Until then nobody gets these topics' locks.
+/// 4. A change removes the ``PendingCommit``.
+///
+/// Its client takes all steps. If that fails after the second, the driver takes the rest.
+extension Coordinator {
+    private nonisolated static var journal: TopicPartition { PlatformTopic.commits }
+    /// How long the driver leaves a commit to its client.
+    private static let clientTime: Duration = .seconds(3)
+    private static let trimInterval: Duration = .seconds(30)
+
+    /// The first step. The journal keeps the rows for as long as the transaction has its locks.
+    package func journal(_ writes: [String: TopicRecords], in turn: TableTurn) async throws(CoordinationError)
+        -> PendingCommit
+    {
+        var commit: PendingCommit = PendingCommit(id: .random(in: 1 ... .max), rows: [:])
+        try await confirm(turn, for: commit)
+        try await context.once { () async throws(LogError) in
+            try await context.log.createTopic(Self.journal.topic, TopicConfiguration(partitions: 1))
+        }
+        for (topic, records) in writes where records.count > 0 {
+            let parts: [PartitionAppend] =
+                records.packed.map { PartitionAppend(partition: Self.journal, packed: $0) }
+                + (records.rest.count == 0 ? [] : [PartitionAppend(partition: Self.journal, records: records.rest)])
+            commit.rows[topic] = try await appends.append(parts).offsets(of: parts)
+        }
+        return commit
+    }
+
+    /// Checks that the transaction still has its locks. Call it after the version for the second step was read.
+    package func confirm(_ turn: TableTurn, for commit: PendingCommit) async throws(CoordinationError) {
+        let name: String = "\(Self.journal.topic)/\(commit.id)"
+        guard case .taken = try await turn.take(name, waits: true, until: .now + .seconds(30)) else {
+            throw TurnKeeper.lost
+        }
+    }
+
+    /// The last two steps. Returns a frontier that covers the rows.
+    ///
+    /// - Parameter judge: as in ``append(_:in:once:judge:)``. It is not called if the rows were there already.
+    package nonisolated func complete(
+        _ commit: PendingCommit, _ writes: [String: TopicRecords],
+        judge: @Sendable ([TableSchema], RecordSet, AppendReceipt) -> Void = { _, _, _ in }
+    ) async throws(CoordinationError) -> Frontier {
+        try await readControlLog()
+        let topics: [ControlState.Topic] = await topics(of: commit)
+        let key: Idempotency = Idempotency(topic: Self.journal.topic, key: "\(commit.id)", bodyHash: 0) { _ in [] }
+        var frontier: Frontier?
+        if try await !isDelivered(commit) {
+            do throws(CoordinationError) {
+                // A table may have been dropped since.
+                let wanted: [String: TopicRecords] = writes.filter { own in topics.contains { $0.plan.name == own.key }
+                }
+                frontier = try await append(wanted, in: nil, once: key, judge: judge)
+            } catch {
+                guard try await isDelivered(commit) else { throw error }
+            }
+        }
+        try await close(commit.id)
+        if let frontier { return frontier }
+        return Frontier(try await context.bounds(topics.flatMap(\.partitions)).mapValues(\.end))
+    }
+
+    private func topics(of commit: PendingCommit) -> [ControlState.Topic] {
+        commit.rows.keys.compactMap { control.state.topics[$0] }
+    }
+
+    private func isDelivered(_ commit: PendingCommit) async throws(CoordinationError) -> Bool {
+        guard control.state.catalog.commits.contains(commit) else { return true }
+        return try await context.once { () async throws(LogError) in
+            try await context.log.storedAnswer(topic: Self.journal.topic, key: "\(commit.id)")
+        } != nil
+    }
+
+    /// With the id 0, it only lets all changes fail that are under way.
+    private func close(_ id: Int64) async throws(CoordinationError) {
+        while id == 0 || control.state.catalog.commits.contains(where: { $0.id == id }) {
+            do throws(CoordinationError) {
+                try await change([.committed(id)], after: control.state.catalogVersion)
+                return try await control.readOn()
+            } catch {
+                guard error.code == .conflict else { throw error }
+                try await control.readOn()
+            }
+        }
+    }
+
+    // MARK: On the driver
+
+    /// Completes the commits whose clients have gone, and keeps the journal short, until the task is cancelled.
+    func runCommits() async {
+        let news: News = news(of: .catalog)
+        var seen: [Int64: ContinuousClock.Instant] = [:]
+        var trimmed: ContinuousClock.Instant = .now
+        var told: String?
+        while await news.next(within: control.state.catalog.commits.isEmpty ? Self.trimInterval : .seconds(1)) {
+            guard drives, findsRows else { continue }
+            let ready: [PendingCommit] = control.state.catalog.commits.filter(hasTables)
+            seen = Dictionary(uniqueKeysWithValues: ready.map { ($0.id, seen[$0.id] ?? .now) })
+            do {
+                for commit in ready where seen[commit.id].map({ .now - $0 >= Self.clientTime }) == true {
+                    _ = try await complete(commit, try await rows(of: commit))
+                }
+                if !ready.isEmpty { trimmed = .now }
+                guard .now - trimmed >= Self.trimInterval else { continue }
+                trimmed = .now
+                _ = try await emptyJournal()
+            } catch {
+                let reason: String = (error as? CoordinationError)?.message ?? "\(error)"
+                guard !ready.isEmpty, exchange(&told, with: reason) != reason else { continue }
+                context.logger.warning("the rows of a transaction are held up", metadata: ["reason": "\(reason)"])
+            }
+        }
+    }
+
+    /// Whether queries get the tables that the transaction has written to. Former ones must not show its rows.
+    private func hasTables(_ commit: PendingCommit) -> Bool {
+        let (catalog, shown): (Catalog, Catalog) = (control.state.catalog, served.catalog)
+        return commit.rows.keys.flatMap { catalog.relations(with: .topic($0)) }.allSatisfy {
+            $0.standby != nil || shown[named: $0.name]?.id == $0.id
+        }
+    }
+
+    private func rows(of commit: PendingCommit) async throws -> [String: TopicRecords] {
+        var writes: [String: TopicRecords] = [:]
+        let kept: Range<Int64> = try await journalOffsets()
+        for (topic, offsets) in commit.rows {
+            let ranges: [Range<Int64>] = offsets.ranges[0] ?? []
+            guard ranges.allSatisfy({ $0.clamped(to: kept) == $0 }) else {
+                // A snapshot that was imported into another log has the commit, but not the journal.
+                context.logger.error("the log lacks the rows of a transaction", metadata: ["topic": "\(topic)"])
+                return [:]
+            }
+            var records: TopicRecords = TopicRecords()
+            try await forEachBatch(of: Self.journal.topic, at: offsets) { batch, _ in
+                for case let part? in ranges.map(batch.slice) { records.append(part.records) }
+            }
+            writes[topic] = records
+        }
+        return writes
+    }
+
+    private func journalOffsets() async throws(CoordinationError) -> Range<Int64> {
+        let topics = try await context.once { () async throws(LogError) in try await context.log.topics() }
+        guard topics.contains(where: { $0.name == Self.journal.topic }) else { return 0..<0 }
+        return try await context.bounds([Self.journal])[Self.journal].map { $0.earliest..<$0.end } ?? 0..<0
+    }
+
+    /// On the driver: deletes the journal's records. Returns false if a transaction needs some.
+    package func emptyJournal() async throws(CoordinationError) -> Bool {
+        let offsets: Range<Int64> = try await journalOffsets()
+        guard !offsets.isEmpty else { return true }
+        guard !turns.isTaken(prefix: Self.journal.topic) else { return false }
+        // Whoever has written these records has lost its locks. Its change may still be on its way.
+        try await close(0)
+        guard control.state.catalog.commits.isEmpty else { return false }
+        try await context.once { () async throws(LogError) in
+            try await context.log.trim(Self.journal, below: offsets.upperBound)
+        }
+        return true
+    }
+}

@@ -1,0 +1,135 @@
+package import Dataflow
+
+extension Release {
+    /// The version that stands by, and the one that serves.
+    package func sides(of member: Member) -> (standing: Version?, serving: Version?) {
+        state == .switched ? (member.old, member.new) : (member.new, member.old)
+    }
+
+    /// Whether it changes no logic, as for an amendment or a whole replay. Its old versions may give their state away.
+    package var onlyRebuilds: Bool {
+        keep == 0 && members.contains { $0.change == .rebuilt }
+            && members.allSatisfy { $0.change == .rebuilt || $0.change == .follows }
+    }
+
+    /// Whether it is soon over by itself.
+    package var isRunning: Bool { isAutomatic && (isOpen || state == .replaying) }
+
+    private var names: Set<String> { Set(members.flatMap { [$0.old?.name, $0.new?.name] }.compactMap { $0 }) }
+
+    /// Whether another release cannot stay as it is once this one switches or is rolled back.
+    package func overlaps(_ other: Release, _ catalog: Catalog) -> Bool {
+        guard other.number != number else { return false }
+        let files: [String] = [file, formerFile].compactMap { $0?.name }
+        if [other.file, other.formerFile].contains(where: { $0.map { files.contains($0.name) } == true }) {
+            return true
+        }
+        if !names.isDisjoint(with: other.names) { return true }
+        let own: Set<RelationID> = Set(
+            members.filter { $0.change != .renamed }.flatMap { [$0.old?.id, $0.new?.id] }.compactMap { $0 })
+        return other.members.contains { member in
+            let version: Version? = other.sides(of: member).standing
+            let relation: Relation? = version?.outdated ?? version?.id.flatMap { catalog[$0] }
+            return member.change != .renamed && relation?.dependencies.contains(where: own.contains) == true
+        }
+    }
+}
+
+/// Releases go side by side. Only those that overlap have to give way to each other.
+extension Catalog {
+    /// So many releases may be staged at once, and so many may keep their other versions after a switch.
+    package static let keptReleasesMax: Int = 40
+
+    /// The kept releases that give way when this one switches or is rolled back.
+    package func rivals(of release: Release) -> [Release] {
+        // The versions from before a transaction serve until it has taken effect.
+        releases.kept.filter { release.overlaps($0, self) && !(releases[release.number] == nil && isUncommitted($0)) }
+    }
+
+    /// A release that overlaps with this one, and must be over before it takes a step.
+    package func running(beside release: Release) -> Release? {
+        releases.open.first { $0.isRunning && (release.overlaps($0, self) || $0.overlaps(release, self)) }
+    }
+
+    /// The change that must come before a switch or a rollback. It ends the rivals. If the release changes no logic, it
+    /// only drops their other versions, which are then built again.
+    package func makingWay(for release: Release) -> [CatalogOperation] {
+        let cause: String = "release \(release.number) (\(release.source))"
+        return giving(wayTo: cause, rivals(of: release), keeps: release.onlyRebuilds)
+    }
+
+    /// The change that ends these releases. With `keeps`, those stay whose other versions can be built again.
+    package func giving(wayTo cause: String, _ others: [Release], keeps: Bool) -> [CatalogOperation] {
+        var rest: Catalog = self
+        var all: [CatalogOperation] = []
+        for other in others {
+            let operations: [CatalogOperation]
+            if other.onlyRebuilds {
+                operations = rest.ending(other)
+            } else if !keeps {
+                operations = rest.ending(other, note: other.isOpen ? "\(cause) came first; stage it again" : nil)
+            } else if let obstacle: String = rest.obstacle(toRebuilding: other) {
+                operations = rest.ending(other, note: "\(cause) has dropped its other version: \(obstacle)")
+            } else {
+                operations = rest.settingAside(other)
+            }
+            for operation in operations { rest.apply(operation) }
+            all += operations
+        }
+        return all
+    }
+
+    /// Why the other version of a release cannot be built again. nil if it can.
+    package func obstacle(toRebuilding release: Release) -> String? {
+        for member in release.members where member.change != .renamed {
+            let (own, serving): (Release.Version?, Release.Version?) = release.sides(of: member)
+            guard let relation: Relation = own?.id.flatMap({ self[$0] }) else { continue }
+            if relation.cut != nil || readsDeletedRecords(relation) {
+                return "its version of \"\(member.name)\" was made of records that were deleted"
+            }
+            let topic: String? = serving?.id.flatMap { self[$0]?.schema?.topic }
+            // Only a version with a successor on its topic can be made again as it was.
+            if let table: TableSchema = relation.schema, table.topic != topic, release.state == .switched {
+                return "it has dropped table \"\(member.name)\", or given it another topic"
+            }
+        }
+        return nil
+    }
+
+    package func readsDeletedRecords(_ relation: Relation) -> Bool {
+        relation.dependencies.compactMap { self[$0] }.contains {
+            $0.kind == .view ? readsDeletedRecords($0) : $0.lostRows != nil
+        }
+    }
+
+    /// Drops the versions that stand by. The record keeps what ``OtherVersion`` needs to build them again.
+    private func settingAside(_ release: Release) -> [CatalogOperation] {
+        let places: [Int] = release.members.indices.filter { release.members[$0].change != .renamed }
+        var named: Catalog = self
+        for case let id? in places.map({ release.sides(of: release.members[$0]).serving?.id }) {
+            named.apply(.move(id, schema: "previous", name: id.rawValue, statement: ""))
+        }
+        var standing: [(place: Int, version: Release.Version, id: RelationID)] = []
+        for place in places {
+            guard let own: Release.Version = release.sides(of: release.members[place]).standing,
+                let relation: Relation = own.id.flatMap({ self[$0] })
+            else { continue }
+            named.apply(.move(relation.id, schema: own.schema, name: own.localName, statement: relation.statement))
+            standing.append((place, own, relation.id))
+        }
+        guard !standing.isEmpty else { return [] }
+        var record: Release = release
+        for case (let place, var version, let id) in standing {
+            version.outdated = named[id]
+            version.statement = named[id]?.statementForRelease(in: named) ?? ""
+            record.set(standing: version, at: place)
+        }
+        return dropping(standing.map(\.id)) + [.release(record)]
+    }
+}
+
+extension Release {
+    mutating func set(standing version: Version, at place: Int) {
+        if state == .switched { members[place].old = version } else { members[place].new = version }
+    }
+}

@@ -1,0 +1,110 @@
+package import Dataflow
+
+/// Indexes, constraints, limits and the retention belong to a relation, and so to all its versions.
+extension Catalog {
+    /// The operations, each followed by the same for the other versions of its relation. Owners, grants and comments
+    /// follow at the switch.
+    ///
+    /// - Throws: if one of these versions is about to be built again from its statement, and would lack the change.
+    package func onAllVersions(_ operations: [CatalogOperation]) throws(SQLError) -> [CatalogOperation] {
+        guard releases.all.contains(where: \.isKept), operations.contains(where: { $0.subject != nil }) else {
+            return operations
+        }
+        var (catalog, all): (Catalog, [CatalogOperation]) = (self, [])
+        // What a release does to its versions is meant for one of them.
+        let first: Int = operations.lastIndex { if case .release = $0 { true } else { false } } ?? -1
+        for (place, operation) in operations.enumerated() {
+            let more: [CatalogOperation] = place > first ? try catalog.copies(of: operation) : []
+            for own in [operation] + more { catalog.apply(own) }
+            all += [operation] + more
+        }
+        return all
+    }
+
+    private func copies(of operation: CatalogOperation) throws(SQLError) -> [CatalogOperation] {
+        guard let own: Relation = operation.subject.flatMap({ self[$0] }), own.standby == nil else { return [] }
+        var copies: [CatalogOperation] = []
+        for release in releases.kept where release.isOpen || release.keep > 0 {
+            for member in release.members where member.change != .renamed {
+                guard case (let version?, let serving?) = release.sides(of: member), serving.id == own.id else {
+                    continue
+                }
+                if version.outdated != nil {
+                    throw SQLError(
+                        code: .objectInUse,
+                        message: "release \(release.number) is about to build its version of \"\(own.name)\" again",
+                        hint: "Run the statement again in a moment.")
+                }
+                guard let id: RelationID = version.id, let statement: String = self[id]?.statement else { continue }
+                var named: Catalog = self
+                named.apply(.move(id, schema: version.schema, name: version.localName, statement: statement))
+                guard let other: Relation = named[id] else { continue }
+                if let copy: CatalogOperation = copy(operation, from: own, to: other) { copies.append(copy) }
+            }
+        }
+        return copies
+    }
+
+    /// nil if the other version has nothing that it could apply to.
+    private func copy(_ operation: CatalogOperation, from own: Relation, to other: Relation) -> CatalogOperation? {
+        switch operation {
+        case .index(_, let name, nil):
+            return other.indexes?.contains { $0.name == name } == true ? .index(other.id, name: name, nil) : nil
+        case .index(_, let name, let index?):
+            return index.moved(from: own, to: other).map { .index(other.id, name: name, $0) }
+        case .limit(_, let bytes): return other.kind == own.kind ? .limit(other.id, memory: bytes) : nil
+        case .promise(_, let time): return other.kind == .view ? nil : .promise(other.id, freshness: time)
+        case _ where other.schema == nil: return nil
+        case .setDeadLetters(_, let areDropped): return .setDeadLetters(other.id, areDropped: areDropped)
+        case .dropConstraint(_, let name): return .dropConstraint(other.id, name: name)
+        case .addConstraint(_, let constraint):
+            guard other.allConstraints.allSatisfy({ $0.name != constraint.name }) else { return nil }
+            return constraint.moved(from: own, to: other).map { .addConstraint(other.id, $0) }
+        case .setOptions(_, let options, _):
+            let former: [String: String] = own.schema?.options ?? [:]
+            var changed: [String] = Set(options.keys).union(former.keys).filter { options[$0] != former[$0] }.sorted()
+            if other.schema?.eventTime == nil { changed.removeAll { $0 == "idle_timeout" } }
+            var new: [String: String] = other.schema?.options ?? [:]
+            for name in changed { new[name] = options[name] }
+            let statement: String = SQLText.orWritten(other) { () throws(Failure) in
+                try Definition(other, self).table(named: SQLText.typed(other), setting: changed.map { ($0, new[$0]) })
+            }
+            return .setOptions(other.id, new, statement: statement)
+        default: return nil
+        }
+    }
+}
+
+extension CatalogOperation {
+    /// The relation whose versions all get it. nil for other operations.
+    fileprivate var subject: RelationID? {
+        switch self {
+        case .index(let id, _, _), .limit(let id, _), .promise(let id, _), .setDeadLetters(let id, _),
+            .addConstraint(let id, _), .dropConstraint(let id, _), .setOptions(let id, _, _):
+            id
+        default: nil
+        }
+    }
+}
+
+extension Constraint {
+    /// The same constraint of another version. nil if that lacks a column.
+    fileprivate func moved(from old: Relation, to new: Relation) -> Constraint? {
+        let names: [String: String] = old.columnNames(in: new)
+        func moved(_ places: [Int]) -> [Int]? {
+            let found: [Int] = places.compactMap { place in
+                new.columns.firstIndex { $0.name == names[old.columns[place].name] }
+            }
+            return found.count == places.count ? found : nil
+        }
+        guard let places: [Int] = moved(columns) else { return nil }
+        var constraint: Constraint = self
+        constraint.columns = places
+        constraint.check = check.map { ReadingView.renaming($0, names) }
+        guard target == old.id else { return constraint }
+        guard let targets: [Int] = moved(targetColumns) else { return nil }
+        constraint.target = new.id
+        constraint.targetColumns = targets
+        return constraint
+    }
+}

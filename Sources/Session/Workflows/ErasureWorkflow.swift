@@ -1,0 +1,138 @@
+internal import Actors
+internal import Coordination
+package import Dataflow
+internal import Log
+internal import SQL
+
+/// An erasure, once its records are found. It knows only offsets, and each step can be repeated. So after a crash it begins
+/// again, and passes what the catalog has. docs/decisions/0040-erasing.md has the reasons for the order.
+package struct ErasureWorkflow: Workflow {
+    package enum Step: Equatable, Sendable {
+        /// Deletes the rows of a table with a key, and finds out what the records are.
+        case deleteRows
+        /// Builds the table and its readers again, without these records.
+        case rebuild(OffsetSet)
+        /// Drops other versions that have the rows. Releases build theirs again afterwards.
+        case makeWay([CatalogOperation])
+        /// Adds an amendment that changes no row.
+        case amend(Amendment.Kind, OffsetSet)
+        case replaceSnapshots
+        /// Overwrites the records in the log, and ends the erasure.
+        case overwrite
+    }
+
+    /// What one attempt has done and found.
+    package struct Attempt: Sendable {
+        /// The erasure's records, by what they are. The tombstones that it has written are among them.
+        package var found: (all: OffsetSet, rows: OffsetSet, tombstones: OffsetSet)?
+        package var hasReplacedSnapshots: Bool = false
+        /// The texts in the rows.
+        var texts: Set<String> = []
+        /// Why it must run again.
+        var reasons: [String] = []
+
+        package init() {}
+    }
+
+    /// nil while an amendment or another change of the table is under way.
+    package static func step(of release: Release, in catalog: Catalog, _ attempt: Attempt) -> Step? {
+        guard let topic: String = release.erasure?.topic else { return nil }
+        let over: [Release] = catalog.releases(over: topic)
+        guard !over.contains(where: \.isRunning) else { return nil }
+        guard let (all, rows, tombstones) = attempt.found else { return .deleteRows }
+        let table: Relation? = catalog.servingTable(of: topic)
+        let counted: OffsetSet = table?.schema.map { rows.subtracting($0.erased) } ?? OffsetSet()
+        if let table, !counted.isEmpty, catalog.rebuildsToErase(table) { return .rebuild(counted) }
+        let left: OffsetSet = table?.schema.map { all.subtracting($0.erased) } ?? all
+        // Another version of the table may have taken records that this one has refused.
+        let others: [Release] = over.filter { other in
+            other.onlyRebuilds
+                || !left.isEmpty
+                    && other.ids.contains { catalog[$0]?.standby != nil && catalog[$0]?.schema?.topic == topic }
+        }
+        let way: [CatalogOperation] = catalog.giving(
+            wayTo: "release \(release.number) (\(release.source))", others.filter(\.isKept), keeps: table != nil)
+        guard way.isEmpty else { return .makeWay(way) }
+        // Tombstones must count until the snapshots are replaced.
+        let counting: OffsetSet = table?.schema.map { all.subtracting(tombstones).subtracting($0.void) } ?? OffsetSet()
+        guard counting.isEmpty else { return .amend(.dismiss, counting) }
+        guard attempt.hasReplacedSnapshots else { return .replaceSnapshots }
+        return table == nil || left.isEmpty ? .overwrite : .amend(.erase, left)
+    }
+
+    private let sessions: Sessions
+    private var attempt: Attempt = Attempt()
+    private var failures: Int = 0
+    private var nextAttempt: ContinuousClock.Instant = .now
+
+    /// So long, in microseconds, the client is not told what holds it up. Readers of snapshots are mostly soon done.
+    private static let patience: Int64 = 14_000_000
+
+    static func takes(_ release: Release) -> Bool { release.erasure != nil }
+
+    init(_ sessions: Sessions) { self.sessions = sessions }
+
+    mutating func advance(_ release: Release, _ catalog: Catalog, _ version: Int64) async throws(SessionError) -> Bool {
+        guard .now >= nextAttempt, let erasure: Release.Erasure = release.erasure,
+            let step: Step = Self.step(of: release, in: catalog, attempt)
+        else { return false }
+        var next: Release = release
+        do {
+            let eraser: Eraser = Eraser(release, erasure, catalog, version, sessions)
+            try await eraser.take(step, &attempt)
+            guard step == .overwrite else { return true }
+            next.note = attempt.reasons.isEmpty ? nil : attempt.reasons.joined(separator: "; ")
+        } catch {
+            let failure: SessionError = SessionError(any: error)
+            if failure.origin == .node(.conflict) || Task.isCancelled { return false }
+            next.note = failure.message
+        }
+        attempt = Attempt()
+        if next.note == nil {
+            next.state = .erased
+            next.erasure = nil
+            next.switched = Release.Act(user: release.staged.user, time: WallClock.microseconds)
+        } else {
+            let isYoung: Bool = WallClock.microseconds - release.staged.time < Self.patience
+            failures += isYoung ? 0 : 1
+            nextAttempt = .now + .seconds(min(600, max(1, failures * failures)))
+            guard !isYoung, next != release else { return false }
+        }
+        // If this fails, the erasure runs again.
+        do { try await sessions.coordinator.store { [next] _ in next } } catch { throw SessionError(any: error) }
+        return true
+    }
+}
+
+extension Catalog {
+    /// The tables of a topic, and all that reads them.
+    private func readers(of topic: String) -> [Relation] {
+        let tables: [Relation] = relations(with: .topic(topic))
+        return relations(among: Set((tables + tables.flatMap { dependents(of: $0.id) }).map(\.id)))
+    }
+
+    func servingTable(of topic: String) -> Relation? { relations(with: .topic(topic)).first { $0.standby == nil } }
+
+    /// The releases that are not over, and have a version of one of them.
+    func releases(over topic: String) -> [Release] {
+        let ids: Set<RelationID> = Set(readers(of: topic).map(\.id))
+        return releases.all.filter { ($0.isKept || $0.isRunning) && !ids.isDisjoint(with: $0.ids) }
+    }
+
+    func sinks(over topic: String) -> [SinkDefinition] { readers(of: topic).compactMap { SinkDefinition($0, self) } }
+
+    func alerts(over topic: String) -> [Relation] {
+        let names: Set<String> = Set(readers(of: topic).flatMap { [$0.id.label, $0.firstName, $0.name] })
+        return relations(with: .alert).filter { alert in
+            alert.standby == nil
+                && alert.alert?.inputs.values.contains {
+                    names.contains($0.ownerOfDeadLetters.map { RelationID($0).label } ?? $0.label)
+                } == true
+        }
+    }
+
+    /// Tombstones do not take back rows without a key, nor a key's former versions.
+    func rebuildsToErase(_ table: Relation) -> Bool {
+        table.key.isEmpty || nodes.contains { $0.kind == .records(table: table.id) }
+    }
+}

@@ -1,0 +1,114 @@
+internal import Coordination
+package import Dataflow
+internal import Log
+internal import SQL
+
+/// A release, an amendment or a whole replay, from its staging until its other version is gone.
+///
+/// Each step is one change of the catalog. It is made for one version of the catalog, and the fold refuses it for any
+/// other. So after a crash a step has happened wholly or not at all, and the record says which:
+///
+/// | the record | what is there | the next step |
+/// | --- | --- | --- |
+/// | staged | the new versions, which every generation builds | ``Step/makeWay``, once they have their rows |
+/// | staged, without rivals | the same | ``Step/switchOver``, or a user's `SWITCH` if it is not automatic |
+/// | switched, rolled back | both versions | ``Step/end``, when the time is over |
+/// | any of these, outdated | only the version that serves | ``Step/rebuild`` |
+///
+/// If a new version cannot be built, the release is discarded, and its record keeps the error.
+package struct ReleaseWorkflow: Workflow {
+    package enum Step: Sendable {
+        /// Ends the releases that overlap with it, or drops their other versions for the moment.
+        case makeWay
+        /// The new versions take the names of the old ones.
+        case switchOver
+        /// Creates its other version again, after an amendment or an erasure.
+        case rebuild
+        /// Drops the version that does not serve.
+        case end
+    }
+
+    /// What the control log does not say.
+    package struct Facts: Sendable {
+        /// In microseconds since 1970.
+        package var now: Int64
+        /// Whether the new versions have their rows.
+        package var isBuilt: Bool
+        /// Whether queries get the versions that serve. Until then, these may need the state of the others.
+        package var isInEffect: Bool
+
+        package init(now: Int64, isBuilt: Bool, isInEffect: Bool) {
+            self.now = now
+            self.isBuilt = isBuilt
+            self.isInEffect = isInEffect
+        }
+    }
+
+    /// nil if nothing is due.
+    package static func step(of release: Release, in catalog: Catalog, _ facts: Facts) -> Step? {
+        guard release.isKept else { return nil }
+        if let until: Int64 = release.keptUntil {
+            let newer: Int = catalog.releases.all.count { $0.keptUntil != nil && $0.number > release.number }
+            if until <= facts.now || newer >= Catalog.keptReleasesMax { return facts.isInEffect ? .end : nil }
+        }
+        if release.isOutdated { return isDue(toRebuild: release, in: catalog) ? .rebuild : nil }
+        guard release.isRunning, facts.isBuilt else { return nil }
+        return catalog.makingWay(for: release).isEmpty ? .switchOver : .makeWay
+    }
+
+    /// The version that is built must have what amendments and erasures are about to do. An erasure with a note may take days.
+    static func isDue(toRebuild release: Release, in catalog: Catalog) -> Bool {
+        release.isOutdated
+            && !catalog.releases.all.contains {
+                $0.isRunning && $0.overlaps(release, catalog) || $0.erasure != nil && $0.note == nil
+            }
+    }
+
+    private let releaser: Releaser
+
+    static func takes(_ release: Release) -> Bool { release.isKept }
+
+    init(_ sessions: Sessions) { releaser = Releaser(sessions, for: .node) }
+
+    func advance(_ release: Release, _ catalog: Catalog, _ version: Int64) async throws(SessionError) -> Bool {
+        do throws(SessionError) {
+            switch Self.step(of: release, in: catalog, try await facts(of: release, catalog)) {
+            case nil: return false
+            case .makeWay: try await releaser.makeWay(for: release, toNew: true, catalog, version)
+            case .switchOver: _ = try await releaser.exchange(release.number, toNew: true)
+            case .rebuild: try await rebuild(release, catalog, version)
+            case .end: try await releaser.end(release.number)
+            }
+        } catch {
+            guard error.isFinal, release.isOpen || release.isOutdated else { throw error }
+            let reason: String = release.isOutdated ? "its other version cannot be built again: " : ""
+            try await releaser.end(
+                release.number, ifOpen: release.isOpen, note: reason + error.message, failure: error.failure)
+        }
+        return true
+    }
+
+    /// - Throws: if a new version will get no rows. Only the driver knows all builds that have failed.
+    private func facts(of release: Release, _ catalog: Catalog) async throws(SessionError) -> Facts {
+        var facts: Facts = Facts(now: WallClock.microseconds, isBuilt: false, isInEffect: false)
+        if release.isOpen {
+            guard try await releaser.progress(of: release) == nil, release.isAutomatic else { return facts }
+            facts.isBuilt = await releaser.awaitedCopy(of: release, catalog) == nil
+        } else if await !releaser.coordinator.isSwitching {
+            let shown: Catalog = await releaser.coordinator.catalogForQueries()
+            facts.isInEffect = release.ids.compactMap { catalog[$0] }.allSatisfy {
+                $0.standby != nil || shown[named: $0.name]?.id == $0.id
+            }
+        }
+        return facts
+    }
+
+    private func rebuild(_ release: Release, _ catalog: Catalog, _ version: Int64) async throws(SessionError) {
+        let other: OtherVersion = OtherVersion(of: release)
+        guard let operations: [CatalogOperation] = other.restoring(try await releaser.compile(other.draft, catalog))
+        else {
+            throw Releaser.refusal("its relations have changed since")
+        }
+        try await releaser.change(operations, after: version)
+    }
+}

@@ -1,0 +1,95 @@
+internal import Coordination
+internal import Dataflow
+
+/// Long work that takes several durable steps. Its state is a record in the list of releases, which the control log has.
+///
+/// The driver runs it, so it goes on whichever node fails. A session only writes the first record, and waits. Each workflow
+/// has a function `step` without effects, which says what is due. So any node can go on at any step.
+protocol Workflow: Sendable {
+    /// Whether a record has work for it, now or later.
+    static func takes(_ release: Release) -> Bool
+
+    init(_ sessions: Sessions)
+
+    /// Takes the step that is due. Returns false if there is none. What it keeps in itself is lost in a crash.
+    mutating func advance(_ release: Release, _ catalog: Catalog, _ version: Int64) async throws(SessionError) -> Bool
+}
+
+extension Sessions {
+    private static let workflows: [any Workflow.Type] = [
+        ReleaseWorkflow.self, ErasureWorkflow.self, ReplayWorkflow.self,
+    ]
+
+    /// Runs the workflows while this node drives, until the task is cancelled. Each has a task of its own. `failed` is
+    /// called once for each reason why one is held up.
+    package func runWorkflows(failed: @escaping @Sendable (String) -> Void = { _ in }) async {
+        let news: News = coordinator.news(of: .catalog)
+        var tasks: [Int: Task<Void, Never>] = [:]
+        repeat {
+            let releases: [Release] = await coordinator.drives ? await coordinator.catalog().0.releases.all : []
+            var wanted: Set<Int> = []
+            for release in releases {
+                guard let kind: any Workflow.Type = Self.workflows.first(where: { $0.takes(release) }) else { continue }
+                wanted.insert(release.number)
+                guard tasks[release.number] == nil else { continue }
+                tasks[release.number] = Task { await run(kind, release.number, failed) }
+            }
+            for number in tasks.keys where !wanted.contains(number) { tasks.removeValue(forKey: number)?.cancel() }
+        } while await news.next()
+        for task in tasks.values { task.cancel() }
+        for task in tasks.values { await task.value }
+    }
+
+    private func run<Kind: Workflow>(_: Kind.Type, _ number: Int, _ failed: (String) -> Void) async {
+        let news: News = coordinator.news(of: .catalog)
+        var workflow: Kind = Kind(self)
+        var told: String?
+        while !Task.isCancelled {
+            let (catalog, version): (Catalog, Int64) = await coordinator.catalog()
+            do throws(SessionError) {
+                if let release: Release = catalog.releases[number], Kind.takes(release), await coordinator.findsRows,
+                    try await workflow.advance(release, catalog, version)
+                {
+                    continue
+                }
+                told = nil
+            } catch {
+                if error.isFinal, told != error.message { failed(error.message) }
+                told = error.isFinal ? error.message : nil
+            }
+            _ = await news.next(within: .seconds(told == nil ? 1 : 10))
+        }
+    }
+}
+
+extension News {
+    /// As ``next(within:)``, for a client that may cancel.
+    func wait(within limit: Duration = .seconds(1)) async throws(SessionError) {
+        guard await next(within: limit) else { throw .cancelled }
+    }
+}
+
+extension SessionError {
+    /// Whether trying again would not help.
+    var isFinal: Bool {
+        guard case .node(let code) = origin else { return code != .queryCanceled }
+        return [.refused, .notWritable, .sourceFailed, .tooLarge].contains(code)
+    }
+
+    /// What a release's record keeps of it, beside the message.
+    var failure: Release.Failure {
+        guard case .node(let own) = origin else { return Release.Failure(state: code.text, code: nil, hint: hint) }
+        return Release.Failure(state: code.text, code: own.rawValue, hint: hint)
+    }
+
+    init(_ failure: Release.Failure, _ message: String) {
+        let origin: Origin = failure.code.flatMap(CoordinationError.Code.init).map(Origin.node) ?? .statement
+        self.init(origin, SQLState(failure.state), message, hint: failure.hint)
+    }
+
+    init(any error: any Error) {
+        self =
+            error as? SessionError ?? (error as? CoordinationError).map { SessionError($0) }
+            ?? (error is CancellationError ? .cancelled : SessionError(.execution, .internalError, "\(error)"))
+    }
+}
