@@ -24,7 +24,8 @@ extension World {
         }
         send(operations)
         // Two operators have both seen that no release is open.
-        if state.catalog.releases.open.isEmpty, Self.record(in: operations)?.isOpen == true, sinks.releases.chance(300) {
+        if state.catalog.releases.open.isEmpty, Self.record(in: operations)?.isOpen == true, sinks.releases.chance(300)
+        {
             send(stage(state, source: "second"))
         }
         if !plan.isCalm, now < plan.safety - 10_000_000, sinks.releases.chance(100) {

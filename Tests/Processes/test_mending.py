@@ -360,14 +360,15 @@ def test_staged_and_former_versions_follow_an_amendment(bare, folder):
     until("the rollback", lambda: bare.sql("ROLLBACK RELEASE"))
     assert (ids("v"), bare.sql("TABLE n")) == ([2, 3, 6], [{"count": 3}])
     until("the sink's rows", lambda: written() == [2, 3, 6])
-    # Another version of a table cannot follow. Nothing ends silently.
+    # Other versions of the table follow too.
     stage(1, "t (id int, note text)")
-    with pytest.raises(Refused, match="another version of table"):
-        bare.sql("DELETE FROM t WHERE id = 2")
+    bare.sql("DELETE FROM t WHERE id = 2")
+    assert ids("t") == ids("staged.t") == ids("staged.v") == [3, 6]
     bare.sql("SWITCH RELEASE")
-    assert "can no longer be rolled back" in json.dumps(bare.sql("DELETE FROM t WHERE id = 2"))
-    with pytest.raises(Refused, match="DELETE t, amendment 3 has dropped"):
-        bare.sql("ROLLBACK RELEASE")
+    assert "is being built again" in json.dumps(bare.sql("UPDATE t SET id = 5 WHERE id = 3"))
+    bare.sql("ROLLBACK RELEASE")
+    assert (bare.sql("SELECT * FROM t ORDER BY id"), ids("v")) == ([{"id": 5}, {"id": 6}], [5, 6])
+    until("the sink's rows", lambda: written() == [5, 6])
 
 
 @pytest.mark.parametrize("key", ["PRIMARY KEY", ""])

@@ -12,7 +12,7 @@ FUNCTIONS = """CREATE FUNCTION twice(a int) RETURNS int LANGUAGE sql AS 'SELECT 
                CREATE FUNCTION abs(a text) RETURNS int LANGUAGE sql AS 'SELECT 1'"""
 # Each makes an integer of an integer. The number is how many levels it adds to an expression.
 ANSWERED = {
-    "nullif({}, {n})": 1, "nullif(x + 1, {})": 1, "CASE {} WHEN 1 THEN 2 WHEN 2 THEN 3 WHEN 3 THEN 1 ELSE x END": 2,
+    "nullif({}, {n})": 1, "nullif(x + 1, {})": 2, "CASE {} WHEN 1 THEN 2 WHEN 2 THEN 3 WHEN 3 THEN 1 ELSE x END": 2,
     "({} IN (1, 2, x))::int": 3, "({} NOT IN (0, 7, NULL))::int": 3, "({} BETWEEN 1 AND x)::int": 3,
     "({} BETWEEN SYMMETRIC x AND 1)::int": 4, "(x NOT BETWEEN SYMMETRIC {} AND 2)::int": 4,
     "greatest({}, x - {n}, NULL)": 2, "least(x + {n}, {})": 2, "coalesce({}, {n})": 1, "({} IS DISTINCT FROM x)::int": 2,
@@ -22,7 +22,7 @@ ANSWERED = {
 # These may be refused, because they are written out. PostgreSQL is slow with some of them too, so it is not asked.
 BOUNDED = ["(({}, x) < (1, 2))::int", "(({}, x) IN ((1, 1), (0, 2)))::int", "(({}, 1) BETWEEN (0, 0) AND (1, x))::int", "twice({})", "abs({})",
            "({} IN (SELECT x FROM t))::int", "({} > ALL (SELECT x FROM t))::int",
-           "(SELECT max({}) FROM t)", "(SELECT x FROM t WHERE x = {})", "(EXISTS (SELECT FROM t WHERE x = {}))::int",
+           "(SELECT max({}) FROM t)", "(SELECT x FROM t WHERE x = {} LIMIT 1)", "(EXISTS (SELECT FROM t WHERE x = {}))::int",
            "(({}, x) = (SELECT 1, 1))::int", "cardinality(ARRAY(SELECT {}))", "length(row_to_json(ROW({}, 1))::text)",
            "(SELECT {} FROM t GROUP BY 1 ORDER BY 1 LIMIT 1)", "(SELECT sum({}) OVER () FROM t LIMIT 1)",
            "(now() > CASE {} WHEN 1 THEN now() WHEN 2 THEN now() END)::int", "nullif({}, pg_try_advisory_lock(1)::int)"]

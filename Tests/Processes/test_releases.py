@@ -74,10 +74,9 @@ def test_a_slip_is_blocked_mended_switched_and_rolled_back(node, postgres, folde
     assert bag(node.sql("TABLE revenue")) == before != bag(node.sql("TABLE staged.revenue"))
     assert "is blocked" in refusal(node, "SWITCH RELEASE")
     assert "can only be queried" in refusal(node, "CREATE VIEW built AS TABLE staged.revenue")
-    # A mended file takes the place of a blocked one, but nothing takes that of a staged one.
+    # A mended file takes the place of a blocked one.
     new.write_text(SHOP.format(">=").replace("AS n", "AS n, max(amount) AS most") + "GATE ALL UNCHANGED;")
     assert release(node, "stage", new)[0] == 0
-    assert "one release at a time" in refusal(node, "CREATE OR REPLACE MATERIALIZED VIEW mine AS SELECT 1 AS best")
     assert release(node, "switch")[0] == 0
     assert node.sql("SELECT max(most) AS most FROM revenue") == [{"most": 233}]
     assert release(node, "rollback")[0] == 0
@@ -326,7 +325,6 @@ def test_one_whole_version_serves_after_a_kill_at_each_step(bare):
     node.append("orders", ORDERS)
     step(node, "stage", text(2), wait="false")
     assert after_a_kill() == 1
-    assert step(node, "stage", text(3), status=409)["message"].startswith("release 2 ")
     assert step(node, "stage", text(2))["release"]["number"] == 2
     for name, version in [("diff", 1), ("switch", 2), ("rollback", 1), ("switch", 2), ("finish", 2)]:
         step(node, name)
@@ -341,7 +339,7 @@ def test_one_whole_version_serves_after_a_kill_at_each_step(bare):
     until("its switch", lambda: node.sql("TABLE a") == [{"v": 7, "n": 120000}])
 
 
-def test_three_nodes_take_one_release_and_answer_every_read(cluster):
+def test_three_nodes_switch_one_of_two_releases_and_answer_every_read(cluster):
     def text(version):
         return TABLE + "".join(f"CREATE MATERIALIZED VIEW {name} AS SELECT {version} AS v, count(*) AS n FROM orders;" for name in "ab")
 
@@ -367,11 +365,13 @@ def test_three_nodes_take_one_release_and_answer_every_read(cluster):
             thread.start()
         for thread in rivals:
             thread.join()
-        assert sorted(statuses.values()) == [200, 409]
-        winner = min(statuses, key=statuses.get)
+        assert list(statuses.values()) == [200, 200]
+        assert "several releases are staged" in step(nodes[0], "switch", status=409)["message"]
+        winner = until("the staged version", lambda: nodes[0].sql("SELECT v FROM staged_3.a"))[0]["v"]
         for node, name, version in zip(nodes, ["switch", "rollback", "switch"], [winner, 0, winner], strict=True):
-            step(node, name)
+            step(node, name, release=3)
             assert node.sql("SELECT v FROM a") == [{"v": version}]
+        assert "came first" in step(nodes[0], "switch", release=2, status=409)["message"]
         step(nodes[0], "finish")
     finally:
         done.set()

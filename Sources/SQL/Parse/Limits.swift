@@ -104,6 +104,20 @@ enum Limits {
             hint: "Compute the inner ones in a materialized view.")
     }
 
+    /// The most operations of a sub-query that depend on outer values. Each is rewritten for each query around it.
+    private static let correlatedMax: Int = 300
+
+    static func check(correlated plan: Plan) throws(Failure) {
+        func count(_ part: Plan) -> Int {
+            let below: Int = part.inputs.reduce(0) { $0 + count($1) }
+            return below > 0 || !part.expressions.slots(.outer).isEmpty ? below + 1 : 0
+        }
+        guard count(plan) > correlatedMax else { return }
+        throw Failure(
+            .statementTooComplex, "more than \(correlatedMax) operations of this sub-query depend on outer queries",
+            hint: "Compute the inner ones in a materialized view.")
+    }
+
     static func tooDeep(at location: Int?) -> Failure {
         Failure(
             .statementTooComplex, "stack depth limit exceeded", at: location,

@@ -120,7 +120,7 @@ extension Catalog {
         guard !standing.isEmpty else { return [] }
         var record: Release = release
         for case (let place, var version, let id) in standing {
-            version.outdated = named[id]
+            version.outdated = self[id]
             version.statement = named[id]?.statementForRelease(in: named) ?? ""
             record.set(standing: version, at: place)
         }

@@ -17,10 +17,11 @@ package struct OtherVersion: Sendable {
     }
 
     /// What leads from the versions that serve to these. Sinks are only text in a release, so it leaves them out.
-    package var draft: ReleaseDraft {
+    package func draft(_ catalog: Catalog) -> ReleaseDraft {
         var draft: ReleaseDraft = ReleaseDraft(source: release.source, tag: "")
         draft.addsAtOnce = false
         draft.number = release.number
+        draft.schema = members.first?.relation.schemaName
         draft.role = release.state == .switched ? .previous : .staged
         for (_, version, relation, serving) in members {
             var statement: ReleaseDraft.Statement = ReleaseDraft.Statement(version.statement, replaces: serving)
@@ -30,7 +31,7 @@ package struct OtherVersion: Sendable {
             if let serving { draft.rebuilt.insert(serving) }
         }
         let serving: [RelationID] = release.members.filter { $0.change != .renamed }.compactMap {
-            release.sides(of: $0).serving?.id
+            release.sides(of: $0).serving.flatMap { $0.id ?? catalog[named: $0.name]?.id }
         }
         draft.dropped = Set(serving).subtracting(draft.rebuilt)
         guard release.state == .switched else { return draft }
@@ -44,11 +45,11 @@ package struct OtherVersion: Sendable {
 
     /// The change that brings them back. nil if the plan of the draft has other relations than these.
     package func restoring(_ plan: ReleasePlan) -> [CatalogOperation]? {
-        guard Set(plan.versions.map(\.new.relation.name)) == Set(members.map(\.relation.name)) else { return nil }
+        guard Set(plan.versions.map(\.new.relation.name)) == Set(members.map(\.version.name)) else { return nil }
         var record: Release = release
         var operations: [CatalogOperation] = plan.opening
         for version in plan.versions {
-            guard var member = members.first(where: { $0.relation.name == version.new.relation.name }) else {
+            guard var member = members.first(where: { $0.version.name == version.new.relation.name }) else {
                 return nil
             }
             var new: Deployment = plan.standing(version)

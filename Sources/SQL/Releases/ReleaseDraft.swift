@@ -55,8 +55,9 @@ package struct ReleaseDraft: StatementAction {
     /// Whether it needs no staging if it only adds relations.
     package var addsAtOnce: Bool = true
 
-    /// For versions that are built again: their release, and how they stand by.
+    /// For versions that are built again: their release, and where and how they stand by.
     package var number: Int?
+    package var schema: String?
     package var role: Standby.Role = .staged
 
     /// For a pipeline file: its name. Relations that it had and no longer has are dropped.

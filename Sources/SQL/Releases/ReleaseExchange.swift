@@ -33,7 +33,8 @@ package struct ReleaseExchange: Sendable {
         add(catalog.makingWay(for: release))
         if !toNew { dropAddedIndexes() }
         let role: Standby.Role = toNew ? .previous : .staged
-        let schema: String = catalog.schema(for: role, of: pairs.compactMap(\.from?.name), release: release.number)
+        let schema: String = catalog.free(
+            schema: catalog.schema(for: role), for: pairs.compactMap(\.from?.name), release: release.number)
         var leaving: [(Relation, RelationID?)] = []
         let serving: [Relation?] = pairs.map { $0.from.flatMap { catalog[named: $0.name] } }
         let taken: Set<String> = Set(pairs.filter(\.isRename).compactMap(\.to?.name))
@@ -240,9 +241,9 @@ extension Catalog {
         return name
     }
 
-    /// The same for relations with these names. If other versions of them are there, their release gets its own.
-    func schema(for role: Standby.Role, of names: [String], release: Int) -> String {
-        var name: String = schema(for: role)
+    /// This schema, unless it has other versions of relations with these names. Then their release gets its own.
+    func free(schema: String, for names: [String], release: Int) -> String {
+        var name: String = schema
         while namespaces[name] != nil,
             !isForStandby(schema: name)
                 || names.contains(where: { self[named: Namespace.fullName($0, in: name)] != nil })

@@ -49,10 +49,9 @@ package struct ReleasePlan: Sendable {
         let changes: ReleaseChanges = try ReleaseChanges(draft, after, connectors)
         (release.file, release.formerFile, notes) = (changes.file, changes.formerFile, changes.notes)
         isDirect = draft.addsAtOnce && draft.operations.isEmpty && changes.items.allSatisfy { $0.change == .added }
-        schema = after.schema(for: draft.role, of: changes.items.map(\.name.text), release: release.number)
-        if schema != after.schema(for: draft.role) {
-            notes.append("another release has staged these relations too, so this one has the schema \(schema)")
-        }
+        schema = after.free(
+            schema: draft.schema ?? after.schema(for: draft.role), for: changes.items.map(\.name.text),
+            release: release.number)
         // The schema uses up a number.
         opening = isDirect ? [] : after.opening(schema: schema)
         for operation in opening { after.apply(operation) }
@@ -92,6 +91,12 @@ package struct ReleasePlan: Sendable {
     /// Whether it changes no relation, and adds nothing.
     package var isEmpty: Bool {
         release.members.isEmpty && additions.isEmpty && prelude.isEmpty && draft.operations.isEmpty
+    }
+
+    /// Where to query the staged versions, if that is not the usual place.
+    package var schemaNote: String? {
+        schema == before.schema(for: .staged)
+            ? nil : "another release has staged these relations too, so this one has the schema \(schema)"
     }
 
     /// Whether its file has other relations than the one that it goes on from.

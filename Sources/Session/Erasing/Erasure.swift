@@ -61,9 +61,11 @@ struct Erasure: Sendable {
     private func lock() async throws -> TableTurn {
         let turn: TableTurn = coordinator.makeTurn()
         guard !schema.primaryKey.isEmpty else { return turn }
+        var patience: Duration = .seconds(1)
         while true {
-            if case .taken = try await turn.take(schema.topic, waits: true, until: .now + .seconds(10)) { return turn }
+            if case .taken = try await turn.take(schema.topic, waits: true, until: .now + patience) { return turn }
             if Task.isCancelled { throw SessionError.cancelled }
+            patience = .seconds(10)
             context.connection?.ask(.notice("ERASE waits for a transaction that changes \"\(table.name)\""))
         }
     }

@@ -150,7 +150,10 @@ extension Action.Context {
         // The client's next statement finds their versions again, unless they wait for something else.
         let news: News = coordinator.news(of: .catalog)
         while case let catalog = await coordinator.catalog().0,
-            catalog.rivals(of: own).contains(where: { ReleaseWorkflow.isDue(toRebuild: $0, in: catalog) })
+            catalog.rivals(of: own).contains(where: {
+                $0.isOutdated && catalog.releases[own.number]?.isKept == true
+                    || ReleaseWorkflow.isDue(toRebuild: $0, in: catalog)
+            })
         {
             guard await news.next() else { break }
         }

@@ -236,7 +236,8 @@ package struct Releaser: Sendable {
                 throw Self.refusal("a node runs a build without releases", hint: "Upgrade all nodes first.")
             }
             if isAutomatic { try Self.checkLosses(of: plan.release, plan.after, accepted: draft.acceptsLoss) }
-            let fates: [String] = isAutomatic ? catalog.fates(ofRivalsOf: plan.release) : []
+            let fates: [String] =
+                isAutomatic ? catalog.fates(ofRivalsOf: plan.release) : [plan.schemaNote].compactMap { $0 }
             try await checkRoom(isAutomatic: isAutomatic, catalog)
             try await stage(plan, prelude, isAutomatic: isAutomatic, after: version)
             return (await platform.catalog().0.releases[plan.release.number] ?? plan.release, plan.notes + fates)

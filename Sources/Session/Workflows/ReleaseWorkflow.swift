@@ -60,7 +60,8 @@ package struct ReleaseWorkflow: Workflow {
     static func isDue(toRebuild release: Release, in catalog: Catalog) -> Bool {
         release.isOutdated
             && !catalog.releases.all.contains {
-                $0.isRunning && $0.overlaps(release, catalog) || $0.erasure != nil && $0.note == nil
+                ($0.isRunning || $0.isKept && $0.onlyRebuilds) && $0.overlaps(release, catalog)
+                    || $0.erasure != nil && $0.note == nil
             }
     }
 
@@ -105,7 +106,9 @@ package struct ReleaseWorkflow: Workflow {
 
     private func rebuild(_ release: Release, _ catalog: Catalog, _ version: Int64) async throws(SessionError) {
         let other: OtherVersion = OtherVersion(of: release)
-        guard let operations: [CatalogOperation] = other.restoring(try await releaser.compile(other.draft, catalog))
+        guard
+            let operations: [CatalogOperation] = other.restoring(
+                try await releaser.compile(other.draft(catalog), catalog))
         else {
             throw Releaser.refusal("its relations have changed since")
         }

@@ -376,13 +376,16 @@ final class ExpressionBinder {
     {
         let (values, type) = try Coercion.unify(try bindAll(operands), in: isGreatest ? "GREATEST" : "LEAST")
         try Resolution.checkOrder(of: type, at: nil)
-        /// Each operand is compared with all others, so a long list goes by halves.
+        let isLong: Bool = values.count > Self.rivalsMax
+        /// Each operand is compared with all others, so a long list goes by halves, and copies none.
         func best(_ part: ArraySlice<Expression>) throws(Failure) -> Expression {
             if part.count == 1 { return part[part.startIndex] }
             let middle: Int = part.startIndex + part.count / 2
             let rivals: [Expression] =
-                part.count <= Self.rivalsMax ? Array(part) : [try best(part[..<middle]), try best(part[middle...])]
-            return try .sharing(rivals.map { Bound(expression: $0, location: location) }, uses: 2 * rivals.count) {
+                !isLong || part.count <= 4 ? Array(part) : [try best(part[..<middle]), try best(part[middle...])]
+            return try .sharing(
+                rivals.map { Bound(expression: $0, location: location) }, uses: isLong ? 100 : 2 * rivals.count
+            ) {
                 Self.first(isGreatest, among: $0.map(\.expression), type)
             }
         }

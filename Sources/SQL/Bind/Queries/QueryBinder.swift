@@ -111,7 +111,8 @@ final class QueryBinder {
             if let location = query.recursive { recursive = try self.recursive(table, at: location) }
             var bound: BoundQuery
             if let recursive { bound = recursive } else { bound = try bind(table.query, isTop: false) }
-            bound.relationCount = relationCount - before
+            // They count where it is used.
+            bound.relationCount = exchange(&relationCount, with: before) - before
             bound.plan = bound.visiblePlan
             try Self.rename(&bound.columns, table.columns, of: table.name, at: table.location)
             commonTables[commonTables.count - 1][table.name] = bound

@@ -65,6 +65,7 @@ struct SubqueryPlacement {
     private func unnest(_ plan: Plan, _ inner: Plan, _ use: SubqueryUse) throws(Failure) -> Placed {
         let correlations = Unnesting.identified(try translated(use.correlations))
         do throws(Failure) {
+            try Limits.check(correlated: inner)
             return Placed(
                 correlations: correlations,
                 unnested: try Unnesting(outer: base ?? plan, correlations: correlations).unnest(inner))

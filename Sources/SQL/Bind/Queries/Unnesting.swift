@@ -64,7 +64,7 @@ struct Unnesting {
 
     func unnest(_ plan: Plan) throws(Failure) -> Unnested {
         try DeepStack.checkWanted()
-        if plan.outerColumns.isEmpty { return Unnested(plan: plan, width: plan.types.count, carried: []) }
+        if !plan.isCorrelated { return Unnested(plan: plan, width: plan.types.count, carried: []) }
         switch plan {
         case .filter(let input, let condition): return try filter(input, condition)
         case .project(let input, let expressions): return try project(input, expressions)
@@ -476,6 +476,9 @@ extension Expression {
 }
 
 extension Plan {
+    /// Whether it has ``outerColumns``. It stops at the first.
+    fileprivate var isCorrelated: Bool { !expressions.slots(.outer).isEmpty || inputs.contains(where: \.isCorrelated) }
+
     /// The correlations that any part of the plan reads.
     var outerColumns: Set<Int> {
         inputs.reduce(into: expressions.slots(.outer)) { $0.formUnion($1.outerColumns) }

@@ -1,0 +1,227 @@
+"""Releases, amendments, erasures and transactions where they meet."""
+
+import json
+import threading
+from collections import Counter
+
+import psycopg
+import pytest
+from postgres_client import connect
+from support import until
+
+pytestmark = pytest.mark.seconds(10)
+EMAIL = "grace@example.org"
+
+
+def column(db, query):
+    return [row[0] for row in db.execute(query)]
+
+
+def state_of(db, statement):
+    try:
+        db.execute(statement)
+    except psycopg.Error as error:
+        return error.sqlstate
+    return None
+
+
+def states(db):
+    return column(db, "SELECT state FROM dataprism.releases ORDER BY number")
+
+
+def written(folder):
+    counts = Counter()
+    for path in folder.glob("*.ndjson"):
+        for line in map(json.loads, path.read_text().splitlines()):
+            counts[line["id"]] += -1 if line.get("_deleted") else 1
+    return sorted(counts.elements()) if all(count >= 0 for count in counts.values()) else None
+
+
+def test_releases_of_different_relations_go_side_by_side(db):
+    view = "CREATE MATERIALIZED VIEW {} AS SELECT id * {} AS n FROM t"
+    db.execute(f"CREATE TABLE t (id int); INSERT INTO t VALUES (1); {view.format('a', 1)}; {view.format('b', 1)}")
+    for name, factor in ("a", 2), ("b", 3), ("a", 4):
+        db.execute(f"STAGE RELEASE $${view.format(name, factor)}$$")
+    assert [column(db, f"TABLE {name}") for name in ("staged.a", "staged.b", "staged_3.a")] == [[2], [3], [4]]
+    assert state_of(db, "SWITCH RELEASE") == "55000"
+    # Each gets an amendment, and keeps its schema.
+    db.execute("UPDATE t SET id = 10")
+    for number, new in (1, "(20)"), (3, "(40)"):
+        assert ("a", "new row", 1, new) in db.execute(f"DIFF RELEASE {number}").fetchall()
+    assert column(db, "TABLE staged_3.a") == [40]
+    db.execute("SWITCH RELEASE 3")
+    db.execute("SWITCH RELEASE")
+    assert (states(db)[:3], column(db, "TABLE a"), column(db, "TABLE b")) == (["discarded", "switched", "switched"], [40], [30])
+    db.execute("ROLLBACK RELEASE")
+    assert state_of(db, "ROLLBACK RELEASE") == "55000"
+    db.execute("ROLLBACK RELEASE 3")
+    assert column(db, "TABLE a") == column(db, "TABLE b") == [10]
+
+
+def test_what_is_changed_on_a_relation_stays_through_switch_and_rollback(bare, db, folder):
+    def sink(name):
+        (folder / name).mkdir()
+        return f"CREATE SINK s FROM v WITH (connector = 'file', path = '{folder / name}', interval = '50 milliseconds')"
+
+    def check(present, absent):
+        shown = str(db.execute("SHOW CREATE t").fetchall() + db.execute("SHOW CREATE v").fetchall())
+        assert [word for word in present if word not in shown] == [word for word in absent if word in shown] == []
+
+    db.execute("CREATE TABLE t (id int PRIMARY KEY, n int, code text) WITH (retention = '1 day')")
+    db.execute(f"CREATE MATERIALIZED VIEW v AS SELECT id, n FROM t; CREATE INDEX early ON v (n); {sink('first')}")
+    db.execute("""STAGE RELEASE $$CREATE TABLE t (note text, id int PRIMARY KEY, n int, code text) WITH (retention = '1 day');
+                  CREATE UNIQUE INDEX of_the_file ON t (code)$$""")
+    for statement in ("ALTER TABLE t ADD CONSTRAINT positive CHECK (n > 0)", "ALTER TABLE t SET (retention = '9 days')", "DROP INDEX early",
+                      "ALTER MATERIALIZED VIEW v SET (memory = '64MB')", "DROP SINK s", sink("second"), "SWITCH RELEASE"):
+        db.execute(statement)
+    check(["positive", "9 days", "64MB", "of_the_file"], ["early", "1 day"])
+    assert state_of(db, "INSERT INTO t (id, n) VALUES (1, -1)") == "23514"
+    for statement in ("ALTER TABLE t DROP CONSTRAINT positive", "ALTER TABLE t SET (retention = '30 days')", "CREATE INDEX late ON v (n)",
+                      "ROLLBACK RELEASE", "INSERT INTO t VALUES (1, -1, 'a'), (2, 2, 'a')"):
+        db.execute(statement)
+    check(["30 days", "64MB", "late"], ["positive", "of_the_file", "note"])
+    until("the rows in the sink's present folder", lambda: written(folder / "second") == [1, 2])
+    assert written(folder / "first") == []
+
+
+def test_a_former_table_reads_its_columns_after_an_amendment(db):
+    db.execute("CREATE TABLE t (id int, name text, gone int DEFAULT 5); INSERT INTO t VALUES (1, 'a', 7), (2, 'b', 8)")
+    db.execute("APPLY RELEASE $$CREATE TABLE t (id bigint, title text)$$")
+    db.execute("UPDATE t SET title = 'c' WHERE id = 2")
+    db.execute("INSERT INTO t VALUES (3, 'd')")
+    db.execute("ROLLBACK RELEASE")
+    assert db.execute("SELECT * FROM t ORDER BY id").fetchall() == [(1, "a", 7), (2, "c", 8), (3, "d", 5)]
+
+
+@pytest.mark.parametrize("paused", [False, True])
+def test_a_sink_follows_any_series_of_amendments(bare, db, folder, paused):
+    db.execute("CREATE TABLE t (id int); INSERT INTO t SELECT generate_series(1, 20)")
+    db.execute(f"CREATE SINK s FROM t WITH (connector = 'file', path = '{folder}', interval = '50 milliseconds')")
+    until("the first rows", lambda: written(folder) == list(range(1, 21)))
+    if paused:
+        db.execute("ALTER SINK s PAUSE")
+    for number in range(1, 13):
+        db.execute(f"DELETE FROM t WHERE id = {number}")
+    bare.kill()
+    db = connect(bare.start())
+    if paused:
+        db.execute("ALTER SINK s RESUME")
+    db.execute("INSERT INTO t VALUES (21)")
+    until("the difference", lambda: written(folder) == list(range(13, 22)))
+
+
+def test_a_refused_commit_has_changed_nothing(bare, db):
+    db.execute("CREATE TABLE old (id int PRIMARY KEY); CREATE TABLE a (id int); CREATE TABLE b (id int)")
+    db.execute("INSERT INTO old VALUES (1); INSERT INTO a VALUES (1), (2); INSERT INTO b VALUES (1), (2)")
+    db.execute("CREATE MATERIALIZED VIEW pair AS SELECT (SELECT count(*) FROM a) AS a, (SELECT count(*) FROM b) AS b")
+    move = "BEGIN; CREATE TABLE new AS TABLE old; DROP TABLE old; DELETE FROM a WHERE id = 1; DELETE FROM b WHERE id = 1"
+    db.execute(move)
+    bare.sql("UPDATE b SET id = 3 WHERE id = 2")
+    assert state_of(db, "COMMIT") == "40001"
+    assert (column(db, "TABLE old"), db.execute("TABLE pair").fetchall(), state_of(db, "TABLE new")) == ([1], [(2, 2)], "42P01")
+    db.execute(move)
+    db.execute("COMMIT")
+    assert (column(db, "TABLE new"), db.execute("TABLE pair").fetchall(), state_of(db, "TABLE old")) == ([1], [(1, 1)], "42P01")
+    # Amendments of several tables are one release.
+    count = len(states(db))
+    db.execute("BEGIN; DELETE FROM a; DELETE FROM b; COMMIT")
+    assert (db.execute("TABLE pair").fetchall(), len(states(db))) == ([(0, 0)], count + 1)
+
+
+def test_the_rows_of_a_commit_follow_when_its_node_is_killed(bare, db):
+    db.execute("CREATE TABLE t (id int PRIMARY KEY, n int); CREATE TABLE big (id int); INSERT INTO big SELECT generate_series(1, 3000)")
+    # The commit waits for this view, between its change of the catalog and its rows.
+    slow = "SELECT count(*) FROM big, generate_series(1, 100000) AS g WHERE md5(id::text || g) = ''"
+    db.execute(f"BEGIN; CREATE TABLE new (id int); INSERT INTO new VALUES (1), (2); INSERT INTO t VALUES (1, 1); CREATE MATERIALIZED VIEW v AS {slow}")
+    client = threading.Thread(target=state_of, args=(db, "COMMIT"))
+    client.start()
+    until("the change", lambda: "new" in str(bare.sql("SHOW TABLES")))
+    bare.kill()
+    client.join()
+    db = connect(bare.start())
+    db.execute("DROP MATERIALIZED VIEW v")
+    # It waits for the rows, and so counts after them.
+    db.execute("UPDATE t SET n = n + 1")
+    assert (column(db, "SELECT n FROM t"), column(db, "SELECT id FROM new ORDER BY id")) == ([2], [1, 2])
+
+
+@pytest.mark.parametrize("push", [{"id": 1, "email": "new", "n": 0}, {"id": 1, "_deleted": True}])
+@pytest.mark.parametrize("update", ["UPDATE t SET n = n + 1", "INSERT INTO t (id) VALUES (1), (2) ON CONFLICT (id) DO UPDATE SET n = t.n + 1"])
+def test_an_update_never_overwrites_a_later_push(bare, db, update, push):
+    db.execute("CREATE TABLE t (id int PRIMARY KEY, email text, n int); INSERT INTO t VALUES (1, 'old', 0), (2, 'old', 0)")
+    db.execute(f"BEGIN; {update}")
+    bare.append("t", [{"id": 3}])
+    db.execute("COMMIT")
+    db.execute(f"BEGIN; {update}")
+    bare.append("t", [push])
+    assert state_of(db, "COMMIT") == "40001"
+    assert db.execute("SELECT email, n FROM t WHERE id < 3 ORDER BY id").fetchall() == [("new", 0)] * ("email" in push) + [("old", 1)]
+
+
+def test_single_updates_give_way_to_pushes(bare, db):
+    db.execute("CREATE TABLE t (id int PRIMARY KEY, pushed int, n int); INSERT INTO t VALUES (1, 0, 0)")
+    done = threading.Event()
+
+    def update():
+        while not done.is_set():
+            db.execute("UPDATE t SET n = n + 1")
+
+    thread = threading.Thread(target=update)
+    thread.start()
+    try:
+        for number in range(1, 60):
+            token = bare.append("t", [{"id": 1, "pushed": number, "n": 0}])["token"]
+            assert bare.sql("SELECT pushed FROM t", after=token) == bare.sql("SELECT pushed FROM t FOR UPDATE") == [{"pushed": number}]
+    finally:
+        done.set()
+        thread.join()
+
+
+def test_a_commit_after_an_alter_loses_no_row(bare, db):
+    db.execute("CREATE TABLE t (id int, note text)")
+    db.execute("BEGIN; INSERT INTO t VALUES (1, 'a')")
+    bare.sql("ALTER TABLE t ADD COLUMN more int")
+    db.execute("COMMIT")
+    db.execute("BEGIN; INSERT INTO t VALUES (2, NULL)")
+    bare.sql("ALTER TABLE t ALTER COLUMN note SET NOT NULL")
+    assert (state_of(db, "COMMIT"), column(db, "SELECT id FROM t"), column(db, 'SELECT 1 FROM "t.dead"')) == ("40001", [1], [])
+
+
+@pytest.mark.parametrize("key", ["PRIMARY KEY", ""])
+def test_an_erasure_reaches_other_versions_and_dropped_tables(bare, db, key):
+    db.execute(f"CREATE TABLE t (id int {key}, email text); INSERT INTO t VALUES (1, '{EMAIL}'), (2, 'other')")
+    db.execute("CREATE TABLE copy AS TABLE t")
+    db.execute("DROP TABLE copy")
+    db.execute("CREATE ALERT named AS SELECT id FROM t WHERE id > 5")
+    db.execute(f"APPLY RELEASE $$CREATE TABLE t (id int {key}, email text, a int)$$")
+    db.execute(f"STAGE RELEASE $$CREATE TABLE t (id int {key}, email text, a int, b int)$$")
+    answer = db.execute(f"ERASE FROM t WHERE email = '{EMAIL}' CONFIRM").fetchall()
+    assert ("erased records", 1, 'topic "copy", which no table reads') in answer
+    assert 'alert "named"' in str(answer) and "unfinished" not in str(answer)
+    for name in "t", "staged.t", "previous.t":
+        assert until(name, lambda name=name: bare.sql(f"SELECT id FROM {name}")) == [{"id": 2}]
+    db.execute("ROLLBACK RELEASE")
+    assert db.execute("TABLE t").fetchall() == [(2, "other")]
+    bare.sql("CREATE TABLE copy (id int, email text)")
+    assert column(db, "SELECT id FROM copy") == [2]
+
+
+def test_an_erasure_waits_for_an_open_update(bare, db):
+    db.execute(f"CREATE TABLE t (id int PRIMARY KEY, email text, n int); INSERT INTO t VALUES (1, '{EMAIL}', 0), (2, 'other', 0)")
+    db.execute("BEGIN; UPDATE t SET n = n + 1")
+    eraser, waits = connect(bare), threading.Event()
+    eraser.add_notice_handler(lambda notice: waits.set())
+    thread = threading.Thread(target=eraser.execute, args=(f"ERASE FROM t WHERE email = '{EMAIL}' CONFIRM",))
+    thread.start()
+    assert waits.wait(120)
+    db.execute("COMMIT")
+    thread.join()
+    assert db.execute("TABLE t").fetchall() == [(2, "other", 1)]
+
+
+def test_a_new_table_says_that_its_first_records_are_gone(bare):
+    bare.extra = ["--snapshot-interval", "1"]
+    bare.start().sql("CREATE TABLE t (id int) WITH (retention = '1 second'); INSERT INTO t VALUES (1)")
+    until("the retention", lambda: bare.request("POST", "/admin/v1/snapshots") and bare.sql("TABLE t") == [])
+    bare.sql("DROP TABLE t")
+    assert "lacks the first records" in str(bare.sql("CREATE TABLE t (id int)"))
