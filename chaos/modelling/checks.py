@@ -10,8 +10,8 @@ from node import Refused
 from .site import Difference, Site, Subscriber
 from .world import OVER, SINK, STAGED, SWITCHED, TABLE, TEAM, USERS, Relation, Row, World
 
-# How long other nodes, and how long sinks and subscribers, may be behind.
-CATALOG_SECONDS, OUTPUT_SECONDS = 3, 15
+# How long other nodes may be behind, how long sinks and subscribers, and how long an interrupted step may take to complete.
+CATALOG_SECONDS, OUTPUT_SECONDS, RECOVERY_SECONDS = 3, 15, 20
 # What is compared of a relation's definition.
 PATTERNS = {
     "definitions": r"amount >= \d+|\bx\d+ int|amount bigint|NOT NULL(?=,\s+who)|(?:FROM|JOIN) (?!stdin)\w+|(?<=sinks/)\d+",
@@ -100,7 +100,8 @@ def check_releases(site: Site, world: World, standing: list[dict]) -> None:
 def check_rights(site: Site, world: World, user: str, standing: list[dict]) -> None:
     allowed = {each.name: world.reads(user, each) for each in world.relations.values() if each.kind != SINK}
     for each in standing:
-        if (relation := world.find(each["name"])) and each["owner"] not in world.roles(user) and user not in world.releasers:
+        relation = world.find(each["name"])
+        if relation and not (each["owner"] in world.roles(user) or world.has_released(user, relation)):
             allowed[f"{each['schema']}.{relation.name}"] = False
     with site.connect(user) as connection:
         for name, is_allowed in allowed.items():
@@ -148,12 +149,14 @@ def await_push(site: Site, world: World) -> None:
         site.until("a push", lambda: [member.sql(tables, after=token)])
 
 
-def agree(site: Site, worlds: list[World], users: Iterable[str] = USERS, with_outputs: bool = True) -> World:
+def agree(site: Site, worlds: list[World], users: Iterable[str] = USERS, with_outputs: bool = True, with_rows: bool = True) -> World:
     """The first of these worlds that the nodes show."""
     shown: list[World] = []
 
     def check(world: World) -> None:
         standing = check_catalog(site, world)
+        if not with_rows:
+            return
         check_rows(site, world)
         check_releases(site, world, standing)
         for user in users:
@@ -173,7 +176,7 @@ def agree(site: Site, worlds: list[World], users: Iterable[str] = USERS, with_ou
         raise Difference("no possible outcome", "; or ".join(map(str, differences)))
 
     await_push(site, worlds[0])
-    patiently(site, CATALOG_SECONDS, check_any)
+    patiently(site, CATALOG_SECONDS if len(worlds) == 1 else RECOVERY_SECONDS, check_any)
     if with_outputs:
         patiently(site, OUTPUT_SECONDS, lambda: (check_sinks(site, shown[0]), check_subscribers(site, shown[0])))
     return shown[0]

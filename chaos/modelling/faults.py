@@ -92,7 +92,7 @@ class Crash(Step):
 
 
 class Snapshot(Step):
-    is_visible = False
+    weight, is_visible = 2.5, False
 
     @classmethod
     def draw(cls, dice: Dice) -> Self:

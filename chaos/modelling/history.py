@@ -25,14 +25,14 @@ from .wire import UNSURE, Answer
 from .world import NAMES, USERS, Forbidden, Unknown, World
 
 # Every history has these. It leaves out some of the others, so that the rest meet more often.
-BASICS = ("CreateTable", "CreateView", "Insert", "Stage", "Switch")
+BASICS = ("CreateTable", "CreateView", "Insert", "Stage", "Switch", "Rollback", "Discard", "Finish")
 FORBIDDEN = "it must be: "
 
 
 def after(step: Step, world: World) -> World:
     """The world if the step takes effect."""
     changed = copy.deepcopy(world)
-    changed.excuses = []
+    changed.excuses, changed.expects_refusal = [], False
     step.apply(changed)
     changed.end_subscriptions()
     return changed
@@ -45,12 +45,15 @@ def make(seed: int, length: int, without: list[str]) -> list[Step]:
     while len(steps) < length:
         try:
             step = dice.step()
-            dice.world = after(step, dice.world)
+            changed = after(step, dice.world)
         except Unknown:
             continue
         except Forbidden:
-            if dice.chance(0.7):
-                continue
+            changed = None
+        if changed and not changed.expects_refusal:
+            dice.world = changed
+        elif dice.chance(0.7):
+            continue
         steps.append(step)
     return steps
 
@@ -82,21 +85,39 @@ class Finding:
     detail: str
     # The history up to the step that shows it.
     steps: list[Step]
+    # The places of the steps that took no effect.
+    refused: set[int]
+
+    def spelled(self, steps: list[Step]) -> Iterator[tuple[Step, str]]:
+        """Those of these steps that make sense with their statements, if the nodes refuse what they have refused before."""
+        world, refused = World(), [self.steps[place] for place in self.refused]
+        for step in steps:
+            before = world
+            try:
+                changed = after(step, world)
+                world = world if any(step is other for other in refused) else changed
+            except Unknown:
+                continue
+            except Forbidden:
+                pass
+            yield step, step.sql(before)
 
 
 class Run:
     """One history on new nodes."""
 
-    def __init__(self, site: Site, tally: Tally, say: Callable[[str], None]) -> None:
-        self.site, self.tally, self.say = site, tally, say
+    def __init__(self, site: Site, tally: Tally, say: Callable[[str], None], trusted: int) -> None:
+        """To save time, rows and rights are not compared during the first `trusted` steps."""
+        self.site, self.tally, self.say, self.trusted = site, tally, say, trusted
         self.world: World = World()
         self.steps: list[Step] = []
+        self.refused: set[int] = set()
         # A needless refusal changes nothing, so the history goes on after it.
         self.findings: list[Finding] = []
 
     def note(self, difference: Difference) -> None:
         if all(finding.kind != difference.kind for finding in self.findings):
-            self.findings.append(Finding(difference.kind, difference.detail, list(self.steps)))
+            self.findings.append(Finding(difference.kind, difference.detail, list(self.steps), set(self.refused)))
 
     def count(self, step: Step, answer: Answer, reasons: list[str]) -> None:
         name = type(step).__name__
@@ -125,13 +146,13 @@ class Run:
         answer = step.send(self.site, self.world)
         self.say(f"    {answer}")
         if isinstance(step, Crash) and answer.code:
-            self.tally.accepted["Crash"] += 1
+            self.count(step, Answer(), reasons)
             if changed and (answer.code in UNSURE or answer.code == "57P03"):
                 return self.judge([changed, self.world])
-            return self.judge([self.world], "after a refusal, ")
-        self.count(step, answer, reasons)
+        else:
+            self.count(step, answer, reasons)
         if answer.code:
-            return self.judge([self.world], "after a refusal, ")
+            return self.judge([self.world], ". The step was refused, and must have changed nothing")
         if not changed:
             raise Difference(f"{type(step).__name__} is accepted ({reasons[0].removeprefix(FORBIDDEN)})", step.sql(self.world))
         self.follow(step, changed, answer)
@@ -155,17 +176,22 @@ class Run:
         self.judge(worlds)
 
     def judge(self, worlds: list[World], circumstance: str = "") -> None:
+        """Goes on with the one that the nodes show. Each step asks the next node, and tries the rights of one user."""
         self.site.turn += 1
+        user = USERS[len(self.steps) // len(self.site.members) % len(USERS)]
         try:
-            self.world = checks.agree(self.site, worlds, [USERS[len(self.steps) // len(self.site.members) % len(USERS)]])
+            shown = checks.agree(self.site, worlds, [user], with_rows=len(self.steps) > self.trusted or len(worlds) > 1)
         except Difference as difference:
-            raise Difference(circumstance * (not difference.kind.startswith("a")) + difference.kind, difference.detail) from None
+            raise Difference(difference.kind, difference.detail + circumstance) from None
+        if shown is self.world:
+            self.refused.add(len(self.steps) - 1)
+        self.world = shown
 
 
-def play(steps: list[Step], nodes: int, folder: Path, tally: Tally, say: Callable[[str], None] | None = None) -> list[Finding]:
+def play(steps: list[Step], nodes: int, folder: Path, tally: Tally, say: Callable[[str], None] | None = None, trusted: int = 0) -> list[Finding]:
     shutil.rmtree(folder, ignore_errors=True)
     with contextlib.closing(Site(folder, nodes)) as site, own_log():
-        run = Run(site, tally, say or (lambda _: None))
+        run = Run(site, tally, say or (lambda _: None), trusted)
         try:
             site.open()
             for step in steps:
@@ -195,18 +221,22 @@ def shrink(finding: Finding, nodes: int, folder: Path, seconds: float) -> Findin
     """Leaves out whole relations and then ever shorter runs of steps, while a difference of the same kind stays."""
     end, tried = time.monotonic() + seconds, set()
 
+    def sensible(steps: list[Step]) -> list[Step]:
+        """Without the steps that have lost their relations. That needs no node."""
+        return [step for step, _ in finding.spelled(steps)]
+
     def attempt(steps: list[Step]) -> bool:
         nonlocal finding
-        # Steps without their relations go first. That needs no node.
-        steps = sensible(steps)
-        if time.monotonic() > end or tuple(steps) in tried or not steps:
+        if time.monotonic() > end or tuple(steps) in tried:
             return False
         tried.add(tuple(steps))
-        again = [each for each in play(steps, nodes, folder, Tally()) if each.kind == finding.kind]
+        again = [each for each in play(steps, nodes, folder, Tally(), trusted=len(steps) - 3) if each.kind == finding.kind]
         finding = again[0] if again else finding
         return bool(again)
 
     def leave_out(is_gone: Callable[[int, Step], bool]) -> None:
+        if time.monotonic() > end:
+            return
         *earlier, last = finding.steps
         shorter = sensible([*(step for place, step in enumerate(earlier) if not is_gone(place, step)), last])
         if shorter[-1:] == [last] and len(shorter) <= len(earlier):
@@ -228,26 +258,8 @@ def shrink(finding: Finding, nodes: int, folder: Path, seconds: float) -> Findin
     return finding
 
 
-def sensible(steps: list[Step]) -> list[Step]:
-    return [step for step, _ in spelled(steps)]
-
-
-def spelled(steps: list[Step]) -> Iterator[tuple[Step, str]]:
-    """The steps that make sense with their statements, if the nodes refuse only what they must."""
-    world = World()
-    for step in steps:
-        before = world
-        try:
-            world = after(step, world)
-        except Unknown:
-            continue
-        except Forbidden:
-            pass
-        yield step, step.sql(before)
-
-
 def write_script(path: Path, finding: Finding, nodes: int) -> None:
-    statements = {id(step): text for step, text in spelled(finding.steps)}
+    statements = {id(step): text for step, text in finding.spelled(finding.steps)}
     lines = [f"# {line}" for line in f"{finding.kind}: {finding.detail}".splitlines()]
     lines.append(f"# chaos/model --nodes {nodes} --script {path}")
     for step in finding.steps:

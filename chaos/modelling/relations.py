@@ -8,6 +8,7 @@ from .site import Site
 from .step import Dice, Step
 from .wire import Answer
 from .world import (
+    ADMIN,
     CREATE,
     FILES,
     MATERIALIZED,
@@ -28,6 +29,7 @@ OPTIONS = {
     MATERIALIZED: {"memory": ("256MB", "512MB"), "freshness": ("50 seconds", "40 seconds")},
     SINK: {"freshness": ("50 seconds", "40 seconds")},
 }
+NEW_READER = "it has a new reader"
 READABLE = (TABLE, MATERIALIZED, VIEW)
 
 
@@ -48,11 +50,11 @@ def judge_version(world: World, user: str, relation: Relation) -> None:
     """What a user needs to let another version of a relation serve."""
     require(world.owns(user, relation), "not the owner")
     require(all(world.has(user, "SELECT", world.relations[tag]) for tag in relation.inputs), "no right SELECT")
-    world.excuse(not world.has(user, CREATE), "no right to create")
+    world.excuse(not world.has(user, CREATE), "no right to create", is_likely=True)
     world.excuse(not world.reads_inputs(user, relation), "an input cannot be read")
-    world.excuse(breaks_constraints(relation), "pushed rows break a constraint")
+    world.excuse(breaks_constraints(relation), "rows break a constraint")
     world.rebuild([relation.tag])
-    world.releasers.add(user)
+    relation.releasers.add(user)
 
 
 def release_at_once(world: World, user: str, relation: Relation, version: Version) -> None:
@@ -72,13 +74,17 @@ def adjust(world: World, user: str, name: str) -> Relation:
     return relation
 
 
+def claim(world: World, name: str) -> None:
+    world.excuse(any(each.first_name == name for each in world.relations.values()), "a renamed sink keeps the name", is_likely=True)
+
+
 def attach(world: World, user: str, inputs: tuple[str, ...]) -> tuple[int, ...]:
     """The tags of relations that get a new reader."""
     found = [world.get(name) for name in inputs]
     require(all(world.reads(user, relation) for relation in found), "no right SELECT")
     for release in world.kept():
         if world.below(release.others) & {relation.tag for relation in found}:
-            release.doubt = release.doubt or "it has a new reader"
+            release.doubt = release.doubt or NEW_READER
     return tuple(relation.tag for relation in found)
 
 
@@ -100,7 +106,7 @@ class CreateTable(Step):
     def apply(self, world: World) -> None:
         world.require_rights(self.user, CREATE)
         world.add(self.table())
-        world.excuse(world.topics.setdefault(self.name, set()) - {self.user}, "the topic had another owner")
+        world.excuse(world.topics.setdefault(self.name, set()) - {self.user}, "the topic had another owner", is_likely=self.user != ADMIN)
         world.topics[self.name].add(self.user)
 
     def sql(self, world: World) -> str:
@@ -153,7 +159,8 @@ class CreateSink(Step):
     def apply(self, world: World) -> None:
         inputs = attach(world, self.user, (self.input,))
         world.require_rights(self.user, CREATE, FILES)
-        world.add(Relation(self.tag, self.name, SINK, self.user, inputs))
+        claim(world, self.name)
+        world.add(Relation(self.tag, self.name, SINK, self.user, inputs, first_name=self.name))
 
     def sql(self, world: World) -> str:
         return f"CREATE SINK {self.name} FROM {self.input} WITH (connector = 'file', path = '$SINKS/{self.tag}', interval = '20 milliseconds')"
@@ -207,6 +214,7 @@ class Rename(Step):
         require(not world.find(self.to), "the name is taken")
         world.excuse(not world.has(self.user, CREATE), "no right to create")
         world.disturb([relation.tag], "a relation was renamed")
+        claim(world, self.to)
         relation.name = self.to
 
     def sql(self, world: World) -> str:
@@ -332,7 +340,7 @@ class Index(Step):
         if relation.indexes.pop(self.index, None) is None:
             assume(all(self.index not in each.indexes for each in world.relations.values()))
             world.excuse(not world.reads(self.user, relation), "an input cannot be read")
-            require(not self.is_unique or not has_twins(relation.rows), "UNIQUE")
+            world.excuse(self.is_unique and has_twins(relation.rows), "rows break the constraint")
             relation.indexes[self.index] = self.is_unique
 
     def sql(self, world: World) -> str:
@@ -359,7 +367,7 @@ class Constraint(Step):
     def apply(self, world: World) -> None:
         table = adjust(world, self.user, self.name)
         if table.checks.pop(self.constraint, None) is None:
-            require(all(row.amount != self.amount for row in table.rows), "CHECK")
+            world.excuse(any(row.amount == self.amount for row in table.rows), "rows break the constraint")
             table.checks[self.constraint] = self.amount
 
     def sql(self, world: World) -> str:

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Self
 
-from .relations import judge_version, statement
+from .relations import NEW_READER, judge_version, statement
 from .rows import AMOUNTS
 from .site import Site
 from .step import Dice, Step
@@ -32,7 +32,7 @@ class Stage(Step):
     # The name of each relation, with a view's new least amount. A table gets a new column.
     changes: tuple[tuple[str, int], ...]
 
-    weight, is_visible = 5, False
+    weight, is_visible = 6, False
 
     @classmethod
     def draw(cls, dice: Dice) -> Self:
@@ -66,6 +66,25 @@ class Stage(Step):
         world.releases[self.tag].number = answer.results[0][0]["release"]
 
 
+class Apply(Stage):
+    """Stages a release and switches."""
+
+    weight = 3
+
+    @classmethod
+    def draw(cls, dice: Dice) -> Self:
+        return super().draw(dice)
+
+    def apply(self, world: World) -> None:
+        # A refused one may stay staged.
+        assume(not world.has_lost(self.versions(world)))
+        super().apply(world)
+        Switch(self.user, self.tag).apply(world)
+
+    def sql(self, world: World) -> str:
+        return super().sql(world).replace("STAGE", "APPLY", 1)
+
+
 @dataclass(frozen=True)
 class ReleaseStep(Step):
     tag: int
@@ -84,6 +103,7 @@ class ReleaseStep(Step):
         return None if release.state == OVER else release
 
     def exchange(self, world: World, release: Release, state: str) -> None:
+        world.expects_refusal |= release.doubt == NEW_READER
         for tag in release.others:
             judge_version(world, self.user, world.relations[tag])
         serving = {tag: world.relations[tag].version for tag in release.others}
@@ -103,7 +123,7 @@ class ReleaseStep(Step):
 
 
 class Switch(ReleaseStep):
-    weight = 5
+    weight = 8
 
     @classmethod
     def draw(cls, dice: Dice) -> Self:
@@ -115,7 +135,7 @@ class Switch(ReleaseStep):
 
 
 class Rollback(ReleaseStep):
-    weight = 4
+    weight = 7
 
     @classmethod
     def draw(cls, dice: Dice) -> Self:
@@ -127,7 +147,7 @@ class Rollback(ReleaseStep):
 
 
 class Discard(ReleaseStep):
-    is_visible = False
+    weight, is_visible = 1.5, False
 
     @classmethod
     def draw(cls, dice: Dice) -> Self:
@@ -138,7 +158,7 @@ class Discard(ReleaseStep):
 
 
 class Finish(ReleaseStep):
-    weight, is_visible = 1.5, False
+    weight, is_visible = 2, False
 
     @classmethod
     def draw(cls, dice: Dice) -> Self:

@@ -60,7 +60,7 @@ def has_twins(rows: list[Row]) -> bool:
 
 
 def breaks_constraints(table: Relation) -> bool:
-    """Pushes need not obey them."""
+    """Pushed rows need not obey them, nor those from before."""
     return any(row.amount in table.checks.values() for row in table.rows) or any(table.indexes.values()) and has_twins(table.rows)
 
 
@@ -77,7 +77,7 @@ def write(world: World, table: Relation, rows: list[Row], is_changed: bool = Tru
         require(row.amount not in table.checks.values(), "CHECK")
         if any(table.indexes.values()) and is_changed:
             require(not has_twins([other for other in table.rows if other.amount == row.amount]), "UNIQUE")
-    world.excuse(breaks_constraints(table), "pushed rows break a constraint")
+    world.excuse(breaks_constraints(table), "other rows break a constraint")
 
 
 def amend(world: World, table: Relation, user: str) -> None:

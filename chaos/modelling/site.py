@@ -81,7 +81,8 @@ class Site:
         http, postgres, listen = ports[name]
         (self.folder / folder).mkdir(parents=True, exist_ok=True)
         member = Member(str(self.folder / folder), name, http, None if is_alone else f"127.0.0.1:{listen}")
-        member.extra = ["--admin-token-file", str(self.folder / "admin.token"), "--snapshot-interval", "5"]
+        # Snapshots are steps, so that a script repeats them.
+        member.extra = ["--admin-token-file", str(self.folder / "admin.token"), "--snapshot-interval", "3600"]
         member.environment["DATAPRISM_POSTGRES"] = f"127.0.0.1:{postgres}"
         member.token = self.tokens[ADMIN]
         return member

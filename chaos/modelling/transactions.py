@@ -59,7 +59,7 @@ class Transaction(Step):
             earlier, table = used.setdefault(step.name, []), inner.find(step.name)
             if earlier and table and table.kind == TABLE:
                 amends = isinstance(step, Update | Delete | Truncate) or {Update, Delete} & set(earlier)
-                world.excuse(amends and not table.is_keyed, "the transaction uses a table that it amends")
+                world.excuse(amends and not table.is_keyed, "the transaction uses a table that it amends", is_likely=True)
                 world.excuse(AlterColumn in (*earlier, type(step)), "the transaction uses a table that it alters")
             earlier.append(type(step))
             try:

@@ -78,6 +78,9 @@ class Relation:
     indexes: dict[str, bool] = field(default_factory=dict)
     checks: dict[str, int] = field(default_factory=dict)
     is_paused: bool = False
+    # A sink keeps it for its files.
+    first_name: str | None = None
+    releasers: set[str] = field(default_factory=set)
 
     def person(self, number: int) -> str:
         """No other table has this text."""
@@ -106,15 +109,16 @@ class World:
     closed: dict[int, list[Row]] = field(default_factory=dict)
     # All owners that tables of each name have had.
     topics: dict[str, set[str]] = field(default_factory=dict)
-    # Who has released anything, and so may be allowed to read other versions.
-    releasers: set[str] = field(default_factory=set)
     expiries: int = 0
     # Why the nodes may refuse the present step.
     excuses: list[str] = field(default_factory=list)
+    # Whether they probably will. Later steps are then drawn as if they had.
+    expects_refusal: bool = False
 
-    def excuse(self, holds: object, reason: str) -> None:
+    def excuse(self, holds: object, reason: str, is_likely: bool = False) -> None:
         if holds:
             self.excuses.append(reason)
+            self.expects_refusal |= is_likely
 
     # MARK: Names
 
@@ -188,6 +192,10 @@ class World:
     def reads_inputs(self, user: str, relation: Relation) -> bool:
         return all(self.reads(user, self.relations[tag]) for tag in relation.inputs)
 
+    def has_released(self, user: str, relation: Relation) -> bool:
+        """Whether a release of this user may have built it again. That may open its other versions."""
+        return any(user in each.releasers or self.owns(user, each) for each in map(self.relations.get, self.above([relation.tag])))
+
     def owned(self, user: str, name: str) -> Relation:
         require(self.owns(user, relation := self.get(name)), "not the owner")
         return relation
@@ -218,7 +226,7 @@ class World:
 
     def rebuild(self, tags: Iterable[int]) -> None:
         """These relations and their readers are built again."""
-        self.excuse(self.has_lost(tags), "records were deleted")
+        self.excuse(self.has_lost(tags), "records were deleted", is_likely=any(self.relations[tag].lost and not self.relations[tag].is_keyed for tag in tags))
 
     def serve(self, versions: dict[int, Version], by: Release | None = None) -> None:
         """Lets these versions serve. That ends all other releases of their relations."""
