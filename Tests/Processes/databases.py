@@ -174,9 +174,10 @@ def check_transfers(node: Node, db: Database, reads: int) -> None:
 
 
 def finish(node: Node) -> None:
-    """Drops the version that a release keeps, if there is one."""
-    with suppress(Refused):
-        node.sql("FINISH RELEASE")
+    """Drops the versions that releases keep."""
+    for row in node.sql("SELECT number FROM dataprism.releases WHERE kept_until IS NOT NULL"):
+        with suppress(Refused):
+            node.sql(f"FINISH RELEASE {row['number']}")
 
 
 def check_releases(node: Node, db: Database) -> None:

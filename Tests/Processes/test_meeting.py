@@ -225,3 +225,36 @@ def test_a_new_table_says_that_its_first_records_are_gone(bare):
     until("the retention", lambda: bare.request("POST", "/admin/v1/snapshots") and bare.sql("TABLE t") == [])
     bare.sql("DROP TABLE t")
     assert "lacks the first records" in str(bare.sql("CREATE TABLE t (id int)"))
+
+
+def test_a_dropped_constraint_stays_dropped_after_an_amendment(db):
+    db.execute("CREATE TABLE t (n int CONSTRAINT positive CHECK (n > 0)); INSERT INTO t VALUES (1)")
+    db.execute("ALTER TABLE t DROP CONSTRAINT positive")
+    db.execute("DELETE FROM t")
+    assert state_of(db, "INSERT INTO t VALUES (-1)") is None
+
+
+def test_a_table_that_is_backfilled_beside_a_new_one_counts_each_record_once(bare):
+    bare.start().sql("CREATE TABLE t (id int)")
+    for number in 1, 2:
+        bare.append("t", [{"id": number}])
+    for statement in "DELETE FROM t WHERE id = 1", "DELETE FROM t WHERE id = 2", "CREATE TABLE other (id int)":
+        bare.sql(statement)
+    bare.kill()
+    bare.start().sql("CREATE MATERIALIZED VIEW v AS TABLE t")
+    assert bare.sql("TABLE v", after=bare.append("t", [{"id": 3}])["token"]) == [{"id": 3}]
+
+
+def test_staged_versions_share_what_they_have_in_common(db):
+    def entries():
+        return column(db, "SELECT sum(entries)::bigint FROM dataprism.operators")[0]
+
+    last = "CREATE MATERIALIZED VIEW last AS SELECT count(*) + {} AS n FROM sums"
+    db.execute("CREATE TABLE t (id int); INSERT INTO t SELECT generate_series(1, 20000)")
+    db.execute(f"CREATE MATERIALIZED VIEW sums AS SELECT id, count(*) AS n FROM t GROUP BY id; {last.format(0)}")
+    before = until("the counters", lambda: entries() >= 20000 and entries())
+    for number in range(1, 21):
+        db.execute(f"STAGE RELEASE $${last.format(number)}$$")
+    for number in range(1, 21):
+        assert ("last", "new row", 1, f"({20000 + number})") in db.execute(f"DIFF RELEASE {number}").fetchall()
+    assert entries() <= 1.2 * before

@@ -22,14 +22,19 @@ def test_sink_of_any_name_writes_before_and_after_a_restart(name, node, folder):
         node.start()
 
 
+def delete(folder):
+    """A node that runs may add a file meanwhile, and the folder then stays."""
+    shutil.rmtree(folder, ignore_errors=True)
+
+
 def test_push_is_refused_once_the_log_is_deleted(node):
     node.deploy("CREATE TABLE t (a int);").append("t", [{"a": 1}])
-    shutil.rmtree(f"{node.data}/log")
+    delete(f"{node.data}/log")
     with pytest.raises(Refused, match="was deleted or moved"):
         node.append("t", [{"a": 2}])
 
 
-@pytest.mark.parametrize("accident", [shutil.rmtree, lambda log: log.rename(f"{log}.old")], ids=["deleted", "moved"])
+@pytest.mark.parametrize("accident", [delete, lambda log: log.rename(f"{log}.old")], ids=["deleted", "moved"])
 def test_no_node_of_a_cluster_takes_another_push_once_the_log_is_gone(accident, cluster, folder):
     members = cluster.start(2)
     until("a table", lambda: members[0].sql("CREATE TABLE IF NOT EXISTS t (a int)"))

@@ -51,6 +51,7 @@ SCRIPTS = [
     # Clusters
     script("up-and-down", 45, "chaos/updown.py", UP),
     script("age", 120, "chaos/age --days 8 --nodes 2 --untimed"),
+    script("model", 45, "chaos/model --seed 1 --histories 3 --steps 80 --shrink 0"),
     script("races", 20, "chaos/races.py"),
     script("moves", 50, "chaos/moves.py"),
     script("series-of-moves", 25, "chaos/move_series.py --rounds 1"),

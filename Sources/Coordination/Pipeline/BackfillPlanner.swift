@@ -57,7 +57,10 @@ struct BackfillPlanner {
         setup.inherited = change.departed.map { [change.ids[0]: $0.lane] }
         for topic in fold.orderedTopics where fold.isRead(topic) {
             let isNew: Bool = !lane.sources.read.contains(topic.frontierName)
-            let tables: [ControlState.Topic.Table] = topic.tables.filter { isNew || own.contains($0.schema.id) }
+            // A table that is being backfilled brings its own feed. With a second one, its records would count twice.
+            let tables: [ControlState.Topic.Table] = topic.tables.filter {
+                own.contains($0.schema.id) || isNew && lane.has($0.schema.id)
+            }
             if !tables.isEmpty { setup.sources.append(LaneSetup.Source(topic, tables: tables)) }
         }
         return .install(setup, reading: inputs.views)

@@ -45,10 +45,14 @@ extension ControlState {
         guard let inputs = sink.history?.inputs, let input = inputs.last, input.seeds(fromTables: seedingTables) == nil,
             // Its last batch may be of an earlier input, and no snapshot of this one shows that.
             let table = cutTable(neededBy: input.nodes, catalog)
-                ?? (inputs.count > 1 ? catalog.ordered.map(\.id).first(where: isCut) : nil)
+                ?? (!inputs.dropLast().allSatisfy(hasAllRecords) ? catalog.ordered.map(\.id).first(where: isCut) : nil)
         else { return nil }
         return
             "sink \"\(sink.name)\" cannot take back what it has written, because the first records of \"\(catalog.name(of: table))\" were deleted and no materialized view has its rows; create another sink"
+    }
+
+    private func hasAllRecords(of input: SinkInput) -> Bool {
+        input.tables?.allSatisfy { $0.deployment.relation.schema.flatMap { topics[$0.topic]?.trimmed } == [:] } == true
     }
 
     /// Why the tables must stay that a change drops. nil if they may go.

@@ -56,7 +56,7 @@ extension Coordinator {
         var frontier: Frontier?
         if try await !isDelivered(commit) {
             do throws(CoordinationError) {
-                // A table may have been dropped since.
+                // A table may have been dropped since, and a source may have its topic.
                 let wanted: [String: TopicRecords] = writes.filter { own in topics.contains { $0.plan.name == own.key }
                 }
                 frontier = try await append(wanted, in: nil, once: key, judge: judge)
@@ -70,7 +70,9 @@ extension Coordinator {
     }
 
     private func topics(of commit: PendingCommit) -> [ControlState.Topic] {
-        commit.rows.keys.compactMap { control.state.topics[$0] }
+        commit.rows.keys.compactMap { control.state.topics[$0] }.filter { topic in
+            topic.plan.origin.isStored && !topic.tables.contains { context.connectors.hasTask($0.schema) }
+        }
     }
 
     private func isDelivered(_ commit: PendingCommit) async throws(CoordinationError) -> Bool {

@@ -46,7 +46,7 @@ internal import Log
     private static let pollTime: Duration = .milliseconds(500)
 
     nonisolated static let lost: CoordinationError = CoordinationError(
-        .conflict, "could not serialize access: the transaction has lost its turn, because the nodes have changed")
+        .conflict, "could not serialize access: the transaction has lost its lock, because the nodes have changed")
 
     nonisolated init(_ context: NodeContext, control: ControlLog, seat: NodeSeat) {
         self.context = context
@@ -84,7 +84,7 @@ internal import Log
 
     private func currentReign() async throws(CoordinationError) -> Reign {
         while isOpening { try await context.pause(.milliseconds(2)) }
-        guard isDriver else { throw CoordinationError(.superseded, "another node keeps the turns now") }
+        guard isDriver else { throw CoordinationError(.superseded, "another node keeps the locks now") }
         if let reign { return reign }
         isOpening = true
         defer { isOpening = false }

@@ -110,7 +110,8 @@ package final class TableTurn: Sendable {
         case .draw(let draw): return try await numbering.draw(draw).map { .drawn(first: $0) } ?? .no
         case .isOpen(let number): return open.contains(number) ? .yes : .no
         case .reach(let frontier, let version, let relations):
-            return try await reach(Frontier(token: frontier) ?? Frontier(), version, relations) ? .yes : .no
+            guard let known: Frontier = Frontier(token: frontier) else { return .no }
+            return try await reach(known, version, relations) ? .yes : .no
         }
         return .yes
     }

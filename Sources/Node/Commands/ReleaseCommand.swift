@@ -53,7 +53,7 @@ struct ReleaseCommand: AsyncParsableCommand {
                 "How long the old version runs on after the switch (default: '1 hour').", valueName: "time"))
         var keep: String?
 
-        @Flag(help: "Take the place of a release that is staged. A blocked one needs no flag.")
+        @Flag(help: "Discard your staged releases, and those of the same relations. A blocked one needs no flag.")
         var replace: Bool = false
 
         var options: [String: String?] { ["keep": keep, "replace": "\(replace)"] }

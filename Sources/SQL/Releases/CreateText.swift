@@ -87,7 +87,13 @@ extension Relation {
 
     /// The statement that makes it again with the search path `public`. It is the user's own text where that will do.
     func statementForRelease(in catalog: Catalog) -> String {
-        guard constraints == nil, namesItsInputs(in: catalog) else { return presentStatement(in: catalog) }
+        // Those that it was written with may have been dropped since.
+        let hadConstraints: Bool =
+            schema != nil
+            && CreateText(statement)?.body.contains(where: ["check", "unique", "references"].contains) == true
+        guard constraints == nil, !hadConstraints, namesItsInputs(in: catalog) else {
+            return presentStatement(in: catalog)
+        }
         return SQLText.definition(statement, named: localName, in: schemaName)
     }
 }

@@ -268,7 +268,7 @@ extension Catalog {
         throw Failure(.reservedName, "schema \"\(relation.schemaName)\" belongs to a release", at: location)
     }
 
-    func isForStandby(schema name: String) -> Bool { namespaces[name]?.comment == Self.standbyComment }
+    package func isForStandby(schema name: String) -> Bool { namespaces[name]?.comment == Self.standbyComment }
 
     func opening(schema name: String) -> [CatalogOperation] {
         var namespace: Namespace = Namespace(name: name, number: nextOperator)

@@ -24,7 +24,15 @@ extension Caller {
         case .drop(let ids):
             (demands, action) = (Self.drop(ids, catalog), CatalogOperation.drop(ids).text(catalog))
         case .change(var operations, let tag):
-            for place in operations.indices { demands += try await change(&operations[place], rights, catalog) }
+            let own: Set<String> = operations.schemasOfRelease(catalog)
+            for place in operations.indices {
+                switch operations[place] {
+                case .setSchema(let namespace) where own.contains(namespace.name): continue
+                case .dropSchema(let name) where own.contains(name): continue
+                case .move(_, let schema, _, _) where own.contains(schema): continue
+                default: demands += try await change(&operations[place], rights, catalog)
+                }
+            }
             (bound, action) = (.change(operations, tag: tag), operations.text(catalog))
         case .action(let own):
             let own: Action? = own as? Action
@@ -204,6 +212,16 @@ extension Caller {
 }
 
 extension [CatalogOperation] {
+    /// If they are a release, the schemas in which versions stand by. These belong to nobody.
+    fileprivate func schemasOfRelease(_ catalog: Catalog) -> Set<String> {
+        guard contains(where: { if case .release = $0 { true } else { false } }) else { return [] }
+        var all: Catalog = catalog
+        for case .setSchema(let namespace) in self where all.namespaces[namespace.name] == nil {
+            all.apply(.setSchema(namespace))
+        }
+        return Set(all.namespaces.keys.filter(all.isForStandby))
+    }
+
     func text(_ catalog: Catalog) -> String { map { $0.text(catalog) }.joined(separator: ", ") }
 }
 

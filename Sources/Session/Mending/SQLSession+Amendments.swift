@@ -157,7 +157,9 @@ extension SQLSession {
         var query: RowQuery = RowQuery(relation: write.target.relation.name)
         query.limit = 1
         let reader: SQLSession = platform.sessions.open(settings.with(after: seen))
-        let frontier: Frontier = try await reader.execute(query).result.frontier ?? Frontier()
+        guard let frontier: Frontier = try await reader.execute(query).result.frontier else {
+            throw SessionError(.execution, .internalError, "the end of table \"\(write.table.name)\" is not known")
+        }
         guard let topic: ControlState.Topic = await platform.coordinator.topic(of: write.table) else { return }
         pending.void = OffsetSet(
             Dictionary(uniqueKeysWithValues: topic.partitions.map { ($0.partition, [0..<frontier[$0]]) }))

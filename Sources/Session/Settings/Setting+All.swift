@@ -16,7 +16,7 @@ extension Setting {
 
     private static let effective: [Setting] = [
         limit("statement_timeout", \.statementLimit, "How long a statement may run."),
-        limit("lock_timeout", \.lockLimit, "How long a statement waits for its turn on a table."),
+        limit("lock_timeout", \.lockLimit, "How long a statement waits for the lock of a table."),
         limit(
             "idle_in_transaction_session_timeout", \.idleInTransactionLimit,
             "How long a client may be silent in a transaction."),

@@ -100,7 +100,7 @@ extension SQLSession {
                 end < lockEnd
                 ? .late : SessionError(.execution, .lockNotAvailable, "canceling statement due to lock timeout")
         }
-        error.detail = "Another transaction has the turn of \"\(name)\", and keeps it until it ends."
+        error.detail = "Another transaction has the lock of \"\(name)\", and keeps it until it ends."
         throw error
     }
 

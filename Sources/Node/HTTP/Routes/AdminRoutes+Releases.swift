@@ -71,7 +71,7 @@ extension AdminRoutes {
         "file": ("string", "The name of the pipeline file. Without it, no relation is dropped."),
         "release": ("integer", "Its number. By default, it is the newest one that can take this step."),
         "keep": ("string", "How long the other version runs on after a switch or a rollback; 1 hour by default."),
-        "replace": ("boolean", "Take the place of a release that is staged."),
+        "replace": ("boolean", "Discard your staged releases, and those of the same relations."),
         "force": ("boolean", "Switch even if a rule is broken, or if history is missing."),
         "gate": ("boolean", "With false, the rules do not count, and it switches even if the client goes away."),
         "wait": ("boolean", "With false, answer while it is still being built."),
