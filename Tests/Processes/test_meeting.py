@@ -246,15 +246,15 @@ def test_a_table_that_is_backfilled_beside_a_new_one_counts_each_record_once(bar
 
 
 def test_staged_versions_share_what_they_have_in_common(db):
-    def entries():
-        return column(db, "SELECT sum(entries)::bigint FROM dataprism.operators")[0]
+    def memory():
+        return column(db, "SELECT sum(memory)::bigint FROM dataprism.views")[0]
 
     last = "CREATE MATERIALIZED VIEW last AS SELECT count(*) + {} AS n FROM sums"
-    db.execute("CREATE TABLE t (id int); INSERT INTO t SELECT generate_series(1, 20000)")
+    db.execute("CREATE TABLE t (id int); INSERT INTO t SELECT generate_series(1, 200000)")
     db.execute(f"CREATE MATERIALIZED VIEW sums AS SELECT id, count(*) AS n FROM t GROUP BY id; {last.format(0)}")
-    before = until("the counters", lambda: entries() >= 20000 and entries())
+    before = until("the views' memory", lambda: memory() >= 5_000_000 and memory())
     for number in range(1, 21):
         db.execute(f"STAGE RELEASE $${last.format(number)}$$")
     for number in range(1, 21):
-        assert ("last", "new row", 1, f"({20000 + number})") in db.execute(f"DIFF RELEASE {number}").fetchall()
-    assert entries() <= 1.2 * before
+        assert ("last", "new row", 1, f"({200000 + number})") in db.execute(f"DIFF RELEASE {number}").fetchall()
+    assert memory() <= 1.2 * before

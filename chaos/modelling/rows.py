@@ -264,7 +264,8 @@ class Erase(Step):
 
     def follow(self, site: Site, world: World, answer: Answer) -> None:
         text = world.get(self.name).person(self.person)
-        site.until("the end of an erasure", lambda: not site.ask("SELECT FROM dataprism.releases WHERE state = 'erasing'"), 30)
+        # It waits until the holds of killed nodes on snapshots have expired.
+        site.until("the end of an erasure", lambda: not site.ask("SELECT FROM dataprism.releases WHERE state = 'erasing'"), 240)
         for name in ("audit", "releases", "amendments"):
             if found := [row for row in site.ask(f"TABLE dataprism.{name}") if text in str(row)]:
                 raise Difference("an erased value is left in an answer", f"dataprism.{name} has {found[0]}")
