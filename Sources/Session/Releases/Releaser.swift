@@ -427,7 +427,7 @@ package struct Releaser: Sendable {
             do throws(SessionError) {
                 try await wait(for: begun.number)
                 let release: Release = try await awaitSwitch(of: begun)
-                return (release, notes + (await copyNotes(of: release)))
+                return (release, notes + (await copyNotes(of: release)) + (await sinkNotes(of: release)))
             } catch {
                 // What it has changed besides its relations stays, so it must go on.
                 if Task.isCancelled ? draft.operations.isEmpty : error.isFinal {
@@ -449,6 +449,18 @@ package struct Releaser: Sendable {
                 try await news.wait()
             }
         }
+    }
+
+    /// Why sinks of a release that has switched could not follow it.
+    private func sinkNotes(of release: Release) async -> [String] {
+        let catalog: Catalog = await platform.catalog().0
+        var notes: [String] = []
+        for case let sink? in release.members.map({ catalog[named: $0.name] }) where sink.kind == .sink {
+            do throws(CoordinationError) { _ = try await coordinator.isBeingBuilt(sink.id) } catch {
+                if SessionError(error).isFinal { notes.append(error.message) }
+            }
+        }
+        return notes
     }
 
     // MARK: Switching
