@@ -198,6 +198,18 @@ def test_writes_need_a_policy_for_all_rows(admin, users):
     ada.refusal("INSERT INTO orders VALUES (2) ON CONFLICT (id) DO UPDATE SET amount = orders.note::int")
 
 
+@pytest.mark.parametrize("rights", [f"{TENANTS}; GRANT UPDATE ON orders TO ada; CREATE POLICY change ON orders FOR UPDATE TO ada USING (true)",
+                                    "GRANT SELECT (id, tenant, amount, note), UPDATE ON orders TO ada"], ids=["rows", "columns"])
+def test_a_restricted_update_never_overwrites_a_later_push(admin, rights):
+    admin.sql(rights)
+    with session_of_ada(admin) as db:
+        db.execute("BEGIN; UPDATE orders SET amount = amount + 1 WHERE id = 1")
+        admin.append("orders", [{"id": 1, "tenant": "ada", "amount": 99}])
+        with pytest.raises(psycopg.errors.SerializationFailure):
+            db.execute("COMMIT")
+        assert db.execute("UPDATE orders SET amount = amount + 1 WHERE id = 1 RETURNING amount").fetchall() == [(100,)]
+
+
 def test_subscribers_get_their_own_rows(admin, users):
     ada, bob, _ = users
     admin.sql(TENANTS)

@@ -19,7 +19,7 @@ extension Restriction {
         if let condition: Expression = try condition(over: scope, of: relation) {
             plan = .filtered(plan, condition.conjuncts)
         }
-        if let columns {
+        if let columns, !relation.columns.allSatisfy({ columns.contains($0.name) }) {
             var values: [Expression] = plan.columns
             for place in scope.indices where place >= relation.columns.count || !columns.contains(scope[place].name) {
                 let name: String = SQLText.typed(scope[place].name)

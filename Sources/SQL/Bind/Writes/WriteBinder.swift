@@ -137,7 +137,7 @@ struct WriteBinder {
         // An amendment names records, and an update of a row names the one that it has read.
         let readsOffset: Bool =
             verb == .update && !target.schema.primaryKey.isEmpty && target.relation.standby == nil
-            && !target.relation.isUncommittedVersion && catalog.refusal?(.read, target.relation.id) == nil
+            && !target.relation.isUncommittedVersion
         let names: [String] =
             target.schema.primaryKey.isEmpty ? ["_partition", "_offset"] : readsOffset ? ["_offset"] : []
         let place: [ExpressionSyntax] = names.map { ExpressionSyntax(.column(qualifier: syntax.tableName, name: $0)) }
