@@ -69,9 +69,9 @@ package enum SQLCompiler {
     /// Compiles this many bytes of text on one of the compiler's threads, so that a large statement does not hold up
     /// the caller's thread. If the task is cancelled, it ends soon.
     package static func inBackground<Value: Sendable>(
-        bytes: Int, _ body: @escaping @Sendable () throws(SQLError) -> Value
+        bytes: Int, budget: MemoryBudget? = nil, _ body: @escaping @Sendable () throws(SQLError) -> Value
     ) async throws(SQLError) -> Value {
-        let result = await DeepStack.run(bytes: bytes) { () -> Result<Value, SQLError> in
+        let result = await DeepStack.run(bytes: bytes, budget: budget) { () -> Result<Value, SQLError> in
             do throws(SQLError) { return .success(try body()) } catch { return .failure(error) }
         }
         guard let result else {

@@ -58,10 +58,11 @@ extension SQLSession {
             do throws(SQLError) { return try body() } catch { throw SessionError(error) }
         }
         let deadline = deadline
+        let budget: MemoryBudget = queries.memory
         let result = await withTaskGroup(of: Result<Value, SessionError>.self) { group in
             group.addTask {
                 do throws(SQLError) {
-                    return .success(try await SQLCompiler.inBackground(bytes: bytes, body))
+                    return .success(try await SQLCompiler.inBackground(bytes: bytes, budget: budget, body))
                 } catch {
                     return .failure(error.code == .queryCanceled ? .cancelled : SessionError(error))
                 }

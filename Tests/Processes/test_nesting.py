@@ -5,6 +5,7 @@ from pathlib import Path
 
 import psycopg
 import pytest
+from postgres_client import connect
 
 pytestmark = pytest.mark.seconds(40)
 TABLE = "CREATE TABLE t (x int PRIMARY KEY); INSERT INTO t VALUES (0), (1), (2), (3), (7), (100)"
@@ -101,3 +102,15 @@ def test_nesting_to_the_limit_is_answered_or_refused(bare, db):
             found = outcome(bare, db, f"SELECT {nested(pattern, depth)} FROM t")
             assert isinstance(found, list) or found in ("54000", "54001", "0A000"), (pattern, depth)
     assert peak_megabytes(bare) < 600
+
+
+def test_planning_counts_against_the_budget(bare):
+    bare.extra = ["--memory", "128MB"]
+    with connect(bare.start()) as db:
+        db.execute(TABLE)
+        db.execute("CREATE VIEW wide AS SELECT x FROM t WHERE " + " OR ".join(f"x * {n} = x + {n}" for n in range(1000)))
+        for _ in range(3):
+            with pytest.raises(psycopg.errors.OutOfMemory, match="planning the statement"):
+                db.execute(" UNION ALL ".join(["TABLE wide"] * 400))
+        assert (2,) in db.execute("TABLE wide").fetchall()
+    assert peak_megabytes(bare) < 400

@@ -47,13 +47,16 @@ enum DeepStack {
 
     /// Runs `body`, which compiles this many bytes of text, on one of the threads. nil if the caller's task is
     /// cancelled first, or if there is no thread. Running work then stops at its next ``checkWanted()``.
-    static func run<Value: Sendable>(bytes: Int, _ body: @escaping @Sendable () -> Value) async -> Value? {
+    /// So it does if it takes more than `budget` allows.
+    static func run<Value: Sendable>(
+        bytes: Int, budget: MemoryBudget?, _ body: @escaping @Sendable () -> Result<Value, SQLError>
+    ) async -> Result<Value, SQLError>? {
         let pool = bytes > ordinaryBytesMax ? largePool : pool
         let job = Awaited<Value>()
         return await withTaskCancellationHandler {
             await withCheckedContinuation { continuation in
                 guard job.begin(continuation) else { return }
-                if !pool.submit({ job.run(body) }) { job.end(nil) }
+                if !pool.submit({ job.run(body, budget) }) { job.end(nil) }
             }
         } onCancel: {
             job.end(nil)
@@ -78,8 +81,10 @@ enum DeepStack {
         var isOver: Bool { false }
     }
 
-    // SAFETY: the only property is a mutex.
-    private final class Awaited<Value: Sendable>: Wanted, @unchecked Sendable {
+    // SAFETY: only the thread that runs it uses `memory`.
+    private final class Awaited<Success: Sendable>: Wanted, @unchecked Sendable {
+        typealias Value = Result<Success, SQLError>
+
         private enum State {
             case new
             case waited(CheckedContinuation<Value?, Never>)
@@ -87,9 +92,10 @@ enum DeepStack {
         }
 
         private let state = Mutex(State.new)
+        private var memory: CompilerMemory?
 
         override var isOver: Bool {
-            state.withLock { if case .over = $0 { true } else { false } }
+            memory?.isExceeded() == true || state.withLock { if case .over = $0 { true } else { false } }
         }
 
         /// Returns false if it was cancelled before. The continuation then has its answer.
@@ -112,13 +118,17 @@ enum DeepStack {
             waiting?.resume(returning: value)
         }
 
-        func run(_ body: () -> Value) {
+        func run(_ body: () -> Value, _ budget: MemoryBudget?) {
             guard !isOver else { return }
+            memory = budget.map(CompilerMemory.init)
             pthread_setspecific(DeepStack.current, Unmanaged.passUnretained(self).toOpaque())
             // Constants are computed here, with functions that may take long.
             let value = LongWork.run(until: { self.isOver }, body)
             pthread_setspecific(DeepStack.current, nil)
-            end(value)
+            guard let refusal: SQLError = memory.take()?.refusal else { return end(value) }
+            // Otherwise the next try would get these pages uncounted.
+            ProcessMemory.giveBackFree()
+            end(.failure(refusal))
         }
     }
 
