@@ -28,7 +28,10 @@ struct CaptureSource: SplitSource {
         // Nothing is made on the server before the log has a position.
         if positions[Self.streamName] != nil, access.kind.spelling != .mySQL {
             let stream: any ChangeStream = stream(of: try await access.connect(), task)
-            if task.tables.isEmpty {
+            let known: StreamPosition? = try StoredJSON.value(positions[Self.streamName])
+            if try await stream.hasOtherOwner(beyond: known?.offset) {
+                task.note("the slot and its publications stay, because another installation reads them")
+            } else if task.tables.isEmpty {
                 try await stream.remove()
             } else {
                 var staying: [RemoteTable] = []
@@ -51,7 +54,8 @@ struct CaptureSource: SplitSource {
         let names: Set<String> = Set(table.columns.map(\.name))
         return CopyState(
             isComplete: state.copy == nil && !state.hasGap && Set(table.columnMarks).isSubset(of: state.columns ?? []),
-            newColumns: added.filter { !names.contains($0) }.compactMap { state.binding.table[$0]?.schema() })
+            newColumns: added.filter { !names.contains($0) }.compactMap { state.binding.table[$0]?.schema() }
+                + state.binding.widened(of: table))
     }
 
     fileprivate func stream(of session: any DatabaseSession, _ task: SourceTask) -> any ChangeStream {
@@ -91,13 +95,15 @@ private final class Capture {
     private var shown: [String: String] = [:]
     /// Where the stream was at the last look for lost keys, and when the next may be.
     private var keysSeen: (offset: UInt64, next: ContinuousClock.Instant) = (0, .now)
+    /// When the next look at the fingerprints of all tables may be.
+    private var fingerprintsDue: ContinuousClock.Instant = .now
 
     /// The offset that the log has synced.
     private final class Synced: Sendable {
         let offset: Atomic<UInt64> = Atomic(0)
     }
 
-    /// How often one table is looked at, and how often a position is appended that covers no records.
+    /// How often the tables are looked at, and how often a position is appended that covers no records.
     private static let lookInterval: Duration = .milliseconds(500)
 
     private static let keyInterval: Duration = .milliseconds(10)
@@ -175,10 +181,14 @@ private final class Capture {
         proof.set(CaptureSource.streamName, to: positions[CaptureSource.streamName] ?? [])
         try await task.append(proof)
 
-        let loss: String =
-            (isMySQL ? "the server has purged binary logs" : "the replication slot was lost")
-            + ", with changes that were not read"
-        let goesOn: Bool = try await stream.open(at: known?.server == server ? known : nil, server: server) {
+        let start: StreamPosition? = known?.server == server ? known : nil
+        if try await stream.hasOtherOwner(beyond: start?.offset) {
+            throw ConnectorError(
+                "another installation reads the slot dataprism_\(task.token): one's log is a copy of the other's. To take "
+                    + "over, stop the other and resume this source. To run both, create the sources with a new connection",
+                isFinal: true)
+        }
+        let loss: String? = try await stream.open(at: start, server: server) { loss in
             // A new slot waits for the server's open transactions.
             let text: String = known == nil ? "waiting for the database's open transactions" : loss
             for table in all { task.show(text, of: table.fed) }
@@ -186,15 +196,15 @@ private final class Capture {
         let tables: CapturedTables = CapturedTables(
             all, session: session, stream: stream, task: task, server: server,
             bytesMax: source.options.text("transaction_memory").flatMap(ByteSize.bytes) ?? 1 << 30)
-        for table in all {
-            let isLost: Bool = !goesOn && table.state?.server == server
+        for table in try tables.changed(among: all) {
+            let isLost: Bool = loss != nil && table.state?.server == server
             if isLost {
                 table.state?.since = 0
                 table.state?.described = 0
             }
             try tables.look(
-                at: table, keepsDescription: goesOn && table.state?.hasGap == false && stream.tellsAlterations)
-            if isLost, table.trouble == nil {
+                at: table, keepsDescription: loss == nil && table.state?.hasGap == false && stream.tellsAlterations)
+            if isLost, let loss, table.trouble == nil {
                 tables.copyAgain(table, because: loss)
             }
             show(table)
@@ -213,6 +223,14 @@ private final class Capture {
     }
 
     private func look(at tables: CapturedTables, _ behindSince: Int64?) throws(ConnectorError) {
+        if case let began = ContinuousClock.now, began >= fingerprintsDue {
+            let changed: [CapturedTable] = try tables.changed(among: tables.all)
+            fingerprintsDue = .now + min((.now - began) * 20, .seconds(5))
+            for table in changed {
+                try tables.look(at: table, keepsDescription: stream.tellsAlterations && table.trouble == nil)
+            }
+        }
+        // One table in turn is described anyway, for what no fingerprint shows.
         looked = (looked + 1) % tables.all.count
         let table: CapturedTable = tables.all[looked]
         if !stream.tellsAlterations || table.trouble != nil { try tables.look(at: table) }
@@ -223,7 +241,8 @@ private final class Capture {
 
     private func show(_ table: CapturedTable) {
         let failure: String? = table.trouble ?? table.copy?.failure
-        let text: String? = failure ?? table.state?.copy.map { "copying: \($0.rows) rows so far" }
+        let notes: [String] = table.warnings + (table.state?.copy.map { ["copying: \($0.rows) rows so far"] } ?? [])
+        let text: String? = failure ?? (notes.isEmpty ? nil : notes.joined(separator: "; "))
         guard shown.updateValue(text ?? "", forKey: table.positionName) != text ?? "" else { return }
         task.show(text, of: table.fed, isFailure: failure != nil)
     }

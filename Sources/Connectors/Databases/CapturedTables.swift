@@ -30,6 +30,10 @@ struct CaptureState: Sendable, Equatable, Codable {
     var columns: [String]?
     /// The names of the columns that the database's table has got since it was first described, and that we do not read.
     var added: [String]?
+    /// What ``ChangeStream/include(_:)`` has last returned.
+    var inclusion: String?
+    /// The names of our columns that are narrower than the database's.
+    var narrow: [String]?
 }
 
 /// A table that a stream feeds.
@@ -44,6 +48,12 @@ final class CapturedTable {
     var isChanged: Bool = false
     /// Why it gets no records.
     fileprivate(set) var trouble: String?
+    /// How it may differ although it gets records.
+    fileprivate(set) var warnings: [String] = []
+    /// From before it was last described.
+    fileprivate var fingerprint: String?
+    /// Whether it has begun with the rows that were there.
+    let hasOldRows: Bool
     /// nil unless chunks are being read.
     var copy: TableCopy?
     /// Where the open transaction's records begin. nil if it has none for this table.
@@ -60,6 +70,7 @@ final class CapturedTable {
     init(_ fed: FedTable, name: String, state: CaptureState?, isMySQL: Bool) {
         (self.fed, self.name, self.state) = (fed, name, state)
         rows = RowEncoder(isMySQL: isMySQL)
+        hasOldRows = fed.context.options.isOn("copy")
     }
 
     /// Has all rows read again, because the stream cannot tell what has become of them.
@@ -156,7 +167,16 @@ final class CapturedTables {
         table.copyAgain(because: reason)
     }
 
+    func note(_ text: String, of table: CapturedTable) { task.note(text, of: table.fed) }
+
     // MARK: Descriptions
+
+    /// Those of these tables that have changed in the catalogue since the last call. The caller must look at them.
+    func changed(among some: [CapturedTable]) throws(ConnectorError) -> [CapturedTable] {
+        guard !some.isEmpty else { return [] }
+        let fingerprints: [String] = try stream.fingerprints(of: some.map(\.name))
+        return zip(some, fingerprints).filter { exchange(&$0.fingerprint, with: $1) != $1 }.map(\.0)
+    }
 
     /// Goes on with other columns of ours. Call it between two transactions.
     func adopt(_ schemas: [String: TableSchema]) throws(ConnectorError) {
@@ -187,18 +207,25 @@ final class CapturedTables {
         }
         let (old, schema): (CaptureState?, TableSchema) = (table.state, table.fed.schema)
         if let known: RemoteTable = old?.binding.table {
-            if keepsDescription { found = known } else { found.keepIDs(of: known, renamed: renamed) }
+            found.keepIDs(of: known, renamed: renamed)
+            // What an earlier release has stored lacks details.
+            let hasSameColumns: Bool = found.columns.elementsEqual(known.columns) {
+                ($0.name, $0.declared) == ($1.name, $1.declared)
+            }
+            if keepsDescription, found.obstacle == nil, known.uniques != nil || !hasSameColumns { found = known }
         }
-        if found == old?.binding.table, table.since != .max, renamed.isEmpty { return }
         var binding: TableBinding = old?.binding ?? TableBinding(found, to: schema)
         let isBack: Bool = schema.columnMarks.contains { $0.hasPrefix("\u{1}") && old?.columns?.contains($0) == false }
         let differs: Bool = binding.follow(found, for: schema, renamed: renamed) && old != nil || isBack
         let obstacle: String? = binding.obstacle(for: schema, captures: true)
+        var inclusion: String?
         do throws(ConnectorError) {
             // Also a table that has lost its key: the server would refuse its users' updates.
-            if found.obstacle == nil, obstacle == nil || old != nil { try stream.include(found) }
+            if found.obstacle == nil, obstacle == nil || old != nil { inclusion = try stream.include(found) }
         } catch {
             guard error != .cancelled else { throw error }
+            // A lost connection is no fault of the table.
+            _ = try stream.end()
             return stop(table, obstacle ?? error.message)
         }
         if let obstacle {
@@ -209,10 +236,11 @@ final class CapturedTables {
             }
             return stop(table, obstacle)
         }
+        if found == old?.binding.table, inclusion == old?.inclusion, table.since != .max, renamed.isEmpty { return }
 
         let end: UInt64 = try stream.end()
         var state: CaptureState = old ?? CaptureState(server: server, binding: binding, since: end, described: end)
-        if old == nil, table.fed.context.options.isOn("copy") { state.copy = CaptureState.Copy() }
+        if old == nil, table.hasOldRows { state.copy = CaptureState.Copy() }
         if found != old?.binding.table { state.described = end }
         let was: RemoteTable = state.binding.table
         state.added = binding.unread.filter { column in
@@ -220,6 +248,9 @@ final class CapturedTables {
                 || was[column.name] == nil && (was.id != found.id || !was.columns.contains { $0.id == column.id })
         }.map(\.name)
         (state.binding, state.hasGap, state.columns) = (binding, false, schema.columnMarks)
+        let narrow: [String] = binding.widened(of: schema).map(\.name)
+        (state.inclusion, state.narrow, state.since) = (inclusion, narrow, min(state.since, end))
+        table.warnings = binding.warnings(for: schema) + [found.caveat].compactMap { $0 }
         (table.state, table.since, table.trouble) = (state, state.since, nil)
         if old?.binding != binding { table.copy = nil }
         table.rows.use(binding.fields(of: schema))
@@ -228,6 +259,10 @@ final class CapturedTables {
             copyAgain(table, because: "its changes could not be read for a while")
         } else if differs {
             copyAgain(table, because: "columns or partitions have changed")
+        } else if old?.inclusion ?? inclusion != inclusion {
+            copyAgain(table, because: "its publication has changed, or may have left out changes")
+        } else if table.rows.hasKey, old?.narrow?.allSatisfy(narrow.contains) == false {
+            copyAgain(table, because: "a column is now wide enough for its values")
         }
         tell(of: table, was: old?.binding.table ?? found)
     }
@@ -247,7 +282,6 @@ final class CapturedTables {
         guard let binding: TableBinding = table.state?.binding else { return }
         let (new, own): (RemoteTable, TableSchema) = (binding.table, table.fed.schema)
         func note(_ text: String) { task.note(text, of: table.fed) }
-        if let caveat: String = new.caveat { note(caveat) }
         for name in binding.unfed(of: own) { note("\(new.fullName) has no column for \"\(name)\" of \(own.name)") }
         for column in new.columns where column.isLogged {
             let was: RemoteColumn? = old.columns.first { $0.id == column.id }
@@ -262,7 +296,7 @@ final class CapturedTables {
             if let was, was.name != column.name {
                 note("\"\(field.own.name)\" of \(own.name) is now called \"\(column.name)\" in \(new.fullName)")
             }
-            if let was, was.declared != column.declared, field.own.typeName != type {
+            if let was, was.declared != column.declared, field.own.type != column.type, !column.schema().isWider(than: field.own) {
                 note(
                     "\"\(column.name)\" of \(new.fullName) is now \(type). Rows that do not fit \(field.own.typeName) "
                         + "become dead letters")

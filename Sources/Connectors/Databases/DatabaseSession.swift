@@ -36,6 +36,8 @@ protocol DatabaseSession: AnyObject {
     func condition(_ columns: [RemoteColumn], isAfter: Bool, _ literals: [String]) -> String
     /// An expression for a time that is so much earlier.
     func earlier(_ time: String, microseconds: Int64) -> String
+    /// An expression for the present, as a column of times would have it.
+    func now(for column: RemoteColumn) -> String
 
     // MARK: Capture
 
@@ -57,16 +59,20 @@ protocol DatabaseSession: AnyObject {
     static var spelling: SQLSpelling { get }
     /// Whether the last error blames the values of a row.
     var hasRefusedRow: Bool { get }
+    /// Whether it says that another row has a value which must be unique.
+    var hasMetDuplicate: Bool { get }
+    /// How many rows the last statement has changed.
+    var changedCount: Int { get }
     /// The schema of a table whose name has none.
     func standardSchema() throws(ConnectorError) -> String
     /// The type of a new table's column.
     ///
     /// - Parameter keyCount: how many columns the key has, if this is one of them. Otherwise 0.
     func typeName(for column: ColumnSchema, keyCount: Int) -> String
-    /// Whether an index keeps just these columns unique.
-    func isUnique(_ names: [String], in table: RemoteTable) throws(ConnectorError) -> Bool
-    /// What follows the rows of an `INSERT`, so that they replace those with the same key.
-    func upsertClause(key: [String], others: [String]) -> String
+    /// - Parameter key: the names of the sink's key.
+    func traits(of table: RemoteTable, key: [String]) throws(ConnectorError) -> TargetTraits
+    /// What follows the rows of an `INSERT`, so that they replace those with the same key, and no others.
+    func upsertClause(key: [String], others: [String], in table: RemoteTable) -> String
     /// Deletes one of the rows for which a condition holds.
     func deletion(ofOne condition: String, from table: String) -> String
     /// What the user lacks for writing to a table, or for creating it if it is not there.
@@ -113,6 +119,20 @@ extension DatabaseSession {
     }
 }
 
+/// What a sink must know of its table, besides the columns.
+struct TargetTraits: Sendable {
+    /// Whether an index keeps just the key unique, so that a row can be changed in place.
+    var upserts: Bool = false
+    /// A foreign key that changes other rows when a row is deleted, and that a session cannot turn off.
+    var cascade: String?
+    /// The columns whose values the database computes with each write.
+    var computed: [String] = []
+    /// For each column that takes different texts for equal, an expression that does not.
+    var exact: [String: String] = [:]
+    /// For each column that rounds values, its type as `CAST` names it.
+    var casts: [String: String] = [:]
+}
+
 /// Which transactions a read has seen.
 struct DatabaseSnapshot: Sendable {
     /// It gets a transaction's id, and the offset of its end.
@@ -127,15 +147,27 @@ struct StreamPosition: Sendable, Equatable, Codable {
     var file: UInt64 = 0
     /// The transactions before it. nil unless the log names them all.
     var gtids: GTIDs?
+    /// The last transaction before it, which a server with another history does not have. nil if it is not known.
+    var last: Commit?
+
+    /// Both are 0 for none.
+    struct Commit: Sendable, Equatable, Codable {
+        var offset: UInt64 = 0
+        var time: Int64 = 0
+    }
 }
 
 /// The committed changes of a database, in order.
 protocol ChangeStream: AnyObject {
-    /// Begins at a position. Returns false if that is nil or the log no longer has it: the stream then begins at the
-    /// log's end.
+    /// Whether another installation reads this stream. That happens if one's log is a copy of the other's.
     ///
-    /// - Parameter willWait: called before it waits for a new beginning.
-    func open(at position: StreamPosition?, server: String, willWait: () -> Void) async throws(ConnectorError) -> Bool
+    /// - Parameter offset: how far our log has the stream. Our own earlier tasks cannot confirm more.
+    func hasOtherOwner(beyond offset: UInt64?) async throws(ConnectorError) -> Bool
+    /// Begins at a position, and returns nil. If it cannot, it begins at the log's end, and returns why.
+    ///
+    /// - Parameter willWait: called with that reason before it waits for a new beginning.
+    func open(at position: StreamPosition?, server: String, willWait: (String) -> Void) async throws(ConnectorError)
+        -> String?
     /// The same place in the log of this server, if that is a replica of the position's. Otherwise nil.
     func find(_ other: StreamPosition, on server: String) throws(ConnectorError) -> StreamPosition?
     /// Behind the last transaction that was read.
@@ -149,10 +181,13 @@ protocol ChangeStream: AnyObject {
     func end() throws(ConnectorError) -> UInt64
     /// How much of its log the server keeps for this stream.
     func heldBytes() throws(ConnectorError) -> Int64?
-    /// Whether the stream tells when a table is altered. Otherwise the tables are looked at again and again.
+    /// Whether the stream tells when a table is altered.
     var tellsAlterations: Bool { get }
+    /// For each table, a text that changes with whatever the stream does not tell. It is much cheaper than describing.
+    func fingerprints(of names: [String]) throws(ConnectorError) -> [String]
     /// Has the server log a table's changes. It must never make a statement of the database's users fail.
-    func include(_ table: RemoteTable) throws(ConnectorError)
+    /// Returns a text that stays the same as long as the server does so without a gap.
+    func include(_ table: RemoteTable) throws(ConnectorError) -> String
     /// The ids of the tables whose updates the server refuses until they are included anew.
     func tablesWithoutIdentity() throws(ConnectorError) -> [UInt32]
     /// Undoes ``include(_:)`` for all other tables.

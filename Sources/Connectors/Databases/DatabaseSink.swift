@@ -6,11 +6,11 @@ internal import Reading
 ///
 /// A batch's note is a random name for its row among the marks, and its number. A sink that begins anew gets a new
 /// name, so it never takes another's mark for its own.
+/// The numbers have no gaps, so the mark also shows whether the server has lost batches.
 actor DatabaseSink: SinkTarget {
     private let sink: SinkDefinition
     private let name: String
     private let link: DatabaseLink
-    private let spelling: SQLSpelling
     private var table: SinkTable?
     private var last: Mark = Mark(sink: String(UInt128.random(in: 0...UInt128.max), radix: 36), batch: 0)
     private var kept: (batch: Int64, text: KeptText)?
@@ -32,7 +32,7 @@ actor DatabaseSink: SinkTarget {
     }
 
     init(_ sink: SinkDefinition, _ access: DatabaseAccess, table: String) {
-        (self.sink, name, link, spelling) = (sink, table, DatabaseLink(access), access.kind.spelling)
+        (self.sink, name, link) = (sink, table, DatabaseLink(access))
     }
 
     func open(_ record: SinkRecord?) async throws(ConnectorError) -> Bool {
@@ -51,53 +51,25 @@ actor DatabaseSink: SinkTarget {
             )
             return (table, whole.first?[0].flatMap { Int64($0) })
         }
+        if table?.table != found.table.table { kept = nil }
         table = found.table
         return mark == nil || found.batch == mark?.batch
     }
 
-    func prepare(_ batch: SinkBatch) -> String? {
-        if let note: String = batch.record.note { return note }
-        last.batch += 1
-        return "\(last.sink),\(last.batch)"
-    }
+    func notes() -> [String] { table?.notes ?? [] }
+
+    func prepare(_ batch: SinkBatch) -> String? { batch.record.note ?? "\(last.sink),\(last.batch + 1)" }
 
     func publish(_ batch: SinkBatch) async throws(ConnectorError) {
         guard let table, let mark: Mark = Mark(batch.record) else { throw ConnectorError("the sink is not open") }
         let text: KeptText =
             (kept?.batch == mark.batch ? kept?.text.ifValid(for: batch) : nil)
-            ?? KeptText(SinkText(batch, of: sink, spelling, slices: 1, isMessages: true), of: batch)
-        kept = (mark.batch, text)
+            ?? KeptText(SinkText(batch, of: sink, table.format, slices: 1, isMessages: true), of: batch)
+        (kept, last) = ((mark.batch, text), mark)
         let rows: SinkRows = text.rows(ofSlice: 0)
         let range: Range<Int>? = batch.record.part?.slice == 1 ? 0..<0 : batch.record.part?.rows
-        let owner: String = SQLSpelling.quoted(sink.name, by: "'")
         let refusal: ConnectorError? = try await link.run { session throws(ConnectorError) in
-            let marks: String = session.name(of: table.marks)
-            try session.query("BEGIN")
-            // This also waits for a transaction of an earlier try.
-            let found: [String?]? = try session.query(
-                "SELECT batch, written FROM \(marks) WHERE sink = '\(mark.sink)' FOR UPDATE"
-            ).first
-            let done: [Int64] = found?.compactMap { $0.flatMap { Int64($0) } } ?? []
-            if done.count == 2, (done[0], done[1]) >= (mark.batch, mark.written) {
-                try session.query("ROLLBACK")
-                guard done[0] > mark.batch else { return nil }
-                throw ConnectorError(
-                    "the table has later batches than the log knows. If the log was restored, resync the sink")
-            }
-            try session.query(
-                found == nil
-                    ? "INSERT INTO \(marks) VALUES ('\(mark.sink)', \(owner), \(mark.batch), \(mark.written))"
-                    : "UPDATE \(marks) SET batch = \(mark.batch), written = \(mark.written) WHERE sink = '\(mark.sink)'"
-            )
-            do throws(ConnectorError) {
-                try table.write(rows, in: range, session)
-                try session.query("COMMIT")
-                return nil
-            } catch {
-                guard session.hasRefusedRow else { throw error }
-                try session.query("ROLLBACK")
-                return error
-            }
+            try Self.commit(TableWrite(rows, in: range, to: table, session), as: mark, table, session)
         }
         guard var refusal else {
             if range == nil { kept = nil }
@@ -105,5 +77,71 @@ actor DatabaseSink: SinkTarget {
         }
         refusal.refusal = text.text.refusal(of: range ?? 0..<rows.count, in: rows, slice: 0, isTooLarge: false)
         throw refusal
+    }
+
+    /// Returns why a row was refused. nil if all have arrived, now or earlier.
+    private static func commit(_ write: TableWrite, as mark: Mark, _ table: SinkTable, _ session: any DatabaseSession)
+        throws(ConnectorError) -> ConnectorError?
+    {
+        let (marks, owner): (String, String) = (session.name(of: table.marks), SQLSpelling.quoted(table.sink.name, by: "'"))
+        let (full, resync): (String, String) = (table.table.fullName, "resync the sink, with ALTER SINK … RESYNC")
+        // A second row says how many rows the table must at least have.
+        let counter: String = mark.sink + " rows"
+        try session.query(session.isMySQL ? "BEGIN" : "BEGIN; SET CONSTRAINTS ALL DEFERRED")
+        // This also waits for a transaction of an earlier try.
+        let stored: [[String?]] = try session.query(
+            "SELECT sink, batch, written FROM \(marks) WHERE sink IN ('\(mark.sink)', '\(counter)') FOR UPDATE")
+        func read(_ name: String) -> (batch: Int64, written: Int64)? {
+            stored.first { $0[0] == name }.map { (Int64($0[1] ?? "") ?? 0, Int64($0[2] ?? "") ?? 0) }
+        }
+        func store(_ name: String, _ written: Int64) throws(ConnectorError) {
+            try session.query(
+                read(name) == nil
+                    ? "INSERT INTO \(marks) VALUES ('\(name)', \(owner), \(mark.batch), \(written))"
+                    : "UPDATE \(marks) SET batch = \(mark.batch), written = \(written) WHERE sink = '\(name)'")
+        }
+        func isEmpty() throws(ConnectorError) -> Bool {
+            try session.query("SELECT 1 FROM \(session.name(of: table.table)) LIMIT 1").isEmpty
+        }
+        let done: (batch: Int64, written: Int64) = read(mark.sink) ?? (0, 0)
+        if done >= (mark.batch, mark.written) {
+            try session.query("ROLLBACK")
+            guard done.batch > mark.batch else { return nil }
+            throw ConnectorError("the table has later batches than the log knows. If the log was restored, resync the sink")
+        }
+        guard done.batch >= mark.batch - 1 else {
+            throw ConnectorError(
+                "\(full) has only \(done.batch) of the \(mark.batch - 1) batches that were written: its server was restored "
+                    + "or replaced. Empty the table, and \(resync)")
+        }
+        let least: Int64 = read(counter)?.written ?? 0
+        let staying: Int64 = max(least - Int64(write.removedCount), 0)
+        if staying > 0, try isEmpty() {
+            // A job may take a stream's rows away on purpose. So that is said once, and the next try goes on.
+            if table.sink.isAppendOnly, table.sink.key.isEmpty {
+                try store(counter, 0)
+                try session.query("COMMIT")
+            }
+            throw ConnectorError("\(full) was emptied or made anew. To write its earlier rows again, empty it and \(resync)")
+        }
+        try store(mark.sink, mark.written)
+        var refusal: ConnectorError?
+        do throws(ConnectorError) {
+            refusal = try write.run().map { ConnectorError($0) }
+            if refusal == nil {
+                // Another task may delete this one's rows, and a trigger may put them elsewhere.
+                var count: Int64 = table.sink.task == nil ? max(staying, Int64(write.addedCount)) : 0
+                if staying == 0, count > 0, try isEmpty() { count = 0 }
+                if count != least { try store(counter, count) }
+                try session.query("COMMIT")
+                return nil
+            }
+        } catch {
+            guard session.hasRefusedRow else { throw error }
+            refusal = error
+        }
+        try session.query("ROLLBACK")
+        if session.isMySQL { try session.query("SET foreign_key_checks = DEFAULT") }
+        return refusal
     }
 }

@@ -22,11 +22,19 @@ struct PollingSource: SplitSource {
         /// The columns of ours that have had values since the first pass began, and those that were last asked for.
         var fed: [String]?
         var asked: [String]?
+        /// The id of the database's table in the last pass.
+        var table: UInt32?
+        /// See ``TableBinding/wasUnique``.
+        var wasUnique: Bool?
     }
 
     private static let name: String = "poll"
     /// So many rows of the overlap are known, and not appended again.
     private static let knownMax: Int = 1 << 20
+    /// Rows without a cursor are read in each pass, if there are fewer than this.
+    private static let nullsMax: Int = 10_000
+    /// So many of the highest numbers may be far too high without hiding later changes.
+    private static let outliersMax: Int = 10
 
     func run(_ task: SourceTask) async throws(ConnectorError) {
         var fed: FedTable = task.tables[0]
@@ -61,31 +69,51 @@ struct PollingSource: SplitSource {
         _ fed: FedTable, _ session: any DatabaseSession, _ task: SourceTask, _ position: inout Position,
         _ known: inout Set<Int>
     ) async throws(ConnectorError) {
-        guard let table: RemoteTable = try session.describe(fed.schema.remoteName),
+        guard var table: RemoteTable = try session.describe(fed.schema.remoteName),
             let column: RemoteColumn = table[cursor]
         else { throw ConnectorError("the database has no table \(fed.schema.remoteName) with a column \"\(cursor)\"") }
-        let binding: TableBinding = TableBinding(table, to: fed.schema)
+        // A query has the rows of tables that inherit from it.
+        table.excludesChildren = false
+        var binding: TableBinding = TableBinding(table, to: fed.schema)
+        binding.wasUnique = binding.wasUnique ?? position.wasUnique
         if let obstacle: String = binding.obstacle(for: fed.schema, captures: false) { throw ConnectorError(obstacle) }
         let rows: RowEncoder = RowEncoder(binding.fields(of: fed.schema), isMySQL: session.isMySQL)
         var stored: Position = position
         (position.fed, position.asked) = (rows.fields.map { fed.schema.mark(of: $0.own.name) }, fed.schema.columnMarks)
-        // The rows that do not change lack a new column, so all are read again.
-        if let before: [String] = stored.fed, !Set(before).isSuperset(of: position.fed ?? []) {
+        (position.table, position.wasUnique) = (table.id, binding.wasUnique)
+        let name: String = session.quoted(column.name)
+        let start: String = try start(position.passed ?? "NULL", column, fed, session)
+        // A time in the future must not become the start of later passes.
+        let isPast: String = column.type.isNumeric ? "\(name) IS NOT NULL" : "\(name) <= \(session.now(for: column))"
+        let past: String = "SELECT \(name) FROM \(session.source(table)) WHERE \(isPast)"
+        // Without its newest rows, the table was emptied or restored.
+        let hasGoneBack: Bool = position.passed == nil ? false : try session.query("\(past) AND \(name) >= \(start) LIMIT 1").isEmpty
+        // The rows that do not change lack a new column.
+        let lacksColumns: Bool = stored.fed.map { !Set($0).isSuperset(of: position.fed ?? []) } ?? false
+        if hasGoneBack || lacksColumns || stored.table ?? table.id != table.id {
             try await task.flush()
             (position.passed, position.after, position.ends, known) = (nil, nil, try await task.ends(of: fed), [])
         }
-        let name: String = session.quoted(column.name)
         var order: [RemoteColumn] =
             table.key.isEmpty ? rows.fields.filter(\.isKey).map(\.remote) : table.key.compactMap { table[$0] }
         var conditions: [String] = []
-        let start: String = try start(position.passed ?? "NULL", column, fed, session)
+        var warnings: [String] = binding.warnings(for: fed.schema)
         if position.passed != nil {
+            let isNull: [String] = ["\(name) IS NULL"]
+            if try session.bound(of: table, by: [column], where: isNull, count: Self.nullsMax) == nil {
+                _ = try session.read(session.select(rows.fields, from: table, where: isNull), into: rows, bytesMax: .max)
+            } else {
+                warnings.append(
+                    "\(Self.nullsMax) or more rows have NULL in \"\(cursor)\", so new ones like them are not seen: give them a value")
+            }
             order = [column] + order.filter { $0 != column }
             conditions = ["\(name) >= \(start)"]
         }
+        task.show(warnings.isEmpty ? nil : warnings.joined(separator: "; "), of: fed)
         if position.after?.count != order.count {
+            let top: String = "\(past) ORDER BY \(name) DESC LIMIT \(column.type.isNumeric ? Self.outliersMax + 1 : 1)"
             let highest: String = try session.row(
-                "SELECT \(session.literal(of: column)) FROM (SELECT max(\(name)) AS \(name) FROM \(session.source(table))) AS m",
+                "SELECT \(session.literal(of: column)) FROM (SELECT min(\(name)) AS \(name) FROM (\(top)) AS top) AS m",
                 count: 1)[0]
             (position.after, position.highest) = (nil, ["", "NULL"].contains(highest) ? position.passed : highest)
         }

@@ -17,6 +17,8 @@ struct RemoteColumn: Sendable, Equatable, Codable {
     var charset: String?
     /// It changes with each statement that alters the column.
     var stamp: String?
+    /// The texts of an `enum` or a `set`, if ``declared`` does not spell them exactly.
+    var labels: [String]?
 
     /// The database may allow NULL later, and leaves out large values. So only a key needs a value.
     func schema(isKey: Bool = false) -> ColumnSchema {
@@ -25,6 +27,27 @@ struct RemoteColumn: Sendable, Equatable, Codable {
 
     /// The first word of ``declared``.
     var family: Substring { declared.prefix { $0.isLetter || $0.isNumber } }
+}
+
+extension ColumnSchema {
+    /// Whether its type is of the other's kind, and has values that the other would round or refuse.
+    func isWider(than other: ColumnSchema) -> Bool {
+        guard type == other.type else {
+            let ladders: [[DataType]] = [
+                [.smallint, .integer, .bigint, .numeric], [.real, .double], [.date, .timestamp], [.date, .timestamptz],
+                [.character, .text],
+            ]
+            return ladders.contains { $0.drop { $0 != other.type }.contains(type) }
+        }
+        return switch (modifier, other.modifier) {
+        case (nil, .fraction(let digits)?): digits < 6
+        case (nil, _?): true
+        case (.length(let own)?, .length(let less)?), (.fraction(let own)?, .fraction(let less)?): own > less
+        case (.numeric(let own)?, .numeric(let less)?):
+            own.scale > less.scale || own.precision - own.scale > less.precision - less.scale
+        default: false
+        }
+    }
 }
 
 /// A table of a database, as its catalogue describes it.
@@ -36,6 +59,12 @@ struct RemoteTable: Sendable, Equatable, Codable {
     var columns: [RemoteColumn] = []
     /// The names of the columns that identify a row. Empty if there are none.
     var key: [String] = []
+    /// The columns of each unique index.
+    var uniques: [[String]]?
+    /// Versions of things in the catalogue. If one changes, rows may have changed without a trace in the log.
+    var versions: [String: String]?
+    /// How many more columns its rows may have in the log, for the server's own use.
+    var hiddenCount: Int?
     /// The columns that the log names for a row that is changed or deleted.
     var identity: [String] = []
     /// Where its rows are stored, by partition.
@@ -50,6 +79,11 @@ struct RemoteTable: Sendable, Equatable, Codable {
     var caveat: String?
 
     var fullName: String { "\(schema).\(name)" }
+
+    /// Whether an index lets no two rows have the same values in these columns.
+    func keepsUnique(_ names: [String]) -> Bool {
+        (uniques ?? [key]).contains { !$0.isEmpty && $0.allSatisfy(names.contains) }
+    }
 
     /// Only if no column has just this name, the case of letters does not count.
     subscript(name: String) -> RemoteColumn? {
@@ -86,6 +120,8 @@ struct TableBinding: Sendable, Equatable, Codable {
     /// For a database that does not number its columns: what it calls each of ours at the stream's position. Its
     /// catalogue may be several statements ahead.
     private var names: [String: String]?
+    /// Whether the database has ever kept our key unique. If not, the user vouches for it.
+    var wasUnique: Bool?
 
     /// A column of ours, and where its values come from.
     struct Field: Sendable {
@@ -119,6 +155,7 @@ struct TableBinding: Sendable, Equatable, Codable {
         var differs: Bool = new.id != old.id || !Set(new.attached).isSubset(of: old.files.keys)
         // Truncating or dropping a partition leaves nothing in the log.
         if isRewritten, old.files[String(old.id)] == nil { differs = true }
+        if old.versions?.contains(where: { new.versions?[$0.key] ?? $0.value != $0.value }) == true { differs = true }
         let called: [String: String] = names ?? [:]
         (table, ids, names) = (new, [:], new.id == 0 ? [:] : nil)
         for own in schema.columns {
@@ -145,7 +182,33 @@ struct TableBinding: Sendable, Equatable, Codable {
                 : was.type != column.type || was.stamp != column.stamp && isRewritten
             if isAltered { differs = true }
         }
+        if hasUniqueKey(of: schema) { wasUnique = true }
         return differs
+    }
+
+    private func hasUniqueKey(of schema: TableSchema) -> Bool {
+        table.keepsUnique(fields(of: schema).filter(\.isKey).map(\.remote.name))
+    }
+
+    /// Our columns that are too narrow, with the types that they need.
+    func widened(of schema: TableSchema) -> [ColumnSchema] {
+        fields(of: schema).compactMap { field in
+            var wide: ColumnSchema = field.remote.schema(isKey: field.isKey)
+            wide.name = field.own.name
+            return wide.isWider(than: field.own) ? wide : nil
+        }
+    }
+
+    /// How our table may come to differ from this one, and what to do.
+    func warnings(for schema: TableSchema) -> [String] {
+        let narrow: [String] = widened(of: schema).map {
+            "\"\($0.name)\" is wider in \(table.fullName), so values may be rounded or become dead letters: "
+                + "run ALTER TABLE \(schema.name) ALTER COLUMN \"\($0.name)\" TYPE \($0.typeName)"
+        }
+        guard !schema.primaryKey.isEmpty, !table.key.isEmpty || wasUnique == true, !hasUniqueKey(of: schema) else {
+            return narrow
+        }
+        return narrow + ["no index of \(table.fullName) keeps the source's key unique: rows that share one are merged"]
     }
 
     /// Why our table cannot be read from this one. nil if it can.
@@ -155,6 +218,10 @@ struct TableBinding: Sendable, Equatable, Codable {
             return "\(table.fullName) has no column \"\(schema.columns[place].name)\", which is part of the key"
         }
         if fields.isEmpty { return "\(table.fullName) has none of the table's columns" }
+        if wasUnique == true, !table.key.isEmpty, !hasUniqueKey(of: schema) {
+            return "the key of \(table.fullName) is now (\(table.key.joined(separator: ", "))), so the source's key no "
+                + "longer tells its rows apart: create the source anew, or give its key a unique index there"
+        }
         guard captures else { return nil }
         if let obstacle: String = table.obstacle { return obstacle }
         if let field: Field = fields.first(where: { !$0.remote.isLogged }) {

@@ -1,10 +1,29 @@
 internal import Dataflow
 internal import Reading
 
-/// How a database's statements spell values. As a format, it writes a row as `(a,b)`, and a key or a removed row as a
-/// condition.
-enum SQLSpelling: RecordFormat {
+/// How a database's statements spell values.
+enum SQLSpelling {
     case postgres, mySQL
+
+    /// Sessions are set up so that a backslash means nothing.
+    static func quoted(_ text: String, by quote: Unicode.Scalar) -> String {
+        let mark: UInt8 = UInt8(ascii: quote)
+        return String(decoding: [mark] + text.utf8.flatMap { $0 == mark ? [$0, $0] : [$0] } + [mark], as: UTF8.self)
+    }
+}
+
+/// Writes a row as `(a,b)`, and a key or a removed row as a condition.
+struct SQLRowFormat: RecordFormat {
+    let spelling: SQLSpelling
+    /// By the names of the sink's columns.
+    var comparisons: [String: Comparison] = [:]
+
+    /// How a condition finds a value in one column.
+    struct Comparison {
+        let isNull: String
+        /// The value goes between each two of these.
+        let parts: [String]
+    }
 
     /// A key's condition begins with this if it has a NULL, which no unique index finds again.
     static let nullMark: UInt8 = UInt8(ascii: " ")
@@ -15,22 +34,14 @@ enum SQLSpelling: RecordFormat {
 
     func writer(_ output: FormatOutput) -> (any RowWriter)? { Writer(self, output.columns.map(\.name)) }
 
-    /// Sessions are set up so that a backslash means nothing.
-    static func quoted(_ text: String, by quote: Unicode.Scalar) -> String {
-        let mark: UInt8 = UInt8(ascii: quote)
-        return String(decoding: [mark] + text.utf8.flatMap { $0 == mark ? [$0, $0] : [$0] } + [mark], as: UTF8.self)
-    }
-
     private final class Writer: RowWriter {
         private let spelling: SQLSpelling
         private let names: [String]
-        private let quoted: [String: [UInt8]]
+        private let comparisons: [String: Comparison]
         private var text: [UInt8] = []
 
-        init(_ spelling: SQLSpelling, _ names: [String]) {
-            (self.spelling, self.names) = (spelling, names)
-            let quote: Unicode.Scalar = spelling == .mySQL ? "`" : "\""
-            quoted = Dictionary(names.map { ($0, Array(SQLSpelling.quoted($0, by: quote).utf8)) }) { first, _ in first }
+        init(_ format: SQLRowFormat, _ names: [String]) {
+            (spelling, comparisons, self.names) = (format.spelling, format.comparisons, names)
         }
 
         func append(_ columns: [Column], row: Int, isRemoved: Bool, to bytes: inout [UInt8]) {
@@ -43,15 +54,16 @@ enum SQLSpelling: RecordFormat {
         }
 
         func appendKey(_ names: [String], _ columns: [Column], row: Int, to bytes: inout [UInt8]) {
-            if columns.contains(where: { $0.isNull(row) }) { bytes.append(SQLSpelling.nullMark) }
+            if columns.contains(where: { $0.isNull(row) }) { bytes.append(SQLRowFormat.nullMark) }
             for (index, name) in names.enumerated() {
                 bytes += (index == 0 ? "" : " AND ").utf8
-                bytes += quoted[name] ?? []
+                guard let comparison: Comparison = comparisons[name] else { preconditionFailure("no column \(name)") }
                 let column: Column = columns[index]
-                // PostgreSQL cannot compare these.
-                if spelling == .postgres, column.type.element ?? column.type == .json { bytes += "::text".utf8 }
-                bytes += (column.isNull(row) ? " IS " : "=").utf8
-                append(column, row: row, to: &bytes)
+                bytes += (column.isNull(row) ? comparison.isNull : comparison.parts[0]).utf8
+                for part in comparison.parts.dropFirst() where !column.isNull(row) {
+                    append(column, row: row, to: &bytes)
+                    bytes += part.utf8
+                }
             }
         }
 

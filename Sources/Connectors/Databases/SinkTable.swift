@@ -1,19 +1,20 @@
 internal import Actors
 internal import Dataflow
 
-/// The table that a sink writes to, and the statements for it.
+/// The table that a sink writes to.
 struct SinkTable: Sendable {
-    private let sink: SinkDefinition
-    private let table: RemoteTable
+    let sink: SinkDefinition
+    let table: RemoteTable
     private let exists: Bool
     /// Where the sinks of its schema note how far they have come.
     let marks: RemoteTable
     private let hasMarks: Bool
-    /// Whether an index finds the row that a new one replaces. Otherwise that is deleted first.
-    private let upserts: Bool
-
-    /// A statement is sent when it has so many bytes, or a deletion so many keys.
-    private static let (bytesMax, keysMax): (Int, Int) = (512 << 10, 200)
+    let traits: TargetTraits
+    private(set) var format: SQLRowFormat
+    /// The columns of the key in which the table may take different values for the same.
+    private(set) var looseKey: [String] = []
+    /// Which values it may not hold exactly.
+    private(set) var notes: [String] = []
 
     init(_ sink: SinkDefinition, named name: String, _ session: any DatabaseSession) throws(ConnectorError) {
         let (found, parts): (RemoteTable?, [String]) = (try session.describe(name), RemoteTable.parts(of: name))
@@ -25,11 +26,31 @@ struct SinkTable: Sendable {
         let present: RemoteTable? = try session.describe(session.name(of: wanted))
         (marks, hasMarks) = (present ?? wanted, present != nil)
         let key: [String] = sink.key.map { sink.columns[$0].name }
-        upserts = !exists || key.isEmpty ? false : try session.isUnique(key, in: table)
+        traits = exists ? try session.traits(of: table, key: key) : TargetTraits()
+        format = SQLRowFormat(spelling: type(of: session).spelling)
+        for own in sink.columns {
+            guard let column: RemoteColumn = table[own.name] else { continue }
+            // PostgreSQL cannot compare these.
+            let isJSON: Bool = !session.isMySQL && own.type.element ?? own.type == .json
+            let name: String = session.quoted(own.name) + (isJSON ? "::text" : "")
+            let exact: String? = own.type == .text ? traits.exact[column.name] : nil
+            let cast: String? = traits.casts[column.name]
+            var parts: [String] = exact.map { ["\(name)=", " AND \($0)=", ""] } ?? ["\(name)=", ""]
+            // Without a key, a row is found by the values that the table has made of ours.
+            if key.isEmpty, let cast { parts = ["\(name)=CAST(", " AS \(cast))"] }
+            format.comparisons[own.name] = SQLRowFormat.Comparison(isNull: "\(name) IS NULL", parts: parts)
+            let cutsTimes: Bool = session.isMySQL && cast?.hasPrefix("datetime") == true && cast != "datetime(6)"
+            let isNarrow: Bool = cutsTimes || own.isWider(than: column.schema())
+            let rounds: Bool = isNarrow && ![.text, .character, .integer, .bigint, .date].contains(own.type)
+            if key.contains(own.name), exact != nil || rounds { looseKey.append(own.name) }
+            if rounds, !key.contains(own.name) {
+                notes.append("\"\(own.name)\" is \(column.declared) in \(table.fullName), which may round its values")
+            }
+        }
     }
 
     func missing(_ session: any DatabaseSession) throws(ConnectorError) -> [String] {
-        let columns: [String] = sink.columns.filter { own in
+        var problems: [String] = sink.columns.filter { own in
             exists
                 && !table.columns.contains {
                     session.isMySQL ? $0.name.lowercased() == own.name.lowercased() : $0.name == own.name
@@ -38,7 +59,13 @@ struct SinkTable: Sendable {
             "\(table.fullName) has no column \"\($0.name)\": run ALTER TABLE \(session.name(of: table)) "
                 + "ADD COLUMN \(session.quoted($0.name)) \(session.typeName(for: $0, keyCount: 0))"
         }
-        return try columns + session.missing(toWrite: table, exists: exists)
+        if !sink.key.isEmpty, !traits.upserts, let cascade: String = traits.cascade {
+            let key: String = sink.key.map { session.quoted(sink.columns[$0].name) }.joined(separator: ", ")
+            problems.append(
+                "changed rows would be deleted first, which sets off the foreign key \(cascade): "
+                    + "run CREATE UNIQUE INDEX ON \(session.name(of: table)) (\(key))")
+        }
+        return try problems + session.missing(toWrite: table, exists: exists)
             + session.missing(toWrite: marks, exists: hasMarks)
     }
 
@@ -61,54 +88,5 @@ struct SinkTable: Sendable {
             parts.append("\(kind) (\(sink.key.map { session.quoted(sink.columns[$0].name) }.joined(separator: ", ")))")
         }
         try session.query("CREATE TABLE IF NOT EXISTS \(session.name(of: table)) (\(parts.joined(separator: ", ")))")
-    }
-
-    /// Deletes first, so that a value which must be unique can go from one row to another.
-    func write(_ rows: SinkRows, in range: Range<Int>?, _ session: any DatabaseSession) throws(ConnectorError) {
-        let (name, names): (String, [String]) = (session.name(of: table), sink.columns.map { session.quoted($0.name) })
-        let clause: String =
-            upserts
-            ? session.upsertClause(
-                key: sink.key.map { names[$0] },
-                others: names.indices.filter { !sink.key.contains($0) }.map { names[$0] })
-            : ""
-        var (text, count): ([UInt8], Int) = ([], 0)
-        var failure: ConnectorError?
-        func send(_ statement: (String) -> String) {
-            defer { (text, count) = ([], 0) }
-            guard count > 0, failure == nil else { return }
-            do throws(ConnectorError) { try session.query(statement(String(decoding: text, as: UTF8.self))) } catch {
-                failure = error
-            }
-        }
-        func add(_ part: UnsafeRawBufferPointer, after separator: String) {
-            if count > 0 { text += separator.utf8 }
-            text += part
-            count += 1
-        }
-        let deletion: (String) -> String = { "DELETE FROM \(name) WHERE \($0)" }
-        rows.forEach(in: range) { key, line, isRemoved in
-            if sink.key.isEmpty {
-                guard isRemoved else { return }
-                add(line, after: "")
-                send { session.deletion(ofOne: $0, from: name) }
-            } else if isRemoved || !upserts || key.first == SQLSpelling.nullMark {
-                add(key, after: " OR ")
-                if count == Self.keysMax || text.count >= Self.bytesMax { send(deletion) }
-            }
-        }
-        send(deletion)
-        // For a column that is GENERATED ALWAYS AS IDENTITY.
-        let overriding: String = session.isMySQL ? "" : " OVERRIDING SYSTEM VALUE"
-        let insertion: (String) -> String = {
-            "INSERT INTO \(name) (\(names.joined(separator: ", ")))\(overriding) VALUES \($0)\(clause)"
-        }
-        rows.forEach(in: range) { _, line, isRemoved in
-            guard !isRemoved else { return }
-            add(line, after: ",")
-            if text.count >= Self.bytesMax { send(insertion) }
-        }
-        send(insertion)
-        if let failure { throw failure }
     }
 }

@@ -22,6 +22,11 @@ final class BinlogEvents {
     private var branch: String = ""
     /// Of the last GTID.
     private var origin: (id: (UInt64, UInt64), name: String) = ((0, 0), "")
+    /// Whether the server ignores the case of tables' names.
+    var foldsNames: Bool = false
+    private var charsets: [String: CharacterMap] = [:]
+    /// nil until a logged statement needs them, and after one that may have changed them.
+    private var programs: [(name: String, body: LoggedStatement)]?
 
     private enum Kind: UInt8 {
         case query = 2
@@ -146,11 +151,16 @@ final class BinlogEvents {
         let name: String = map.text()
         let types: [UInt8] = Array(map.bytes(map.packed()))
         let details: UnsafeBufferPointer<UInt8> = map.bytes(map.packed())
+        map.skip((types.count + 7) / 8)
         guard !map.isBroken else { throw broken }
         var (routes, isKnown): ([BinlogValues], Bool) = ([], true)
         for table in tables.all
         where table.remote?.name == name && table.remote?.schema == schema && table.trouble == nil {
-            if let values: BinlogValues = BinlogValues(table, types: types, details: WireCursor(details)) {
+            for charset in table.rows.fields.compactMap(\.remote.charset)
+            where charsets[charset] == nil && BinlogValues.encodings[charset] == nil {
+                charsets[charset] = try CharacterMap(charset, session)
+            }
+            if let values: BinlogValues = BinlogValues(table, types: types, details: WireCursor(details), extras: map, charsets: charsets) {
                 routes.append(values)
                 continue
             }
@@ -254,12 +264,13 @@ final class BinlogEvents {
         } else if text.hasPrefix("XA ") {
             try decide(text.split(separator: " ", maxSplits: 2), end: end, tables)
         } else {
-            let statement: LoggedStatement = LoggedStatement(text, database: String(decoding: database, as: UTF8.self))
+            let statement: LoggedStatement = LoggedStatement(text, database: String(decoding: database, as: UTF8.self), foldsNames: foldsNames)
             if statement.begins(with: "ROLLBACK") {
                 for (table, _) in tables.withdraw() {
                     tables.copyAgain(table, because: "a transaction was undone in part")
                 }
             }
+            if !statement.writes { programs = nil } else if programs == nil { programs = try session.programs() }
             for table in tables.all { try follow(statement, with: table, tables) }
             if isAlone || !isInTransaction { commit(end, tables) }
         }
@@ -284,9 +295,16 @@ final class BinlogEvents {
     private func follow(_ statement: LoggedStatement, with table: CapturedTable, _ tables: CapturedTables)
         throws(ConnectorError)
     {
-        guard let state: CaptureState = table.state, statement.names(state.binding.table),
-            position.offset >= state.since
-        else { return }
+        guard let state: CaptureState = table.state, position.offset >= state.since else { return }
+        guard statement.names(state.binding.table) else {
+            guard statement.writes else { return }
+            if statement.reaches(state.binding.table, through: programs ?? []) {
+                return tables.copyAgain(table, because: "a logged statement may have changed it through a trigger, view or routine")
+            }
+            return tables.note(
+                "a session logs statements instead of rows. What these change through triggers, views or routines that the "
+                    + "user may not see is missing: set binlog_format = ROW in all sessions", of: table)
+        }
         if statement.begins(with: "TRUNCATE") {
             if try tables.touch(table, at: position.offset) { table.rows.addTruncation() }
             return
@@ -294,7 +312,7 @@ final class BinlogEvents {
         let alters: Bool = statement.alters(state.binding.table)
         guard alters || statement.mayChangeRows(of: state.binding.table) else { return }
         try tables.look(at: table, renamed: alters ? statement.renamed : [:])
-        if statement.mayChangeRows(of: state.binding.table) {
+        if statement.mayChangeRows(of: table.remote ?? state.binding.table) {
             tables.copyAgain(table, because: "a statement may have changed rows that are not in the binary log")
         } else if position.offset < state.described {
             tables.copyAgain(table, because: "its columns have changed while the source was behind")

@@ -2,13 +2,12 @@ internal import Actors
 internal import CMariaDB
 internal import Dataflow
 internal import Glibc
-internal import Reading
 
 /// A server's binary log, as a replica gets it. An offset is the number of a file, and the place in it.
 final class BinlogStream: ChangeStream {
     private let session: MySQLSession
-    /// The server ends an older stream with the same number.
-    private let replicaID: UInt32
+    /// The server ends an older stream with the same number. A copy of this installation must not have it.
+    private let replicaID: UInt32 = .random(in: 1 << 30 ... .max)
     private var sender: MySQLSession?
     private let events: BinlogEvents
     /// Whether the last event was a sign of life, so that the library has no more in its buffer.
@@ -21,10 +20,7 @@ final class BinlogStream: ChangeStream {
     /// The server no longer has the place that was asked for.
     private static let placeIsGone: UInt32 = 1236
 
-    init(_ session: MySQLSession, name: String) {
-        (self.session, events) = (session, BinlogEvents(session))
-        replicaID = UInt32(truncatingIfNeeded: Origin(name: name).id) | 1 << 30
-    }
+    init(_ session: MySQLSession) { (self.session, events) = (session, BinlogEvents(session)) }
 
     static func offset(file: String, _ place: UInt64) -> UInt64 {
         (file.split(separator: ".").last.flatMap { UInt64($0) } ?? 0) << 32 | min(place, 0xFFFF_FFFF)
@@ -65,12 +61,13 @@ final class BinlogStream: ChangeStream {
         ![1045, 1227].contains(try ask(session, file: "none", place: 4, id: 0))
     }
 
-    func open(at known: StreamPosition?, server: String, willWait: () -> Void) async throws(ConnectorError) -> Bool {
-        if let known, try await begin(at: known) { return true }
+    func open(at known: StreamPosition?, server: String, willWait: (String) -> Void) async throws(ConnectorError) -> String? {
+        events.foldsNames = try session.row("SELECT @@lower_case_table_names", count: 1)[0] != "0"
+        if let known, try await begin(at: known) { return nil }
         guard try await begin(at: session.endPosition(server: server)) else {
             throw session.access.failure("the end of the binary log cannot be read")
         }
-        return false
+        return "the server has purged binary logs that were not read, or was put back to an earlier state"
     }
 
     func find(_ other: StreamPosition, on server: String) throws(ConnectorError) -> StreamPosition? {
@@ -121,10 +118,19 @@ final class BinlogStream: ChangeStream {
 
     func end() throws(ConnectorError) -> UInt64 { try session.endOfLog() }
 
+    func fingerprints(of names: [String]) throws(ConnectorError) -> [String] {
+        Array(repeating: try session.unloggedReplication() ?? "", count: names.count)
+    }
+
+    func include(_ table: RemoteTable) throws(ConnectorError) -> String {
+        guard let problem: String = try session.whyUnlogged(table) else { return "" }
+        throw ConnectorError(problem)
+    }
+
     // The server keeps nothing for a replica.
     func confirm(_ offset: UInt64) {}
     func heldBytes() -> Int64? { nil }
-    func include(_ table: RemoteTable) {}
+    func hasOtherOwner(beyond offset: UInt64?) -> Bool { false }
     func tablesWithoutIdentity() -> [UInt32] { [] }
     func keepOnly(_ tables: [RemoteTable]) {}
     func remove() {}

@@ -8,6 +8,7 @@ final class BinlogValues {
     /// For the columns that need them: the names of an `enum` or a `set`, and the converter of a character set.
     private var labels: [[[UInt8]]] = []
     private var converters: [iconv_t] = []
+    private var maps: [CharacterMap] = []
     /// The texts of the row before and after its change, and where each field's is.
     private var text: [UInt8] = []
     private var spans: [(cell: UnsafeMutablePointer<RowEncoder.Cell>, start: Int, end: Int)] = []
@@ -33,7 +34,7 @@ final class BinlogValues {
         case geometry
     }
 
-    private enum Form { case plain, unsigned, padded, latin1, converted, uuid, address }
+    private enum Form { case plain, unsigned, padded, mapped, converted, uuid, address }
 
     private struct Column {
         var wire: Wire
@@ -44,7 +45,7 @@ final class BinlogValues {
         var form: Form = .plain
         /// −1 if our table does not have it.
         var field: Int = -1
-        /// Its place among the labels or the converters.
+        /// Its place among the labels, the converters or the maps.
         var extra: Int = 0
     }
 
@@ -56,33 +57,31 @@ final class BinlogValues {
         "inet4": .string, "inet6": .string,
     ]
 
-    /// The names that iconv has for character sets, where they differ.
-    private static let charsets: [String: String] = [
-        "ucs2": "UTF-16BE", "utf16": "UTF-16BE", "utf16le": "UTF-16LE", "utf32": "UTF-32BE", "eucjpms": "EUC-JP-MS",
-        "macroman": "MACINTOSH", "macce": "MAC-CENTRALEUROPE", "hp8": "HP-ROMAN8", "dec8": "DEC-MCS",
-        "armscii8": "ARMSCII-8", "geostd8": "GEORGIAN-PS", "swe7": "SEN_850200_C",
+    /// The encodings of all of Unicode, with the names that iconv has for them. Other sets have a ``CharacterMap``.
+    static let encodings: [String: String] = [
+        "ucs2": "UTF-16BE", "utf16": "UTF-16BE", "utf16le": "UTF-16LE", "utf32": "UTF-32BE", "gb18030": "GB18030",
     ]
 
     private static func converter(from charset: String) -> iconv_t? {
-        iconv_open("UTF-8", charsets[charset] ?? charset).flatMap { Int(bitPattern: $0) == -1 ? nil : $0 }
+        iconv_open("UTF-8", encodings[charset] ?? charset).flatMap { Int(bitPattern: $0) == -1 ? nil : $0 }
     }
 
-    /// False for MariaDB's compressed columns and times of its old format, and for an unknown character set.
+    /// False for MariaDB's compressed columns and times of its old format, and for an encoding that the system lacks.
     static func canRead(_ column: RemoteColumn) -> Bool {
         guard !column.declared.hasSuffix("*/") else { return false }
-        guard let charset: String = column.charset else { return true }
+        guard let charset: String = column.charset, encodings[charset] != nil else { return true }
         return converter(from: charset).map { iconv_close($0) } != nil
     }
 
     /// nil if the map does not fit the table's description. The server's hidden columns come last.
-    init?(_ table: CapturedTable, types: [UInt8], details: WireCursor) {
+    init?(_ table: CapturedTable, types: [UInt8], details: WireCursor, extras: WireCursor, charsets: [String: CharacterMap]) {
         let described: [RemoteColumn] = table.remote?.columns ?? []
         var (details, columns): (WireCursor, [Column]) = (details, [])
         for type in types {
             guard let column: Column = Self.column(type, &details) else { return nil }
             columns.append(column)
         }
-        guard !details.isBroken, described.count <= columns.count else { return nil }
+        guard !details.isBroken, (0...(table.remote?.hiddenCount ?? .max)).contains(columns.count - described.count) else { return nil }
         for (place, remote) in described.enumerated() where remote.isLogged {
             let wire: Wire = columns[place].wire
             let isLarge: Bool = Self.wires[remote.family] == nil && (wire == .blob || wire == .geometry)
@@ -94,13 +93,18 @@ final class BinlogValues {
             switch remote.family {
             case "enum", "set":
                 columns[place].extra = labels.count
-                labels.append(Self.labels(in: remote.declared))
+                let told: [[UInt8]]? = remote.charset == nil ? Self.labels(at: place, of: columns, in: extras) : nil
+                labels.append(told ?? remote.labels?.map { Array($0.utf8) } ?? Self.labels(in: remote.declared))
             case "binary": columns[place].form = .padded
             case "uuid": columns[place].form = .uuid
             case "inet4", "inet6": columns[place].form = .address
-            case _ where remote.charset == "latin1": columns[place].form = .latin1
             default:
                 if remote.declared.contains("unsigned") { columns[place].form = .unsigned }
+                if let map: CharacterMap = remote.charset.flatMap({ charsets[$0] }) {
+                    (columns[place].form, columns[place].extra) = (.mapped, maps.count)
+                    maps.append(map)
+                    continue
+                }
                 guard let converter: iconv_t = remote.charset.flatMap(Self.converter) else { continue }
                 (columns[place].form, columns[place].extra) = (.converted, converters.count)
                 converters.append(converter)
@@ -136,8 +140,24 @@ final class BinlogValues {
         }
     }
 
+    /// With `binlog_row_metadata = FULL`, a map ends with fields that have the texts of all sets (5) and enums (6).
+    private static func labels(at place: Int, of columns: [Column], in start: WireCursor) -> [[UInt8]]? {
+        var extras: WireCursor = start
+        while extras.remaining > 0 {
+            let kind: UInt8 = extras.byte()
+            var field: WireCursor = WireCursor(extras.bytes(extras.packed()))
+            guard kind == (columns[place].wire == .set ? 5 : 6) else { continue }
+            var labels: [[UInt8]] = []
+            for column in columns[...place] where column.wire == columns[place].wire {
+                labels = (0..<field.packed() & 0xFFFF).map { _ in Array(field.bytes(field.packed())) }
+            }
+            return field.isBroken ? nil : labels
+        }
+        return nil
+    }
+
     /// The texts in `enum('a','it''s')`.
-    private static func labels(in declared: String) -> [[UInt8]] {
+    static func labels(in declared: String) -> [[UInt8]] {
         var (labels, rest): ([[UInt8]], ArraySlice<UInt8>) = ([], Array(declared.utf8)[...])
         while let quote: Int = rest.firstIndex(of: 0x27) {
             rest = rest[(quote + 1)...]
@@ -273,21 +293,10 @@ final class BinlogValues {
         Int(event.big((digits + 1) / 2)) * unit((digits + 1) / 2)
     }
 
-    /// What the bytes from 0x80 to 0x9F mean in MySQL's `latin1`.
-    private static let latin1: [Unicode.Scalar] = Array(
-        "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8D}Ž\u{8F}\u{90}‘’“”•–—˜™š›œ\u{9D}žŸ".unicodeScalars)
-
     private func append(_ bytes: UnsafeBufferPointer<UInt8>, _ column: Column, to text: inout [UInt8]) {
         let start: Int = text.count
         switch column.form {
-        case .latin1:
-            for byte in bytes {
-                guard byte >= 0x80 else {
-                    text.append(byte)
-                    continue
-                }
-                UTF8.encode(byte < 0xA0 ? Self.latin1[Int(byte) - 0x80] : Unicode.Scalar(byte)) { text.append($0) }
-            }
+        case .mapped: maps[column.extra].append(bytes, to: &text)
         case .converted:
             var (left, free): (Int, Int) = (bytes.count, 4 * bytes.count)
             text += repeatElement(0, count: free)

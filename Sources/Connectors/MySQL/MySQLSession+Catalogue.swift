@@ -4,7 +4,9 @@ internal import Dataflow
 
 /// What the server's catalogue says.
 extension MySQLSession {
-    private func naming(_ table: RemoteTable, schema: String = "table_schema") -> String {
+    private static let noSuchTable: UInt32 = 1146
+
+    func naming(_ table: RemoteTable, schema: String = "table_schema") -> String {
         "\(schema) = \(literal(table.schema)) AND table_name = \(literal(table.name))"
     }
 
@@ -19,6 +21,20 @@ extension MySQLSession {
         (table.schema, table.name) = (head[0], head[1])
         if head[2] != "BASE TABLE" {
             table.obstacle = "\(table.fullName) is a \(head[2].lowercased()): poll it, with the option cursor"
+        }
+        let seesAll: Bool
+        do throws(ConnectorError) {
+            seesAll = try may { () throws(ConnectorError) in
+                try query("PREPARE trial FROM \(literal("SELECT * FROM \(self.name(of: table))"))")
+            }
+        } catch {
+            guard mysql_errno(handle) == Self.noSuchTable else { throw error }
+            return nil
+        }
+        if !seesAll {
+            table.obstacle =
+                "the user may see only some columns of \(table.fullName), so they cannot be found in the binary log, which "
+                + "shows it all of them anyway: run GRANT SELECT ON \(self.name(of: table)) TO \(try grantee)"
         }
         // MariaDB's JSON is a text with a check.
         let checks: [String?] = Array(
@@ -40,10 +56,27 @@ extension MySQLSession {
             if checks.contains("json_valid(\(quoted(column.name)))") { (column.type, column.modifier) = (.json, nil) }
             column.charset = row[2].flatMap { $0.hasPrefix("utf8") || $0 == "ascii" ? nil : $0 }
             column.isLogged = BinlogValues.canRead(column)
+            // The catalogue has a question mark for each character of four bytes.
+            if seesAll, row[2] == "utf8mb4", column.declared.utf8.contains(UInt8(ascii: "?")) {
+                if isMariaDB {
+                    column.labels = try labels(of: column, in: table)
+                } else if try self.row("SELECT @@binlog_row_metadata", count: 1)[0] != "FULL" {
+                    table.caveat =
+                        "emoji in the labels of \"\(column.name)\" of \(table.fullName) come as question marks. If it has "
+                        + "any, run SET PERSIST binlog_row_metadata = FULL, and reset the source"
+                }
+            }
             table.columns.append(column)
         }
         let required: Set<String?> = Set(rows.filter { $0[5] == "NO" }.map { $0[0] })
-        table.key = try uniqueIndexes(of: table).first { $0.allSatisfy(required.contains) } ?? []
+        table.uniques = try uniqueIndexes(of: table)
+        // MariaDB has one for each long unique index, and MySQL for each indexed expression.
+        table.hiddenCount =
+            try query(
+                "SELECT 1 FROM information_schema.statistics WHERE \(naming(table)) "
+                    + "AND (index_type = 'HASH' AND seq_in_index = 1 OR column_name IS NULL)"
+            ).count
+        table.key = table.uniques?.first { $0.allSatisfy(required.contains) } ?? []
         table.identity = table.columns.map(\.name)
         let cascades: [[String?]] = try query(
             """
@@ -55,6 +88,31 @@ extension MySQLSession {
             table.caveat = "the binary log lacks the changes that the foreign key \(key) makes in \(table.fullName)"
         }
         return table
+    }
+
+    /// Has MariaDB turn each number into a value of the column's type: a recursive query has the types of its first row.
+    private func labels(of column: RemoteColumn, in table: RemoteTable) throws(ConnectorError) -> [String] {
+        let count: Int = BinlogValues.labels(in: column.declared).count
+        try query("SET max_recursive_iterations = 65536")
+        return try query(
+            """
+            WITH RECURSIVE dataprism_labels (n, label) AS (
+                SELECT 0, t.\(quoted(column.name)) FROM (SELECT 1) one LEFT JOIN \(name(of: table)) t ON false
+                UNION ALL SELECT n + 1, \(column.family == "set" ? "1 << n" : "n + 1") FROM dataprism_labels WHERE n < \(count))
+            SELECT label FROM dataprism_labels WHERE n > 0 ORDER BY n
+            """
+        ).map { $0[0] ?? "" }
+    }
+
+    /// The triggers, views and routines that the user may see. Each has the name by which a statement sets it off.
+    func programs() throws(ConnectorError) -> [(name: String, body: LoggedStatement)] {
+        try query(
+            """
+            SELECT event_object_table, action_statement FROM information_schema.triggers
+            UNION ALL SELECT table_name, view_definition FROM information_schema.views WHERE table_schema <> 'sys'
+            UNION ALL SELECT routine_name, routine_definition FROM information_schema.routines WHERE routine_schema <> 'sys'
+            """
+        ).map { ($0[0] ?? "", LoggedStatement($0[1] ?? "", database: "", foldsNames: true)) }
     }
 
     /// The columns of each. The primary key comes first.
@@ -139,11 +197,26 @@ extension MySQLSession {
                 "the user lacks rights: run GRANT \(rights.joined(separator: ", ")) ON *.* TO \(try grantee)")
         }
         guard let table, status.count >= 4 else { return missing }
-        let lists: [[Substring]] = status[2...3].map { $0.split(separator: ",") }
+        return missing + (try whyUnlogged(table).map { [$0] } ?? [])
+    }
+
+    /// Why the binary log lacks changes of a table. nil if it has all.
+    func whyUnlogged(_ table: RemoteTable) throws(ConnectorError) -> String? {
+        let lists: [[Substring]] = try logStatus()[2...3].map { $0.split(separator: ",") }
         if !lists[0].isEmpty && !lists[0].contains(table.schema[...]) || lists[1].contains(table.schema[...]) {
-            missing.append("the binary log leaves out \(table.schema): change binlog_do_db or binlog_ignore_db")
+            return "the binary log leaves out \(table.schema): change binlog_do_db or binlog_ignore_db"
         }
-        return missing
+        return try unloggedReplication()
+    }
+
+    func unloggedReplication() throws(ConnectorError) -> String? {
+        let word: String = !isMariaDB && mysql_get_server_version(handle) >= 80_026 ? "replica" : "slave"
+        guard ["0", "OFF"].contains(try row("SELECT @@log_\(word)_updates", count: 1)[0]) else { return nil }
+        let follows: Bool =
+            isMariaDB
+            ? try row("SHOW GLOBAL STATUS LIKE 'Slaves_running'", count: 2)[1] != "0"
+            : try query("SHOW \(word) STATUS").contains { $0.dropFirst(11).first == "Yes" }
+        return follows ? "the server is a replica that does not log its primary's changes: start it with log_\(word)_updates" : nil
     }
 
     func missing(toWrite table: RemoteTable, exists: Bool) throws(ConnectorError) -> [String] {

@@ -120,8 +120,9 @@ final class MySQLSession: DatabaseSession {
         guard mysql_real_query(handle, statement, UInt(statement.utf8.count)) == 0 else {
             let state: Substring = String(cString: mysql_sqlstate(handle)).prefix(2)
             // Values that are cut or wrong, and broken checks, have no state of their own.
-            hasRefusedRow = ["22", "23", "45"].contains(state) || [1265, 1366, 3819].contains(mysql_errno(handle))
-            throw failure
+            hasRefusedRow = ["22", "23", "45"].contains(state) || [1265, 1366, 3819].contains(mysql_errno(handle)) || hasMetDuplicate
+            throw mysql_errno(handle) == Self.severalRows
+                ? access.failure("Duplicate entry: a row with another key has a value that must be unique") : failure
         }
         hasRefusedRow = false
         guard let result: UnsafeMutablePointer<MYSQL_RES> = mysql_use_result(handle) else {
@@ -204,7 +205,12 @@ final class MySQLSession: DatabaseSession {
     }
 
     func earlier(_ time: String, microseconds: Int64) -> String {
-        "least(CAST(\(time) AS datetime(6)), now() + INTERVAL 14 HOUR) - INTERVAL \(microseconds) MICROSECOND"
+        "CAST(\(time) AS datetime(6)) - INTERVAL \(microseconds) MICROSECOND"
+    }
+
+    /// A column without fractions may round up.
+    func now(for column: RemoteColumn) -> String {
+        (column.type == .timestamptz ? "now()" : "convert_tz(now(), '+00:00', @@global.time_zone)") + " + INTERVAL 1 SECOND"
     }
 
     // MARK: Snapshots
@@ -275,16 +281,23 @@ final class MySQLSession: DatabaseSession {
         return try endOfLog()
     }
 
-    func stream(named name: String, _ options: OptionValues) -> any ChangeStream { BinlogStream(self, name: name) }
+    func stream(named name: String, _ options: OptionValues) -> any ChangeStream { BinlogStream(self) }
 
     // MARK: Sinks
+
+    private static let (duplicate, severalRows): (UInt32, UInt32) = (1062, 1242)
+
+    var hasMetDuplicate: Bool { [Self.duplicate, Self.severalRows].contains(mysql_errno(handle)) }
+    var changedCount: Int { Int(truncatingIfNeeded: mysql_affected_rows(handle)) }
+    /// With it, texts are equal only if their bytes are.
+    private var exactCollation: String { isMariaDB ? "utf8mb4_nopad_bin" : "utf8mb4_0900_bin" }
 
     func standardSchema() -> String { access.database }
 
     func typeName(for column: ColumnSchema, keyCount: Int) -> String {
-        // A key has at most 3,072 bytes. Texts must be equal only if their bytes are.
+        // A key has at most 3,072 bytes.
         let share: Int = 760 / max(keyCount, 1)
-        let exact: String = "CHARACTER SET utf8mb4 COLLATE " + (isMariaDB ? "utf8mb4_nopad_bin" : "utf8mb4_0900_bin")
+        let exact: String = "CHARACTER SET utf8mb4 COLLATE " + exactCollation
         switch column.type {
         case .boolean, .smallint, .integer, .bigint, .date: return column.type.name
         case .real, .double: return "double"
@@ -301,15 +314,34 @@ final class MySQLSession: DatabaseSession {
         }
     }
 
-    /// With another unique index, an upsert could overwrite a row of another key.
-    func isUnique(_ names: [String], in table: RemoteTable) throws(ConnectorError) -> Bool {
-        let indexes: [[String]] = try uniqueIndexes(of: table)
-        return indexes.count == 1 && Set(indexes[0].map { $0.lowercased() }) == Set(names.map { $0.lowercased() })
+    func traits(of table: RemoteTable, key: [String]) throws(ConnectorError) -> TargetTraits {
+        var traits: TargetTraits = TargetTraits()
+        traits.upserts = table.uniques?.contains { Set($0) == Set(key.compactMap { table[$0]?.name }) } == true
+        for row in try query(
+            """
+            SELECT column_name, generation_expression <> '' OR extra LIKE '%on update%',
+                collation_name <> '\(exactCollation)' OR column_name IN (SELECT column_name FROM information_schema.statistics
+                    WHERE \(naming(table)) AND non_unique = 0 AND sub_part > 0),
+                CASE WHEN data_type = 'decimal' THEN concat('decimal(', numeric_precision, ',', numeric_scale, ')')
+                    WHEN data_type IN ('datetime', 'timestamp') THEN concat('datetime(', datetime_precision, ')')
+                    WHEN data_type IN ('float', 'date') THEN data_type END
+            FROM information_schema.columns WHERE \(naming(table))
+            """)
+        {
+            let name: String = row[0] ?? ""
+            if row[1] == "1" { traits.computed.append(name) }
+            if row[2] == "1" { traits.exact[name] = "convert(\(quoted(name)) USING utf8mb4) COLLATE \(exactCollation)" }
+            traits.casts[name] = row[3]
+        }
+        return traits
     }
 
-    func upsertClause(key: [String], others: [String]) -> String {
-        " ON DUPLICATE KEY UPDATE "
-            + (others.isEmpty ? key : others).map { "\($0) = VALUES(\($0))" }.joined(separator: ", ")
+    /// Any unique index may find the old row. If that has another key, a sub-query with two rows fails the statement.
+    func upsertClause(key: [String], others: [String], in table: RemoteTable) -> String {
+        let (first, isSame): (String, String) = (key[0], key.map { "\($0) <=> VALUES(\($0))" }.joined(separator: " AND "))
+        let kept: String =
+            table.uniques?.count == 1 ? first : "if(\(isSame), \(first), (SELECT \(first) UNION ALL SELECT \(first)))"
+        return " ON DUPLICATE KEY UPDATE \(first) = \(kept)" + others.map { ", \($0) = VALUES(\($0))" }.joined()
     }
 
     func deletion(ofOne condition: String, from table: String) -> String {

@@ -19,6 +19,8 @@ final class PgOutput {
     private var routes: [UInt32: [Route]] = [:]
     private var last: (id: UInt32, routes: [Route]) = (0, [])
     private var version: Int = -1
+    /// The table that the last message has described. 0 if that was of another kind.
+    private var described: UInt32 = 0
 
     private struct Route {
         let table: CapturedTable
@@ -28,9 +30,12 @@ final class PgOutput {
 
     init(_ session: PostgresSession) { self.session = session }
 
+    var commit: StreamPosition.Commit { StreamPosition.Commit(offset: offset, time: time) }
+
     /// Returns the offset behind a transaction that the message ends.
     func read(_ message: inout WireCursor, into tables: CapturedTables) throws(ConnectorError) -> UInt64? {
         let kind: Unicode.Scalar = Unicode.Scalar(message.byte())
+        if kind != "R", kind != "Y" { described = 0 }
         switch kind {
         case "B":
             (offset, time) = (message.big(8), Int64(bitPattern: message.big(8)) &+ Self.epoch)
@@ -67,16 +72,29 @@ final class PgOutput {
 
     private func readRelation(_ message: inout WireCursor, _ tables: CapturedTables) throws(ConnectorError) {
         let relation: UInt32 = UInt32(message.big(4))
-        _ = (message.text(), message.text(), message.byte())
-        var names: [String] = []
+        _ = (message.text(), message.text())
+        let namesAll: Bool = message.byte() == UInt8(ascii: "f")
+        var (names, key): ([String], [String]) = ([], [])
         for _ in 0..<message.big(2) {
-            message.skip(1)
-            names.append(message.text())
+            let (isKey, name): (Bool, String) = (message.byte() & 1 == 1, message.text())
+            names.append(name)
+            if isKey, !namesAll { key.append(name) }
             message.skip(8)
         }
         (relations[relation], version) = (names, -1)
-        for table in tables.all where table.remote?.id == relation && table.state?.sent.map(\.name) != names {
-            try tables.look(at: table)
+        let own: [CapturedTable] = tables.all.filter { $0.remote?.id == relation }
+        for table in try tables.changed(among: own) { try tables.look(at: table) }
+        for table in own where table.trouble == nil && table.rows.hasKey && !key.isEmpty {
+            guard Set(key) != Set(table.remote?.key ?? []), offset >= table.state?.since ?? 0 else { continue }
+            tables.copyAgain(table, because: "its key has changed while the source was behind")
+        }
+        // A partition is described right after its table.
+        let parent: UInt32 = exchange(&described, with: relation)
+        for table in tables.all where own.isEmpty && table.trouble == nil {
+            guard let remote: RemoteTable = table.remote, remote.id == parent, !remote.excludesChildren,
+                remote.files[String(relation)] == nil
+            else { continue }
+            tables.copyAgain(table, because: "a partition has gone while the source was behind")
         }
     }
 
@@ -167,7 +185,7 @@ final class PgOutput {
         }
         let kept: [Int] = fields.indices.filter { rows.cells[$0].isKept }
         let canKeep: Bool =
-            table.state?.copy == nil && !(hasFormer && rows.hasKeyChanged)
+            table.hasOldRows && table.state?.copy == nil && !(hasFormer && rows.hasKeyChanged)
             && kept.allSatisfy { fields[$0].own.isNullable && fields[$0].place < UpsertWeight.keptColumnsMax }
         guard !kept.isEmpty, !canKeep, let remote: RemoteTable = table.remote else {
             return rows.addUpdate(hasFormer: hasFormer)

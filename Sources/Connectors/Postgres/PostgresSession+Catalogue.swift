@@ -4,18 +4,23 @@ internal import Dataflow
 
 /// What the server's catalogue says. None of these queries waits for a table's lock.
 extension PostgresSession {
-    func describe(_ name: String) throws(ConnectorError) -> RemoteTable? {
+    /// An expression for the id of the table with this name. NULL if there is none.
+    func id(ofTable name: String) -> String {
         let parts: [String] = RemoteTable.parts(of: name)
-        guard parts.count <= 2 else { return nil }
+        guard parts.count <= 2 else { return "NULL::oid" }
         let (exact, folded): (String, String) = (
             literal(parts.map(quoted).joined(separator: ".")),
             literal(parts.map { quoted($0.lowercased()) }.joined(separator: "."))
         )
+        return "coalesce(to_regclass(\(exact)), to_regclass(\(folded)))::oid"
+    }
+
+    func describe(_ name: String) throws(ConnectorError) -> RemoteTable? {
         let found: [[String?]] = try query(
             """
-            SELECT c.oid, nspname, relname, relkind, relpersistence, relreplident
-            FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
-            WHERE c.oid = coalesce(to_regclass(\(exact)), to_regclass(\(folded)))
+            SELECT c.oid, nspname, relname, relkind, relpersistence, relreplident,
+                (SELECT min(inhrelid)::regclass FROM pg_inherits WHERE inhparent = c.oid)
+            FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE c.oid = \(self.id(ofTable: name))
             """)
         guard let head: [String] = found.first?.map({ $0 ?? "" }), let id: UInt32 = UInt32(head[0]) else { return nil }
         var table: RemoteTable = RemoteTable(schema: head[1], name: head[2], id: id)
@@ -23,6 +28,7 @@ extension PostgresSession {
         table.columns = try columns(of: id)
         let key: (names: [String], isPrimary: Bool, isDeferred: Bool) = try key(of: id)
         table.key = key.names
+        (table.uniques, table.versions) = (try uniqueIndexes(of: id), try labelVersions(of: id))
         try addPartitions(to: &table, isPartitioned: head[3] == "p")
         // A later partition would have no identity, and the server would refuse to update it.
         if head[3] == "p", !key.isPrimary { table.identity = [] }
@@ -31,6 +37,10 @@ extension PostgresSession {
         } else if key.isDeferred {
             table.obstacle =
                 "the key of \(table.fullName) is deferrable, so the log does not tell its rows apart: poll it"
+        } else if table.excludesChildren, !head[6].isEmpty {
+            table.caveat =
+                "the rows of tables that inherit from \(table.fullName), such as \(head[6]), are left out: "
+                + "give each child a source, and unite them in a view"
         } else if table.identity.isEmpty {
             table.caveat =
                 "\(table.fullName) has no key, so only inserted rows come. Updates and deletions are not seen"
@@ -96,24 +106,55 @@ extension PostgresSession {
         return (rows.compactMap { $0[0] }, rows.first?[1] == "t", rows.first?[2] == "f")
     }
 
+    private func uniqueIndexes(of id: UInt32) throws(ConnectorError) -> [[String]] {
+        try query(
+            """
+            SELECT string_agg(attname, E'\\x01' ORDER BY attnum) FROM pg_index JOIN pg_attribute ON attrelid = indrelid
+                AND attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1])
+            WHERE indrelid = \(id) AND indisunique AND indisvalid AND indpred IS NULL AND indexprs IS NULL
+            GROUP BY indexrelid ORDER BY 1
+            """
+        ).map { $0[0]?.split(separator: "\u{1}").map { String($0) } ?? [] }
+    }
+
+    /// Renaming a label of an enum changes all rows that have it.
+    private func labelVersions(of id: UInt32) throws(ConnectorError) -> [String: String] {
+        let rows: [[String?]] = try query(
+            """
+            SELECT 'label ' || e.oid, enumlabel FROM pg_attribute JOIN pg_type t ON t.oid = atttypid
+            JOIN pg_enum e ON enumtypid IN (t.oid, typelem, typbasetype) WHERE attrelid = \(id)
+            """)
+        return Dictionary(rows.map { ($0[0] ?? "", $0[1] ?? "") }) { first, _ in first }
+    }
+
     /// Its identity has the columns that all partitions name.
+    ///
+    /// Attaching a table rewrites the entries of all its columns, but not those of its system columns. So a partition was
+    /// created as one, and empty, if one command has written entries of both kinds.
     private func addPartitions(to table: inout RemoteTable, isPartitioned: Bool) throws(ConnectorError) {
         let rows: [[String?]] = try query(
             """
-            WITH RECURSIVE tree AS (SELECT \(table.id)::oid AS id, false AS attached UNION ALL
-                SELECT inhrelid, attached OR NOT i.xmin = t.xmin FROM tree JOIN pg_inherits i ON inhparent = id
-                JOIN pg_class c ON c.oid = inhrelid JOIN pg_type t ON t.oid = reltype WHERE \(isPartitioned))
+            WITH RECURSIVE tree AS (SELECT \(table.id)::oid AS id, false AS attached, '' AS links UNION ALL
+                SELECT inhrelid, attached OR NOT EXISTS (
+                    SELECT FROM pg_attribute a JOIN pg_attribute s USING (attrelid) WHERE attrelid = inhrelid
+                    AND a.attnum > 0 AND s.attnum = -1 AND a.xmin = s.xmin AND a.cmin = s.cmin), links || i.xmin || ' '
+                FROM tree JOIN pg_inherits i ON inhparent = id WHERE \(isPartitioned))
             SELECT id, relfilenode, attached, (
                 SELECT string_agg(attname, E'\\x01') FROM pg_attribute WHERE attrelid = id AND attnum > 0
                 AND NOT attisdropped AND (relreplident = 'f' OR EXISTS (
                     SELECT FROM pg_index WHERE indrelid = id AND indimmediate AND indisvalid
                     AND attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1])
-                    AND (relreplident = 'd' AND indisprimary OR relreplident = 'i' AND indisreplident))))
+                    AND (relreplident = 'd' AND indisprimary OR relreplident = 'i' AND indisreplident)))),
+                links, CASE WHEN relkind <> 'r' OR relpersistence <> 'p' THEN relname END
             FROM tree JOIN pg_class c ON c.oid = id WHERE relkind <> 'p' ORDER BY id
             """)
         table.identity = rows.isEmpty ? table.key : table.columns.map(\.name)
         for row in rows {
             table.files[row[0] ?? ""] = row[1] ?? ""
+            table.versions?["partition \(row[0] ?? "")"] = row[4]
+            if let name: String = row[5] {
+                table.obstacle = "the partition \(name) of \(table.fullName) has no log: poll it, with the option cursor"
+            }
             if row[2] == "t" { table.attached.append(row[0] ?? "") }
             let named: [Substring] = row[3]?.split(separator: "\u{1}") ?? []
             table.identity.removeAll { !named.contains($0[...]) }

@@ -17,6 +17,9 @@ final class PostgresSession: DatabaseSession {
     let handle: OpaquePointer
     /// The SQLSTATE of the last error.
     private(set) var code: SQLState?
+    private(set) var changedCount: Int = 0
+    /// The time zone that the server gives its sessions.
+    private var zone: String = "UTC"
 
     /// The place of files that libpq must not look for in the node's home.
     private static let nowhere: String = "/dev/null/none"
@@ -64,6 +67,7 @@ final class PostgresSession: DatabaseSession {
             state = PQconnectPoll(handle)
         }
         PQsetnonblocking(handle, 1)
+        zone = PQparameterStatus(handle, "TimeZone").map { String(cString: $0) } ?? zone
         try query(
             """
             SET DateStyle = 'ISO, YMD'; SET IntervalStyle = postgres; SET TimeZone = 'UTC'; SET extra_float_digits = 3;
@@ -142,7 +146,7 @@ final class PostgresSession: DatabaseSession {
                         PQgetisnull(result, row, $0) == 1 ? nil : String(cString: PQgetvalue(result, row, $0))
                     }
                 }
-            default: break
+            default: changedCount = PQcmdTuples(result).map { atol($0) } ?? 0
             }
         }
         if let refusal { throw refusal }
@@ -224,7 +228,11 @@ final class PostgresSession: DatabaseSession {
     }
 
     func earlier(_ time: String, microseconds: Int64) -> String {
-        "least(timestamptz \(time), now() + interval '14 hours') - interval '\(microseconds) microseconds'"
+        "timestamptz \(time) - interval '\(microseconds) microseconds'"
+    }
+
+    func now(for column: RemoteColumn) -> String {
+        column.type == .timestamptz ? "now()" : "(now() AT TIME ZONE \(literal(zone)))"
     }
 
     // MARK: Snapshots
@@ -259,10 +267,14 @@ final class PostgresSession: DatabaseSession {
         return DatabaseSnapshot { id, _ in Int32(bitPattern: id &- next) < 0 && !running.contains(id) }
     }
 
-    /// The message makes the server flush its log, and wakes the stream.
     func endSnapshot() throws(ConnectorError) -> UInt64 {
         try query("COMMIT")
-        return try offset(
+        return try wakeStreams()
+    }
+
+    /// Writes a message, which makes the server flush its log. Returns its offset.
+    func wakeStreams() throws(ConnectorError) -> UInt64 {
+        try offset(
             """
             SET LOCAL synchronous_commit = local;
             SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn()
@@ -282,6 +294,7 @@ final class PostgresSession: DatabaseSession {
 
     /// Bad values, broken constraints, limits, and what a trigger raises.
     var hasRefusedRow: Bool { ["22", "23", "54", "P0"].contains { code?.text.hasPrefix($0) == true } }
+    var hasMetDuplicate: Bool { code == .uniqueViolation }
 
     func standardSchema() throws(ConnectorError) -> String {
         try row("SELECT coalesce(current_schema(), 'public')", count: 1)[0]
@@ -292,17 +305,36 @@ final class PostgresSession: DatabaseSession {
         return column.type == .character ? "bpchar" : "bpchar[]"
     }
 
-    func isUnique(_ names: [String], in table: RemoteTable) throws(ConnectorError) -> Bool {
-        let ids: String = names.compactMap { table[$0]?.id }.map { "\($0)" }.joined(separator: ",")
-        return try !query(
+    func traits(of table: RemoteTable, key: [String]) throws(ConnectorError) -> TargetTraits {
+        var traits: TargetTraits = TargetTraits()
+        let ids: String = key.compactMap { table[$0]?.id }.map { "\($0)" }.joined(separator: ",")
+        traits.upserts = try !query(
             """
             SELECT FROM pg_index, LATERAL (SELECT (indkey::int2[])[0:indnkeyatts - 1] AS key) k WHERE indrelid = \(table.id)
             AND indisunique AND indimmediate AND indisvalid AND indpred IS NULL AND key @> '{\(ids)}' AND key <@ '{\(ids)}'
             """
         ).isEmpty
+        traits.cascade = try query(
+            "SELECT conname FROM pg_constraint WHERE confrelid = \(table.id) AND confdeltype IN ('c', 'n', 'd')"
+        ).first?[0]
+        for row in try query(
+            """
+            SELECT attname, attgenerated <> '', NOT collisdeterministic OR typname = 'citext'
+            FROM pg_attribute JOIN pg_type t ON t.oid = atttypid LEFT JOIN pg_collation c ON c.oid = attcollation
+            WHERE attrelid = \(table.id) AND attnum > 0
+            """)
+        {
+            let name: String = row[0] ?? ""
+            if row[1] == "t" { traits.computed.append(name) }
+            if row[2] == "t" { traits.exact[name] = "\(quoted(name))::text COLLATE \"C\"" }
+        }
+        for column in table.columns where column.modifier != nil && ![.text, .character].contains(column.type) {
+            traits.casts[column.name] = column.declared
+        }
+        return traits
     }
 
-    func upsertClause(key: [String], others: [String]) -> String {
+    func upsertClause(key: [String], others: [String], in table: RemoteTable) -> String {
         let action: String = others.map { "\($0) = excluded.\($0)" }.joined(separator: ", ")
         return " ON CONFLICT (\(key.joined(separator: ", "))) DO "
             + (others.isEmpty ? "NOTHING" : "UPDATE SET " + action)

@@ -23,7 +23,75 @@ final class PostgresStream: ChangeStream {
         (self.session, self.slot, self.publication) = (session, slot, publication)
     }
 
-    func open(at known: StreamPosition?, server: String, willWait: () -> Void) async throws(ConnectorError) -> Bool {
+    /// A living reader confirms a new offset well within this time.
+    private static let ownerPatience: Duration = .seconds(3)
+
+    /// The publications as the plug-in takes them, and as a list in a query.
+    private var pluginNames: String { session.literal(publication.map(session.quoted) ?? "\(slot),\(inserts)") }
+    private var listedNames: String { publication.map { session.literal($0) } ?? "'\(slot)', '\(inserts)'" }
+
+    /// How far the slot was confirmed, if it is there and a condition holds.
+    private func slotOffset(where condition: String) throws(ConnectorError) -> UInt64? {
+        try session.query(
+            "SELECT confirmed_flush_lsn - '0/0' FROM pg_replication_slots WHERE slot_name = '\(slot)' AND \(condition)"
+        ).first?[0].flatMap { UInt64($0) }
+    }
+
+    private static func text(_ offset: UInt64) -> String {
+        [offset >> 32, offset & 0xFFFF_FFFF].map { String($0, radix: 16) }.joined(separator: "/")
+    }
+
+    func hasOtherOwner(beyond offset: UInt64?) async throws(ConnectorError) -> Bool {
+        guard let first: UInt64 = try slotOffset(where: "active") else { return false }
+        _ = try session.wakeStreams()
+        let end: ContinuousClock.Instant = .now + Self.ownerPatience
+        while .now < end {
+            try await ConnectorError.sleep(for: .milliseconds(20))
+            guard let later: UInt64 = try slotOffset(where: "active") else { return false }
+            if later > max(first, offset ?? 0) { return true }
+        }
+        guard first > offset ?? .max else { return false }
+        throw session.access.failure("another installation holds the slot \(slot), and has read more of it than this one")
+    }
+
+    /// Why the slot does not go on from a position. nil if it does.
+    private func loss(at known: StreamPosition?) throws(ConnectorError) -> String? {
+        let lost: String = "the replication slot was lost, with changes that were not read"
+        let restored: String = "the server was put back to an earlier state"
+        // A slot that is ahead has let go of changes that the log lacks.
+        guard let known, let kept: UInt64 = try slotOffset(where: "wal_status <> 'lost'"), kept <= known.offset else {
+            return lost
+        }
+        guard try known.offset <= end() else { return restored }
+        guard kept < known.offset, let last: StreamPosition.Commit = known.last else { return nil }
+        // A slot falls back after a crash, and after a restore. Only after a crash does it tell the same again.
+        let begins: [[String?]]
+        do throws(ConnectorError) {
+            begins = try session.query(
+                """
+                SELECT encode(substr(data, 2, 8), 'hex'), encode(substr(data, 10, 8), 'hex')
+                FROM pg_logical_slot_peek_binary_changes('\(slot)', '\(Self.text(known.offset))', NULL,
+                    'proto_version', '1', 'publication_names', \(pluginNames))
+                WHERE substr(data, 1, 1) = 'B' AND substr(data, 2, 8) < int8send(\(known.offset))
+                ORDER BY substr(data, 2, 8) DESC LIMIT 1
+                """)
+        } catch {
+            guard session.code == .undefinedObject else { throw error }
+            return lost
+        }
+        let found: StreamPosition.Commit? = begins.first.map {
+            StreamPosition.Commit(
+                offset: UInt64($0[0] ?? "", radix: 16) ?? 0, time: (Int64($0[1] ?? "", radix: 16) ?? 0) &+ PgOutput.epoch)
+        }
+        return found == (last.offset >= kept ? last : nil) ? nil : restored
+    }
+
+    func open(at known: StreamPosition?, server: String, willWait: (String) -> Void) async throws(ConnectorError)
+        -> String?
+    {
+        if let publication, try session.query("SELECT FROM pg_publication WHERE pubname = \(listedNames)").isEmpty {
+            throw ConnectorError("there is no publication \(session.quoted(publication)): create it, with the sources' tables")
+        }
         // The stream must not wait long for a table's lock.
         try session.query("SET lock_timeout = '1s'")
         try session.query(
@@ -45,29 +113,21 @@ final class PostgresStream: ChangeStream {
         let sender: PostgresSession = try PostgresSession(
             session.access, hosts: await session.access.hosts(), replicates: true)
         try await release()
-        let found: [String?]? = try session.query(
-            "SELECT confirmed_flush_lsn - '0/0' FROM pg_replication_slots WHERE slot_name = '\(slot)' AND wal_status <> 'lost'"
-        ).first
-        // A slot that is ahead has let go of changes that the log lacks.
-        let kept: UInt64? = found?[0].flatMap { UInt64($0) }
-        let goesOn: Bool = known.map { kept ?? .max <= $0.offset } ?? false
-        if let known, goesOn {
-            position = known
-        } else {
-            willWait()
+        let loss: String? = try loss(at: known)
+        if let loss {
+            willWait(loss)
             try await dropSlot()
             try sender.query("CREATE_REPLICATION_SLOT \(slot) LOGICAL pgoutput NOEXPORT_SNAPSHOT")
-            let start: UInt64 = try session.offset(
-                "SELECT confirmed_flush_lsn - '0/0' FROM pg_replication_slots WHERE slot_name = '\(slot)'")
-            position = StreamPosition(server: server, offset: start)
+            position = StreamPosition(
+                server: server, offset: try slotOffset(where: "true") ?? 0, last: StreamPosition.Commit())
+        } else if let known {
+            position = known
         }
-        let names: String = session.literal(publication.map(session.quoted) ?? "\(slot),\(inserts)")
-        let start: String = [position.offset >> 32, position.offset & 0xFFFF_FFFF].map { String($0, radix: 16) }
-            .joined(separator: "/")
         try sender.query(
-            "START_REPLICATION SLOT \(slot) LOGICAL \(start) (proto_version '1', publication_names \(names))")
+            "START_REPLICATION SLOT \(slot) LOGICAL \(Self.text(position.offset)) "
+                + "(proto_version '1', publication_names \(pluginNames))")
         (self.sender, heard) = (sender, .now)
-        return goesOn
+        return loss
     }
 
     /// A standby has the identity and the offsets of its primary.
@@ -94,11 +154,61 @@ final class PostgresStream: ChangeStream {
         if publication == nil { try session.query("DROP PUBLICATION IF EXISTS \(slot), \(inserts)") }
     }
 
-    func include(_ table: RemoteTable) throws(ConnectorError) {
-        if let publication {
-            guard let problem: String = try session.lacks(table, in: publication) else { return }
+    // MARK: Tables
+
+    /// An expression for the entries by which the table `c` is published. Each has a new id when it is made again. A
+    /// table that is not listed itself can be unlogged for a while, which gives it a new file.
+    private var inclusion: String {
+        let schemas: String =
+            PQserverVersion(session.handle) < 150_000
+            ? "NULL" : "SELECT s.oid FROM pg_publication_namespace s WHERE pnpubid = p.oid AND pnnspid = c.relnamespace"
+        return """
+            (SELECT string_agg(concat_ws(' ', p.oid, p.xmin, (\(schemas)), coalesce(r.oid, c.relfilenode)), ',' ORDER BY p.oid)
+            FROM pg_publication p LEFT JOIN pg_publication_rel r ON prpubid = p.oid AND prrelid = c.oid
+            WHERE pubname IN (\(listedNames)) AND (r.oid IS NOT NULL OR \(publication != nil)))
+            """
+    }
+
+    /// An expression for a published table of which `c` is a partition. The stream tells its changes as that one's.
+    private var publishedParent: String {
+        """
+        (SELECT min(prrelid)::regclass FROM pg_partition_ancestors(c.oid) JOIN pg_publication_rel ON prrelid = relid
+        JOIN pg_publication p ON p.oid = prpubid WHERE relid <> c.oid AND pubviaroot AND pubname IN (\(listedNames)))
+        """
+    }
+
+    /// The versions of the catalogue's rows also show a change that was undone.
+    func fingerprints(of names: [String]) throws(ConnectorError) -> [String] {
+        try session.query(
+            """
+            SELECT concat_ws('/', c.oid, \(inclusion), \(publishedParent),
+                (WITH RECURSIVE tree AS (SELECT c.oid AS id UNION ALL SELECT inhrelid FROM tree JOIN pg_inherits ON inhparent = id)
+                    SELECT sum((SELECT xmin::text::bigint FROM pg_class WHERE oid = id)) FROM tree),
+                (SELECT sum(xmin::text::bigint) FROM pg_attribute WHERE attrelid = c.oid),
+                (SELECT sum(xmin::text::bigint) FROM pg_index WHERE indrelid = c.oid),
+                (SELECT sum(xmin::text::bigint) FROM pg_enum))
+            FROM unnest(ARRAY[\(names.map(session.id).joined(separator: ", "))]) WITH ORDINALITY named (number, place)
+            LEFT JOIN pg_class c ON c.oid = number ORDER BY place
+            """
+        ).map { $0[0] ?? "" }
+    }
+
+    func include(_ table: RemoteTable) throws(ConnectorError) -> String {
+        if publication == nil { try publish(table) }
+        let found: [String] = try session.row(
+            "SELECT \(inclusion), \(publishedParent) FROM pg_class c WHERE c.oid = \(table.id)", count: 2)
+        guard found[1].isEmpty else {
+            throw ConnectorError(
+                "\(table.fullName) is a partition of \(found[1]), and the server tells its changes as that table's: "
+                    + "give this source a connection of its own, or filter the other in a view")
+        }
+        if let publication, let problem: String = try session.lacks(table, in: publication) {
             throw ConnectorError(problem)
         }
+        return found[0]
+    }
+
+    private func publish(_ table: RemoteTable) throws(ConnectorError) {
         let wanted: String = table.identity.isEmpty ? inserts : slot
         let present: [String] = try members().filter { $0.id == String(table.id) }.map(\.publication)
         guard present != [wanted] else { return }
@@ -148,7 +258,11 @@ final class PostgresStream: ChangeStream {
             var buffer: UnsafeMutablePointer<CChar>?
             let count: Int = Int(PQgetCopyData(sender.handle, &buffer, 1))
             guard count >= 0 else {
-                _ = try sender.results()
+                do throws(ConnectorError) { _ = try sender.results() } catch {
+                    // The publication was missing when a change was made. No reader ever gets past that.
+                    if sender.code == .undefinedObject { try await dropSlot() }
+                    throw error
+                }
                 throw session.access.failure("the server has ended the stream")
             }
             guard let buffer else {
@@ -178,6 +292,7 @@ final class PostgresStream: ChangeStream {
             message.skip(24)
             guard let offset: UInt64 = try decoder.read(&message, into: tables) else { continue }
             (position.offset, hasMoved) = (max(position.offset, offset), true)
+            position.last = decoder.commit
             if tables.isFull || .now >= end { return decoder.time }
         }
     }

@@ -81,15 +81,19 @@ extension Relation {
     /// Whether it is a source that has taken its columns from the other side, and was not altered by hand since.
     package var hasFoundColumns: Bool { schema != nil && statement.contains(ParsedStatement.foundMark) }
 
-    /// The release that gives such a source more columns. A pipeline file still knows the statement as its own.
+    /// The release that gives such a source these columns. They replace those of the same name. A pipeline file still
+    /// knows the statement as its own.
     package func release(adding new: [ColumnSchema]) -> ReleaseDraft? {
         guard let start: String.Index = statement.firstRange(of: ParsedStatement.foundMark)?.upperBound,
             let last: Substring = statement[start...].split(separator: "\n").dropFirst(columns.count - 1).first
         else { return nil }
+        let all: [ColumnSchema] =
+            columns.map { old in new.first { $0.name == old.name } ?? old }
+            + new.filter { column in !columns.contains { $0.name == column.name } }
         var text: String = statement
-        text.insert(
-            contentsOf: ",\n" + SQLText.definitions(of: new, key: []),
-            at: last.hasSuffix(",") ? statement.index(before: last.endIndex) : last.endIndex)
+        text.replaceSubrange(
+            start..<(last.hasSuffix(",") ? statement.index(before: last.endIndex) : last.endIndex),
+            with: SQLText.definitions(of: all, key: []))
         var draft: ReleaseDraft = ReleaseDraft(source: "new columns of \(name)", tag: "ALTER TABLE")
         draft.statements = [ReleaseDraft.Statement(text, replaces: id)]
         (draft.statements[0].searchPath, draft.keep) = ([schemaName], 0)

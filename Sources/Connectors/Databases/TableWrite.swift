@@ -1,0 +1,144 @@
+internal import Actors
+internal import Dataflow
+
+/// Writes rows of one batch to a sink's table, within a transaction.
+struct TableWrite {
+    private let target: SinkTable
+    private let session: any DatabaseSession
+    private let name: String
+    private let names: [String]
+    /// The conditions and the values of all rows.
+    private var text: [UInt8] = []
+    private var (removed, added): ([Row], [Row]) = ([], [])
+
+    private typealias Row = (condition: Range<Int>, values: Range<Int>)
+
+    /// A statement is sent when it has so many bytes, or so many conditions.
+    private static let (bytesMax, conditionsMax): (Int, Int) = (512 << 10, 200)
+
+    var removedCount: Int { removed.count }
+    /// With the rows that replace others.
+    var addedCount: Int { added.count }
+
+    init(_ rows: SinkRows, in range: Range<Int>?, to target: SinkTable, _ session: any DatabaseSession) {
+        (self.target, self.session, name) = (target, session, session.name(of: target.table))
+        names = target.sink.columns.map { session.quoted($0.name) }
+        rows.forEach(in: range) { key, line, isRemoved in
+            let start: Int = text.count
+            text += isRemoved && key.isEmpty ? line : key
+            let middle: Int = text.count
+            if !isRemoved { text += line }
+            let row: Row = (start..<middle, middle..<text.count)
+            if isRemoved { removed.append(row) } else { added.append(row) }
+        }
+    }
+
+    /// Deletes first, so that a value which must be unique can go from one row to another.
+    ///
+    /// - Returns: why a row is refused although the server has taken all statements. nil if none is.
+    func run() throws(ConnectorError) -> String? {
+        guard !target.sink.key.isEmpty else {
+            for row in removed {
+                try session.query(session.deletion(ofOne: string(row.condition), from: name))
+                guard session.changedCount == 0 else { continue }
+                return "\(target.table.fullName) has no such row. If somebody has changed the table, empty it and resync the sink"
+            }
+            try insert(added)
+            return nil
+        }
+        try delete(removed)
+        if target.traits.upserts { try upsert() } else { try replace(added) }
+        for group in groups(target.looseKey.isEmpty ? [] : added) {
+            let count: String = try session.row("SELECT count(*) FROM \(name) WHERE \(condition(group))", count: 1)[0]
+            guard Int(count) ?? 0 < group.count else { continue }
+            return "\(target.table.fullName) rounds its key, or takes it for another: give "
+                + "\(target.looseKey.joined(separator: ", ")) a binary collation or a wider type"
+        }
+        return nil
+    }
+
+    private func upsert() throws(ConnectorError) {
+        let key: [Int] = target.sink.key
+        let clause: String = session.upsertClause(
+            key: key.map { names[$0] }, others: names.indices.filter { !key.contains($0) }.map { names[$0] }, in: target.table)
+        func hasNull(_ row: Row) -> Bool { text[row.condition.lowerBound] == SQLRowFormat.nullMark }
+        let mayReplace: Bool = added.count > 1 && target.traits.cascade == nil
+        if mayReplace { try session.query("SAVEPOINT upsert") }
+        do throws(ConnectorError) {
+            try replace(added.filter(hasNull))
+            try insert(added.filter { !hasNull($0) }, clause: clause)
+        } catch {
+            guard mayReplace, session.hasMetDuplicate else { throw error }
+            // The server checks row by row, so rows that swap unique values must all make way first.
+            try session.query("ROLLBACK TO SAVEPOINT upsert")
+            try replace(added)
+        }
+    }
+
+    /// Deletes the rows of these keys, and inserts the new ones. The table's other columns keep their values.
+    private func replace(_ rows: [Row]) throws(ConnectorError) {
+        guard !rows.isEmpty else { return }
+        let written: [String] = target.sink.columns.compactMap { target.table[$0.name]?.name } + target.traits.computed
+        let others: [RemoteColumn] = target.table.columns.filter { !written.contains($0.name) }
+        var kept: [String] = Array(repeating: String(repeating: ",DEFAULT", count: others.count), count: rows.count)
+        for group in groups(others.isEmpty ? [] : rows) {
+            let place: String = group.indices.map { "WHEN \(string(group[$0].condition)) THEN \($0) " }.joined()
+            let values: String = others.map { session.literal(of: $0) }.joined(separator: ", ")
+            for old in try session.query("SELECT CASE \(place)END, \(values) FROM \(name) WHERE \(condition(group)) FOR UPDATE") {
+                guard let index: Int = Int(old[0] ?? ""), kept.indices.contains(index) else { continue }
+                kept[index] = old.dropFirst().map { "," + ($0 ?? "NULL") }.joined()
+            }
+        }
+        // The rows come back, so those that refer to them must stay.
+        if session.isMySQL { try session.query("SET foreign_key_checks = 0") }
+        try delete(rows)
+        if session.isMySQL { try session.query("SET foreign_key_checks = DEFAULT") }
+        try insert(rows, others: others.isEmpty ? nil : (others.map { session.quoted($0.name) }, kept))
+    }
+
+    private func delete(_ rows: [Row]) throws(ConnectorError) {
+        for group in groups(rows) { try session.query("DELETE FROM \(name) WHERE \(condition(group))") }
+    }
+
+    /// - Parameter others: more columns, and each row's values for them, with a comma before each.
+    private func insert(_ rows: [Row], others: (names: [String], values: [String])? = nil, clause: String = "")
+        throws(ConnectorError)
+    {
+        // For a column that is GENERATED ALWAYS AS IDENTITY.
+        let overriding: String = session.isMySQL ? "" : " OVERRIDING SYSTEM VALUE"
+        let head: String = "INSERT INTO \(name) (\((names + (others?.names ?? [])).joined(separator: ", ")))\(overriding) VALUES "
+        var values: [UInt8] = []
+        for (index, row) in rows.enumerated() {
+            if !values.isEmpty { values.append(UInt8(ascii: ",")) }
+            values += text[row.values]
+            if let others { values.insert(contentsOf: others.values[index].utf8, at: values.count - 1) }
+            guard values.count >= Self.bytesMax || index == rows.count - 1 else { continue }
+            try session.query(head + String(decoding: values, as: UTF8.self) + clause)
+            values.removeAll(keepingCapacity: true)
+        }
+    }
+
+    private func string(_ range: Range<Int>) -> String { String(decoding: text[range], as: UTF8.self) }
+
+    /// A condition for all these rows.
+    private func condition(_ rows: ArraySlice<Row>) -> String {
+        var condition: [UInt8] = []
+        for row in rows {
+            if !condition.isEmpty { condition += " OR ".utf8 }
+            condition += text[row.condition]
+        }
+        return String(decoding: condition, as: UTF8.self)
+    }
+
+    /// As many as one condition should have.
+    private func groups(_ rows: [Row]) -> [ArraySlice<Row>] {
+        var (groups, start, bytes): ([ArraySlice<Row>], Int, Int) = ([], 0, 0)
+        for (index, row) in rows.enumerated() {
+            bytes += row.condition.count
+            guard index + 1 == min(start + Self.conditionsMax, rows.count) || bytes >= Self.bytesMax else { continue }
+            groups.append(rows[start...index])
+            (start, bytes) = (index + 1, 0)
+        }
+        return groups
+    }
+}
