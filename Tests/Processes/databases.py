@@ -15,6 +15,7 @@ from node import Node, Refused
 from postgres_client import connect
 from real_mariadb import real_mariadb
 from real_postgres import real_postgres
+from server_process import BY_PORT
 from support import Bare, until
 
 
@@ -32,6 +33,11 @@ class Database:
 
     def another(self) -> "Database":
         return Database(self.connector, self.port)
+
+    def crash(self, saves: bool = False, restores: bool = False) -> None:
+        """Kills the server and starts it again. In between, it can save its files, or get the saved ones back."""
+        BY_PORT[self.port].crash(saves, restores)
+        self.connection = self.another().connection
 
     def __call__(self, *statements: str) -> list[tuple]:
         """The rows of the last statement."""
@@ -102,6 +108,15 @@ def copied(node: Node, *names: str) -> None:
     for name in names:
         until(f"the copy of {name}",
               lambda name=name: (task := status(node, name))["state"] == "running" and task["delay"] is not None and "copying" not in str(task))
+
+
+@contextmanager
+def behind(node: Node, name: str) -> Iterator[None]:
+    """The sources of this one's connection read nothing meanwhile."""
+    node.sql(f"ALTER SOURCE {name} PAUSE")
+    until("a pause", lambda: status(node, name)["state"] == "paused")
+    yield
+    node.sql(f"ALTER SOURCE {name} RESUME")
 
 
 @contextmanager

@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import signal
 import subprocess
 import tempfile
 from collections.abc import Iterator, Mapping
@@ -10,6 +11,7 @@ from contextlib import contextmanager
 import pymysql
 import pytest
 from node import free_port
+from server_process import ServerProcess
 from support import PATIENCE_SECONDS, until
 
 MYSQLD = os.environ.get("TEST_MYSQLD")
@@ -38,14 +40,15 @@ def real_mariadb(settings: Mapping[str, str] | None = None) -> Iterator[int]:
             first = ["mariadb-install-db", *common, "--auth-root-authentication-method=normal", "--skip-test-db", own[0]]
         subprocess.run(first, check=True, timeout=PATIENCE_SECONDS, **quiet)
         port = free_port()
-        server = subprocess.Popen(
+        server = ServerProcess(
+            port,
             [program, *common, *own, "--bind-address=127.0.0.1", f"--port={port}", f"--socket={place}/socket", "--log-bin=binlog",
              "--server-id=1", "--character-set-server=utf8mb4", "--innodb-flush-log-at-trx-commit=2", "--sync-binlog=0",
-             *(f"--{name}={value}" for name, value in (settings or {}).items())], **quiet)
+             *(f"--{name}={value}" for name, value in (settings or {}).items())], quiet, lambda: answers(port), signal.SIGKILL)
         try:
+            server.start()
             with until("MariaDB", lambda: answers(port)) as connection:
                 connection.query("CREATE DATABASE dataprism")
             yield port
         finally:
             server.kill()
-            server.wait()

@@ -12,7 +12,8 @@ from pathlib import Path
 import psycopg
 import pytest
 from node import free_port
-from support import PATIENCE_SECONDS, until
+from server_process import ServerProcess
+from support import PATIENCE_SECONDS
 
 PROGRAMS = Path("/usr/lib/postgresql/15/bin")
 
@@ -34,14 +35,15 @@ def real_postgres(settings: Mapping[str, str] | None = None) -> Iterator[str]:
         subprocess.run([PROGRAMS / "initdb", "-D", "data", "-U", "dataprism", "--no-sync", "--locale=C.UTF-8", "--auth=trust"],
                        check=True, timeout=PATIENCE_SECONDS, **options)
         port = free_port()
-        server = subprocess.Popen([PROGRAMS / "postgres", "-D", "data", "-F", "-h", "127.0.0.1", "-p", str(port), "-k", "",
-                                   "-c", "timezone=UTC", *(f"--{name}={value}" for name, value in (settings or {}).items())], **options)
+        command = [PROGRAMS / "postgres", "-D", "data", "-F", "-h", "127.0.0.1", "-p", str(port), "-k", "",
+                   "-c", "timezone=UTC", *(f"--{name}={value}" for name, value in (settings or {}).items())]
         url = f"postgresql://dataprism@127.0.0.1:{port}"
+        asking = [PROGRAMS / "pg_isready", "-q", "-d", f"{url}/postgres"]
+        server = ServerProcess(port, command, options, lambda: subprocess.run(asking, check=False).returncode == 0, signal.SIGQUIT)
         try:
-            until("PostgreSQL", lambda: subprocess.run([PROGRAMS / "pg_isready", "-q", "-d", f"{url}/postgres"], check=False).returncode == 0)
+            server.start()
             with psycopg.connect(f"{url}/postgres", autocommit=True) as connection:
                 connection.execute("CREATE DATABASE dataprism")
             yield f"{url}/dataprism"
         finally:
-            server.send_signal(signal.SIGQUIT)
-            server.wait()
+            server.kill()

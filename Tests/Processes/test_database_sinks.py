@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from decimal import Decimal
 
 import pytest
-from databases import Database, database, rows
+from databases import Database, database, rows, says
 from support import Bare, Cluster, until
 
 
@@ -83,6 +83,66 @@ def test_refused_rows_become_dead_letters(bare: Bare, target: Database) -> None:
     until("dead letters", lambda: len(rows(bare, 'SELECT * FROM "prices_out.dead"')) == 2)
     bare.sql("UPDATE prices SET amount = 1 WHERE id IN (4, 17)")
     arrives(bare, target, "SELECT id, amount FROM prices ORDER BY id")
+
+
+def test_a_table_with_rules_of_its_own(bare: Bare, target: Database) -> None:
+    if target.connector == "postgres":
+        target("CREATE EXTENSION citext")
+    target("CREATE TABLE seats (id int PRIMARY KEY, seat int NOT NULL UNIQUE, own varchar(9))", "CREATE TABLE teams (id int PRIMARY KEY, code int UNIQUE)",
+           "CREATE TABLE members (team int, FOREIGN KEY (team) REFERENCES teams (id) ON DELETE CASCADE)", "CREATE TABLE thirds (share decimal(6,2))",
+           f"CREATE TABLE words (word {'citext' if target.connector == 'postgres' else 'varchar(9)'} PRIMARY KEY, n int)")
+    target.name_in(bare.start())
+    bare.sql("""CREATE TABLE seats (id int PRIMARY KEY, seat int); INSERT INTO seats VALUES (1, 1), (2, 2), (3, 3);
+                CREATE TABLE words (word text PRIMARY KEY, n int); INSERT INTO words VALUES ('may', 1);
+                CREATE MATERIALIZED VIEW teams AS SELECT id, 10 * id + seat AS code FROM seats;
+                CREATE MATERIALIZED VIEW thirds AS SELECT seat / 3.0 AS share FROM seats WHERE id = 1""")
+    for name in ("seats", "teams", "thirds", "words"):
+        sink(bare, name)
+    queries = ["SELECT id, seat FROM seats ORDER BY id", "SELECT * FROM teams ORDER BY id", "SELECT round(share, 2) FROM thirds", "SELECT * FROM words"]
+    for query in queries:
+        arrives(bare, target, query)
+    target("UPDATE seats SET own = 'it''s' WHERE id = 1", "INSERT INTO members VALUES (1)")
+    bare.sql("UPDATE seats SET seat = seat % 3 + 1")
+    for query in queries:
+        arrives(bare, target, query)
+    assert target("SELECT own FROM seats ORDER BY id") == [("it's",), (None,), (None,)]
+    assert target("SELECT * FROM members") == [(1,)]
+    says(bare, "thirds_out", "may round")
+
+    target("UPDATE thirds SET share = 9")
+    bare.sql("INSERT INTO words VALUES ('May', 2); UPDATE seats SET seat = 7 WHERE id = 1")
+    says(bare, "thirds_out", "no such row")
+    says(bare, "words_out", "binary collation")
+    assert target("SELECT * FROM words") == [("may", 1)]
+
+
+def test_a_target_that_was_emptied_or_restored(bare: Bare) -> None:
+    with database("postgres") as pg:
+        pg.name_in(bare.start())
+        bare.sql("CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE jobs (id int); INSERT INTO jobs VALUES (1)")
+        sink(bare, "t")
+        sink(bare, "jobs")
+        arrives(bare, pg, "SELECT * FROM jobs")
+
+        def write(statement: str) -> None:
+            bare.sql(statement)
+            arrives(bare, pg, "SELECT * FROM t ORDER BY id")
+        for statement in ("INSERT INTO t VALUES (1)", "DELETE FROM t", "INSERT INTO t VALUES (2)"):
+            write(statement)
+        bare.kill()
+        pg("DELETE FROM t", "DELETE FROM jobs")
+        bare.start().sql("INSERT INTO t VALUES (3); INSERT INTO jobs VALUES (2)")
+        for name in ("t_out", "jobs_out"):
+            says(bare, name, "was emptied")
+        until("a stream that goes on", lambda: pg("SELECT * FROM jobs") == [(2,)])
+        write("ALTER SINK t_out RESYNC")
+        pg.crash(saves=True)
+        write("INSERT INTO t VALUES (4)")
+        write("INSERT INTO t VALUES (5)")
+        pg.crash(restores=True)
+        bare.sql("INSERT INTO t VALUES (6)")
+        says(bare, "t_out", "was restored")
+        write("ALTER SINK t_out RESYNC")
 
 
 def test_each_node_writes_its_own_rows(cluster: Cluster) -> None:

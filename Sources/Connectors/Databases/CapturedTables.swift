@@ -296,7 +296,9 @@ final class CapturedTables {
             if let was, was.name != column.name {
                 note("\"\(field.own.name)\" of \(own.name) is now called \"\(column.name)\" in \(new.fullName)")
             }
-            if let was, was.declared != column.declared, field.own.type != column.type, !column.schema().isWider(than: field.own) {
+            if let was, was.declared != column.declared, field.own.type != column.type,
+                !column.schema().isWider(than: field.own)
+            {
                 note(
                     "\"\(column.name)\" of \(new.fullName) is now \(type). Rows that do not fit \(field.own.typeName) "
                         + "become dead letters")

@@ -86,12 +86,14 @@ struct DatabaseConnector: ConnectorKind {
             sink, try DatabaseAccess(kind, context.options, reach), table: try context.options.required("table"))
     }
 
-    func probe(_ probe: Probe) async throws(ConnectorError) -> Findings {
-        let access: DatabaseAccess
-        do throws(OptionError) { access = try DatabaseAccess(kind, probe.options, reach) } catch {
+    func access(_ options: OptionValues) throws(ConnectorError) -> DatabaseAccess {
+        do throws(OptionError) { return try DatabaseAccess(kind, options, reach) } catch {
             throw ConnectorError(error.description)
         }
-        let session: any DatabaseSession = try await access.connect()
+    }
+
+    func probe(_ probe: Probe) async throws(ConnectorError) -> Findings {
+        let session: any DatabaseSession = try await access(probe.options).connect()
         var findings: Findings = Findings()
         findings.notes = ["\(kind.product.name) \(session.version)"]
         switch probe.subject {

@@ -83,7 +83,9 @@ actor DatabaseSink: SinkTarget {
     private static func commit(_ write: TableWrite, as mark: Mark, _ table: SinkTable, _ session: any DatabaseSession)
         throws(ConnectorError) -> ConnectorError?
     {
-        let (marks, owner): (String, String) = (session.name(of: table.marks), SQLSpelling.quoted(table.sink.name, by: "'"))
+        let (marks, owner): (String, String) = (
+            session.name(of: table.marks), SQLSpelling.quoted(table.sink.name, by: "'")
+        )
         let (full, resync): (String, String) = (table.table.fullName, "resync the sink, with ALTER SINK … RESYNC")
         // A second row says how many rows the table must at least have.
         let counter: String = mark.sink + " rows"
@@ -107,7 +109,8 @@ actor DatabaseSink: SinkTarget {
         if done >= (mark.batch, mark.written) {
             try session.query("ROLLBACK")
             guard done.batch > mark.batch else { return nil }
-            throw ConnectorError("the table has later batches than the log knows. If the log was restored, resync the sink")
+            throw ConnectorError(
+                "the table has later batches than the log knows. If the log was restored, resync the sink")
         }
         guard done.batch >= mark.batch - 1 else {
             throw ConnectorError(
@@ -122,7 +125,8 @@ actor DatabaseSink: SinkTarget {
                 try store(counter, 0)
                 try session.query("COMMIT")
             }
-            throw ConnectorError("\(full) was emptied or made anew. To write its earlier rows again, empty it and \(resync)")
+            throw ConnectorError(
+                "\(full) was emptied or made anew. To write its earlier rows again, empty it and \(resync)")
         }
         try store(mark.sink, mark.written)
         var refusal: ConnectorError?

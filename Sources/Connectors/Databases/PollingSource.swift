@@ -87,7 +87,8 @@ struct PollingSource: SplitSource {
         let isPast: String = column.type.isNumeric ? "\(name) IS NOT NULL" : "\(name) <= \(session.now(for: column))"
         let past: String = "SELECT \(name) FROM \(session.source(table)) WHERE \(isPast)"
         // Without its newest rows, the table was emptied or restored.
-        let hasGoneBack: Bool = position.passed == nil ? false : try session.query("\(past) AND \(name) >= \(start) LIMIT 1").isEmpty
+        let hasGoneBack: Bool =
+            position.passed == nil ? false : try session.query("\(past) AND \(name) >= \(start) LIMIT 1").isEmpty
         // The rows that do not change lack a new column.
         let lacksColumns: Bool = stored.fed.map { !Set($0).isSuperset(of: position.fed ?? []) } ?? false
         if hasGoneBack || lacksColumns || stored.table ?? table.id != table.id {
@@ -101,10 +102,12 @@ struct PollingSource: SplitSource {
         if position.passed != nil {
             let isNull: [String] = ["\(name) IS NULL"]
             if try session.bound(of: table, by: [column], where: isNull, count: Self.nullsMax) == nil {
-                _ = try session.read(session.select(rows.fields, from: table, where: isNull), into: rows, bytesMax: .max)
+                _ = try session.read(
+                    session.select(rows.fields, from: table, where: isNull), into: rows, bytesMax: .max)
             } else {
                 warnings.append(
-                    "\(Self.nullsMax) or more rows have NULL in \"\(cursor)\", so new ones like them are not seen: give them a value")
+                    "\(Self.nullsMax) or more rows have NULL in \"\(cursor)\", so new ones like them are not seen: give them a value"
+                )
             }
             order = [column] + order.filter { $0 != column }
             conditions = ["\(name) >= \(start)"]

@@ -14,7 +14,7 @@ struct TableWrite {
     private typealias Row = (condition: Range<Int>, values: Range<Int>)
 
     /// A statement is sent when it has so many bytes, or so many conditions.
-    private static let (bytesMax, conditionsMax): (Int, Int) = (512 << 10, 200)
+    static let (bytesMax, conditionsMax): (Int, Int) = (512 << 10, 200)
 
     var removedCount: Int { removed.count }
     /// With the rows that replace others.
@@ -41,7 +41,8 @@ struct TableWrite {
             for row in removed {
                 try session.query(session.deletion(ofOne: string(row.condition), from: name))
                 guard session.changedCount == 0 else { continue }
-                return "\(target.table.fullName) has no such row. If somebody has changed the table, empty it and resync the sink"
+                return
+                    "\(target.table.fullName) has no such row. If somebody has changed the table, empty it and resync the sink"
             }
             try insert(added)
             return nil
@@ -60,7 +61,8 @@ struct TableWrite {
     private func upsert() throws(ConnectorError) {
         let key: [Int] = target.sink.key
         let clause: String = session.upsertClause(
-            key: key.map { names[$0] }, others: names.indices.filter { !key.contains($0) }.map { names[$0] }, in: target.table)
+            key: key.map { names[$0] }, others: names.indices.filter { !key.contains($0) }.map { names[$0] },
+            in: target.table)
         func hasNull(_ row: Row) -> Bool { text[row.condition.lowerBound] == SQLRowFormat.nullMark }
         let mayReplace: Bool = added.count > 1 && target.traits.cascade == nil
         if mayReplace { try session.query("SAVEPOINT upsert") }
@@ -84,7 +86,9 @@ struct TableWrite {
         for group in groups(others.isEmpty ? [] : rows) {
             let place: String = group.indices.map { "WHEN \(string(group[$0].condition)) THEN \($0) " }.joined()
             let values: String = others.map { session.literal(of: $0) }.joined(separator: ", ")
-            for old in try session.query("SELECT CASE \(place)END, \(values) FROM \(name) WHERE \(condition(group)) FOR UPDATE") {
+            for old in try session.query(
+                "SELECT CASE \(place)END, \(values) FROM \(name) WHERE \(condition(group)) FOR UPDATE")
+            {
                 guard let index: Int = Int(old[0] ?? ""), kept.indices.contains(index) else { continue }
                 kept[index] = old.dropFirst().map { "," + ($0 ?? "NULL") }.joined()
             }
@@ -106,7 +110,8 @@ struct TableWrite {
     {
         // For a column that is GENERATED ALWAYS AS IDENTITY.
         let overriding: String = session.isMySQL ? "" : " OVERRIDING SYSTEM VALUE"
-        let head: String = "INSERT INTO \(name) (\((names + (others?.names ?? [])).joined(separator: ", ")))\(overriding) VALUES "
+        let head: String =
+            "INSERT INTO \(name) (\((names + (others?.names ?? [])).joined(separator: ", ")))\(overriding) VALUES "
         var values: [UInt8] = []
         for (index, row) in rows.enumerated() {
             if !values.isEmpty { values.append(UInt8(ascii: ",")) }

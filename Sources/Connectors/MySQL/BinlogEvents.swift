@@ -160,7 +160,9 @@ final class BinlogEvents {
             where charsets[charset] == nil && BinlogValues.encodings[charset] == nil {
                 charsets[charset] = try CharacterMap(charset, session)
             }
-            if let values: BinlogValues = BinlogValues(table, types: types, details: WireCursor(details), extras: map, charsets: charsets) {
+            if let values: BinlogValues = BinlogValues(
+                table, types: types, details: WireCursor(details), extras: map, charsets: charsets)
+            {
                 routes.append(values)
                 continue
             }
@@ -264,7 +266,8 @@ final class BinlogEvents {
         } else if text.hasPrefix("XA ") {
             try decide(text.split(separator: " ", maxSplits: 2), end: end, tables)
         } else {
-            let statement: LoggedStatement = LoggedStatement(text, database: String(decoding: database, as: UTF8.self), foldsNames: foldsNames)
+            let statement: LoggedStatement = LoggedStatement(
+                text, database: String(decoding: database, as: UTF8.self), foldsNames: foldsNames)
             if statement.begins(with: "ROLLBACK") {
                 for (table, _) in tables.withdraw() {
                     tables.copyAgain(table, because: "a transaction was undone in part")
@@ -299,7 +302,8 @@ final class BinlogEvents {
         guard statement.names(state.binding.table) else {
             guard statement.writes else { return }
             if statement.reaches(state.binding.table, through: programs ?? []) {
-                return tables.copyAgain(table, because: "a logged statement may have changed it through a trigger, view or routine")
+                return tables.copyAgain(
+                    table, because: "a logged statement may have changed it through a trigger, view or routine")
             }
             return tables.note(
                 "a session logs statements instead of rows. What these change through triggers, views or routines that the "

@@ -61,7 +61,9 @@ final class BinlogStream: ChangeStream {
         ![1045, 1227].contains(try ask(session, file: "none", place: 4, id: 0))
     }
 
-    func open(at known: StreamPosition?, server: String, willWait: (String) -> Void) async throws(ConnectorError) -> String? {
+    func open(at known: StreamPosition?, server: String, willWait: (String) -> Void) async throws(ConnectorError)
+        -> String?
+    {
         events.foldsNames = try session.row("SELECT @@lower_case_table_names", count: 1)[0] != "0"
         if let known, try await begin(at: known) { return nil }
         guard try await begin(at: session.endPosition(server: server)) else {

@@ -74,14 +74,18 @@ final class BinlogValues {
     }
 
     /// nil if the map does not fit the table's description. The server's hidden columns come last.
-    init?(_ table: CapturedTable, types: [UInt8], details: WireCursor, extras: WireCursor, charsets: [String: CharacterMap]) {
+    init?(
+        _ table: CapturedTable, types: [UInt8], details: WireCursor, extras: WireCursor,
+        charsets: [String: CharacterMap]
+    ) {
         let described: [RemoteColumn] = table.remote?.columns ?? []
         var (details, columns): (WireCursor, [Column]) = (details, [])
         for type in types {
             guard let column: Column = Self.column(type, &details) else { return nil }
             columns.append(column)
         }
-        guard !details.isBroken, (0...(table.remote?.hiddenCount ?? .max)).contains(columns.count - described.count) else { return nil }
+        guard !details.isBroken, (0...(table.remote?.hiddenCount ?? .max)).contains(columns.count - described.count)
+        else { return nil }
         for (place, remote) in described.enumerated() where remote.isLogged {
             let wire: Wire = columns[place].wire
             let isLarge: Bool = Self.wires[remote.family] == nil && (wire == .blob || wire == .geometry)

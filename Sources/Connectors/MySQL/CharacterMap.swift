@@ -24,7 +24,9 @@ struct CharacterMap {
             WHERE char_length(\(letter)) = 1 AND hex(\(letter)) = hex(char(n))
             """)
         {
-            guard let code: Int = Int(row[0] ?? ""), let scalar: Unicode.Scalar = row[1]?.unicodeScalars.first else { continue }
+            guard let code: Int = Int(row[0] ?? ""), let scalar: Unicode.Scalar = row[1]?.unicodeScalars.first else {
+                continue
+            }
             scalars[code & 0x1_FFFF] = Int32(scalar.value)
         }
     }
@@ -38,7 +40,9 @@ struct CharacterMap {
             if first == 0x8F, left > 2 {
                 (scalar, width) = (scalars[1 << 16 | Int(bytes[index + 1]) << 8 | Int(bytes[index + 2])], 3)
             }
-            if scalar < 0, first >= 0x80, left > 1 { (scalar, width) = (scalars[first << 8 | Int(bytes[index + 1])], 2) }
+            if scalar < 0, first >= 0x80, left > 1 {
+                (scalar, width) = (scalars[first << 8 | Int(bytes[index + 1])], 2)
+            }
             if scalar < 0 { (scalar, width) = (scalars[first], 1) }
             UTF8.encode(Unicode.Scalar(UInt32(bitPattern: scalar)) ?? "?") { text.append($0) }
             index += width

@@ -25,7 +25,8 @@ struct LoggedStatement {
                 rest = rest.drop { $0 != 0x21 }.dropFirst().drop { $0 &- 0x30 <= 9 }
             } else if rest.starts(with: "/*".utf8) {
                 while !rest.isEmpty, !rest.starts(with: "*/".utf8) { rest = rest.dropFirst() }
-            } else if first == UInt8(ascii: "#") || rest.starts(with: "--".utf8) && rest.dropFirst(2).first ?? 0 <= 0x20 {
+            } else if first == UInt8(ascii: "#") || rest.starts(with: "--".utf8) && rest.dropFirst(2).first ?? 0 <= 0x20
+            {
                 rest = rest.drop { $0 != 0x0A }
             } else if first == 0x60 || first == 0x22 {
                 var name: [UInt8] = []
@@ -39,7 +40,8 @@ struct LoggedStatement {
                 repeat { rest = rest.dropFirst(rest.first == 0x5C ? 2 : 1) } while rest.first ?? first != first
                 rest = rest.dropFirst()
             } else {
-                let word: ArraySlice<UInt8> = ".,()".utf8.contains(first) ? rest.prefix(1) : rest.prefix(while: isOfName)
+                let word: ArraySlice<UInt8> =
+                    ".,()".utf8.contains(first) ? rest.prefix(1) : rest.prefix(while: isOfName)
                 rest = rest.dropFirst(max(word.count, 1))
                 guard !word.allSatisfy({ $0 &- 0x30 <= 9 }) else { continue }
                 let text: String = String(decoding: word, as: UTF8.self)
@@ -57,7 +59,9 @@ struct LoggedStatement {
     func begins(with word: String) -> Bool { keyword(at: 0) == word }
 
     /// Whether it stands in the log in the place of the rows that it has changed. A `SELECT` is there for its functions.
-    var writes: Bool { ["INSERT", "REPLACE", "UPDATE", "DELETE", "LOAD", "WITH", "SELECT", "DO"].contains(keyword(at: 0)) }
+    var writes: Bool {
+        ["INSERT", "REPLACE", "UPDATE", "DELETE", "LOAD", "WITH", "SELECT", "DO"].contains(keyword(at: 0))
+    }
 
     // MARK: Tables
 
@@ -92,7 +96,8 @@ struct LoggedStatement {
     func reaches(_ table: RemoteTable, through programs: [(name: String, body: LoggedStatement)]) -> Bool {
         var (ways, newest): (Set<String>, Set<String>) = ([], [table.name.uppercased()])
         while !newest.isEmpty {
-            newest = Set(programs.filter { $0.body.mentions(anyOf: newest) }.map { $0.name.uppercased() }).subtracting(ways)
+            newest = Set(programs.filter { $0.body.mentions(anyOf: newest) }.map { $0.name.uppercased() }).subtracting(
+                ways)
             ways.formUnion(newest)
         }
         return mentions(anyOf: ways)
@@ -112,8 +117,10 @@ struct LoggedStatement {
         case "RENAME", "REPAIR": true
         case "DROP": ["TABLE", "TABLES"].contains(keyword(at: 1))
         case "CREATE":
-            !has("TEMPORARY", amongFirst: 4) && has("TABLE", amongFirst: 4) && names(table, after: ["TABLE", "REPLACE"])
-        case "ALTER" where alters(table): has("IGNORE", amongFirst: 3) || !clauses.allSatisfy { Self.keepsRows($0, table) }
+            !has("TEMPORARY", amongFirst: 4) && has("TABLE", amongFirst: 4)
+                && names(table, after: ["TABLE", "REPLACE"])
+        case "ALTER" where alters(table):
+            has("IGNORE", amongFirst: 3) || !clauses.allSatisfy { Self.keepsRows($0, table) }
         case "ALTER": names(table, after: ["TO", "AS", "RENAME"]) && place(of: "RENAME") != nil
         default: false
         }
@@ -144,7 +151,8 @@ struct LoggedStatement {
     private static func keepsRows(_ clause: [Word], _ table: RemoteTable) -> Bool {
         let object: String = clause.dropFirst().first?.keyword ?? ""
         return switch clause[0].keyword {
-        case "ALTER", "ALGORITHM", "LOCK", "COMMENT", "AUTO_INCREMENT", "FORCE", "ENABLE", "DISABLE", "ROW_FORMAT", "DEFAULT",
+        case "ALTER", "ALGORITHM", "LOCK", "COMMENT", "AUTO_INCREMENT", "FORCE", "ENABLE", "DISABLE", "ROW_FORMAT",
+            "DEFAULT",
             "REORGANIZE", "ANALYZE", "OPTIMIZE":
             true
         case "ENGINE": object == "INNODB"
@@ -162,7 +170,8 @@ struct LoggedStatement {
     /// The former names of the columns that it renames, by their new ones, in capitals.
     var renamed: [String: String] {
         var found: [String: String] = [:]
-        for clause in clauses where clause[0].keyword == "CHANGE" || clause.prefix(2).map(\.keyword) == ["RENAME", "COLUMN"] {
+        for clause in clauses
+        where clause[0].keyword == "CHANGE" || clause.prefix(2).map(\.keyword) == ["RENAME", "COLUMN"] {
             let names: [String] = clause.dropFirst().filter { $0.keyword != "COLUMN" }.map { $0.text.uppercased() }
             if names.count >= 2 { found[names[1]] = names[0] }
         }

@@ -216,7 +216,8 @@ extension MySQLSession {
             isMariaDB
             ? try row("SHOW GLOBAL STATUS LIKE 'Slaves_running'", count: 2)[1] != "0"
             : try query("SHOW \(word) STATUS").contains { $0.dropFirst(11).first == "Yes" }
-        return follows ? "the server is a replica that does not log its primary's changes: start it with log_\(word)_updates" : nil
+        return follows
+            ? "the server is a replica that does not log its primary's changes: start it with log_\(word)_updates" : nil
     }
 
     func missing(toWrite table: RemoteTable, exists: Bool) throws(ConnectorError) -> [String] {

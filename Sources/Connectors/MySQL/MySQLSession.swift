@@ -120,7 +120,9 @@ final class MySQLSession: DatabaseSession {
         guard mysql_real_query(handle, statement, UInt(statement.utf8.count)) == 0 else {
             let state: Substring = String(cString: mysql_sqlstate(handle)).prefix(2)
             // Values that are cut or wrong, and broken checks, have no state of their own.
-            hasRefusedRow = ["22", "23", "45"].contains(state) || [1265, 1366, 3819].contains(mysql_errno(handle)) || hasMetDuplicate
+            hasRefusedRow =
+                ["22", "23", "45"].contains(state) || [1265, 1366, 3819].contains(mysql_errno(handle))
+                || hasMetDuplicate
             throw mysql_errno(handle) == Self.severalRows
                 ? access.failure("Duplicate entry: a row with another key has a value that must be unique") : failure
         }
@@ -210,7 +212,25 @@ final class MySQLSession: DatabaseSession {
 
     /// A column without fractions may round up.
     func now(for column: RemoteColumn) -> String {
-        (column.type == .timestamptz ? "now()" : "convert_tz(now(), '+00:00', @@global.time_zone)") + " + INTERVAL 1 SECOND"
+        (column.type == .timestamptz ? "now()" : "convert_tz(now(), '+00:00', @@global.time_zone)")
+            + " + INTERVAL 1 SECOND"
+    }
+
+    func hash(of fields: [TableBinding.Field]) -> String {
+        let texts: [String] = fields.map { field in
+            let name: String = quoted(field.remote.name)
+            let time: String = "trim(TRAILING '.' FROM trim(TRAILING '0' FROM date_format(\(name), '%Y-%m-%d %T.%f')))"
+            let text: String =
+                switch field.own.type {
+                case .boolean: "elt(1 + (\(name) <> 0), 'f', 't')"
+                case .bytea: "concat('\\x', lower(hex(\(name))))"
+                case .timestamp: time
+                case .timestamptz: "concat(\(time), '+00')"
+                default: value(of: field.remote)
+                }
+            return "coalesce(CAST(convert(\(text) USING utf8mb4) AS binary), x'02')"
+        }
+        return "CAST(conv(left(md5(concat_ws(x'01', \(texts.joined(separator: ", ")))), 12), 16, 10) AS unsigned)"
     }
 
     // MARK: Snapshots
@@ -338,7 +358,9 @@ final class MySQLSession: DatabaseSession {
 
     /// Any unique index may find the old row. If that has another key, a sub-query with two rows fails the statement.
     func upsertClause(key: [String], others: [String], in table: RemoteTable) -> String {
-        let (first, isSame): (String, String) = (key[0], key.map { "\($0) <=> VALUES(\($0))" }.joined(separator: " AND "))
+        let (first, isSame): (String, String) = (
+            key[0], key.map { "\($0) <=> VALUES(\($0))" }.joined(separator: " AND ")
+        )
         let kept: String =
             table.uniques?.count == 1 ? first : "if(\(isSame), \(first), (SELECT \(first) UNION ALL SELECT \(first)))"
         return " ON DUPLICATE KEY UPDATE \(first) = \(kept)" + others.map { ", \($0) = VALUES(\($0))" }.joined()

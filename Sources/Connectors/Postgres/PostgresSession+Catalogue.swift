@@ -153,7 +153,8 @@ extension PostgresSession {
             table.files[row[0] ?? ""] = row[1] ?? ""
             table.versions?["partition \(row[0] ?? "")"] = row[4]
             if let name: String = row[5] {
-                table.obstacle = "the partition \(name) of \(table.fullName) has no log: poll it, with the option cursor"
+                table.obstacle =
+                    "the partition \(name) of \(table.fullName) has no log: poll it, with the option cursor"
             }
             if row[2] == "t" { table.attached.append(row[0] ?? "") }
             let named: [Substring] = row[3]?.split(separator: "\u{1}") ?? []

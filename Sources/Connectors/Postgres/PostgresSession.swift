@@ -235,6 +235,14 @@ final class PostgresSession: DatabaseSession {
         column.type == .timestamptz ? "now()" : "(now() AT TIME ZONE \(literal(zone)))"
     }
 
+    func hash(of fields: [TableBinding.Field]) -> String {
+        let texts: [String] = fields.map { quoted($0.remote.name) }.map {
+            "CASE WHEN \($0) IS NULL THEN chr(2) ELSE concat(\($0)) END COLLATE \"C\""
+        }
+        return
+            "('x' || left(md5(convert_to(\(texts.joined(separator: " || chr(1) || ")), 'UTF8')), 12))::bit(48)::bigint"
+    }
+
     // MARK: Snapshots
 
     func awaitWriters(of table: RemoteTable) async throws(ConnectorError) {

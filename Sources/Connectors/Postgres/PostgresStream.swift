@@ -51,7 +51,8 @@ final class PostgresStream: ChangeStream {
             if later > max(first, offset ?? 0) { return true }
         }
         guard first > offset ?? .max else { return false }
-        throw session.access.failure("another installation holds the slot \(slot), and has read more of it than this one")
+        throw session.access.failure(
+            "another installation holds the slot \(slot), and has read more of it than this one")
     }
 
     /// Why the slot does not go on from a position. nil if it does.
@@ -81,7 +82,8 @@ final class PostgresStream: ChangeStream {
         }
         let found: StreamPosition.Commit? = begins.first.map {
             StreamPosition.Commit(
-                offset: UInt64($0[0] ?? "", radix: 16) ?? 0, time: (Int64($0[1] ?? "", radix: 16) ?? 0) &+ PgOutput.epoch)
+                offset: UInt64($0[0] ?? "", radix: 16) ?? 0,
+                time: (Int64($0[1] ?? "", radix: 16) ?? 0) &+ PgOutput.epoch)
         }
         return found == (last.offset >= kept ? last : nil) ? nil : restored
     }
@@ -90,7 +92,8 @@ final class PostgresStream: ChangeStream {
         -> String?
     {
         if let publication, try session.query("SELECT FROM pg_publication WHERE pubname = \(listedNames)").isEmpty {
-            throw ConnectorError("there is no publication \(session.quoted(publication)): create it, with the sources' tables")
+            throw ConnectorError(
+                "there is no publication \(session.quoted(publication)): create it, with the sources' tables")
         }
         // The stream must not wait long for a table's lock.
         try session.query("SET lock_timeout = '1s'")

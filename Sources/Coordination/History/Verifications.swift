@@ -4,11 +4,30 @@ internal import Log
 internal import Logging
 
 extension Coordinator {
-    /// Computes a materialized view or a table with a key anew, and compares its rows at one epoch.
+    /// Computes a materialized view or a table with a key anew, and compares its rows at one epoch. Compares a source or
+    /// a sink with its other side.
     ///
     /// - Throws: `timeout` if the task is cancelled.
-    package func verify(_ view: RelationID) async throws(CoordinationError) -> Verification {
-        try await verifications.verify(view)
+    package func verify(_ id: RelationID, repairs: Bool = false) async throws(CoordinationError) -> Verification {
+        guard let relation: Relation = control.state.catalog[id], relation.kind == .sink || hasCounterpart(relation)
+        else {
+            return try await verifications.verify(id)
+        }
+        let replayed: Verification? = relation.hasShards ? try await verifications.verify(id) : nil
+        if let replayed, replayed.result == .differs { return replayed }
+        var found: Verification = await compareWithCounterpart(relation, repairs: repairs)
+        guard !Task.isCancelled else { throw CoordinationError(.timeout, "nobody waits for the comparison any more") }
+        if let replayed, let note: String = replayed.note {
+            found.note = (found.note.map { $0 + "; " } ?? "") + note
+            found.snapshot = replayed.snapshot
+        }
+        verifications.keep(found, of: id)
+        return found
+    }
+
+    /// What `VERIFY` takes if it names nothing.
+    package func verifiable() -> [Relation] {
+        control.state.catalog.ordered.filter { $0.hasShards || hasCounterpart($0) }
     }
 
     /// What this node has last found out about each view, or is finding out.
@@ -23,6 +42,8 @@ extension Coordinator {
     private let replays: Replays
     private var finished: [RelationID: Verification] = [:]
     private var running: [RelationID: Verification] = [:]
+    /// Of sources and sinks with their other sides.
+    private var compared: [RelationID: Verification] = [:]
     /// A replay takes memory and processors, so one runs at a time.
     private nonisolated let line: WaitingLine = WaitingLine()
 
@@ -41,6 +62,7 @@ extension Coordinator {
             // The rows may be a person's.
             for case .dismiss(_, let amendment) in change.operations where amendment.kind == .erase {
                 for id in part.finished.keys { part.finished[id]?.differences = [] }
+                for id in part.compared.keys { part.compared[id]?.differences = [] }
             }
         }
     }
@@ -49,8 +71,34 @@ extension Coordinator {
 
     var lines: [RelationID: Verification] {
         finished = finished.filter { state.catalog[$0.key] != nil }
+        compared = compared.filter { state.catalog[$0.key] != nil }
         // A difference stays in sight while the view is compared again.
-        return finished.merging(running) { $0.result == .differs ? $0 : $1 }
+        return [compared, running].reduce(finished) { all, more in all.merging(more) { $0.result == .differs ? $0 : $1 }
+        }
+    }
+
+    /// Takes what a comparison with the other side has found.
+    func keep(_ found: Verification, of id: RelationID) {
+        if found.result != .unchecked || compared[id]?.result != .differs { compared[id] = found }
+        guard found.result == .differs else { return }
+        context.logger.error(
+            "a source or a sink differs from its other side; dataprism.verifications has the keys",
+            metadata: ["name": "\(found.view)", "rows": "\(found.differingRows)"])
+    }
+
+    /// The rows that a relation serves now, with only the columns that users see.
+    func servedRows(of relation: Relation) async throws(CoordinationError) -> (rows: [Delta], epoch: Epoch) {
+        guard let serving: Serving = served.serving else { throw served.catchingUp }
+        guard let types: [DataType] = state.nodes.first(where: { $0.id == relation.node })?.types,
+            serving.hasSeen(serving.epoch, of: relation.id)
+        else { throw CoordinationError(.notReady, state.suspension(of: relation.id) ?? "it is being built") }
+        served.pin(serving.epoch)
+        defer { served.release(serving.epoch) }
+        let rows: [Delta] = try await Self.rows(of: relation.id, types, nil, in: serving.group, asOf: serving.epoch)
+        return (
+            rows.map { Delta(columns: Array($0.columns.prefix(relation.columns.count)), count: $0.count) },
+            serving.epoch
+        )
     }
 
     func verify(_ id: RelationID) async throws(CoordinationError) -> Verification {

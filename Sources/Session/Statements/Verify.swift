@@ -3,10 +3,12 @@ internal import Dataflow
 internal import Log
 internal import SQL
 
-/// Computes views anew and compares their rows. Its answer has a row for each view, or for each key that differs.
+/// Computes views anew and compares their rows. Compares sources and sinks with their other sides.
+/// Its answer has a row for each view, or for each key that differs.
 struct Verify: OwnStatement {
-    static let form: String = "VERIFY [name, …]"
+    static let form: String = "VERIFY [name, …] [WITH REPAIR]"
     private var names: [NameSyntax] = []
+    private var repairs: Bool = false
 
     static let columns: [ColumnSchema] =
         [ColumnSchema(name: "view", type: .text), ColumnSchema(name: "result", type: .text)]
@@ -14,21 +16,28 @@ struct Verify: OwnStatement {
         + ["key", "served", "computed", "note"].map { ColumnSchema(name: $0, type: .text) }
 
     init(_ parser: inout StatementParser) throws(Failure) {
-        guard !parser.isAtEnd else { return }
-        repeat { names.append(try parser.name()) } while parser.take(",")
+        if !parser.isAtEnd, !parser.sees("WITH") { repeat { names.append(try parser.name()) } while parser.take(",") }
+        repairs = parser.take("WITH")
+        if repairs { try parser.expect("REPAIR") }
     }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
-        var named: [Relation] = []
+        var (named, needs): ([Relation], [Demand]) = ([], names.isEmpty ? [.right(.admin)] : [])
         for name in names {
-            _ = try binder.readable(name)
-            named.append(try binder.relation(name, "materialized view or table with a key", where: \.hasShards))
+            if try binder.relation(name).kind != .sink { _ = try binder.readable(name) }
+            let relation: Relation = try binder.relation(name, "materialized view or table with a key") {
+                $0.hasShards || $0.kind == .sink
+            }
+            named.append(relation)
+            // A sink's differences show rows of its input and of its target.
+            needs.append(repairs || relation.kind == .sink ? .own(relation.id) : .steer(relation.id))
+            if relation.kind == .sink { needs += relation.dependencies.map { .read($0) } }
         }
-        let views: [Relation] = names.isEmpty ? binder.catalog.ordered.filter(\.hasShards) : named
-        let needs: [Demand] = names.isEmpty ? [.right(.admin)] : views.map { .steer($0.id) }
-        var action: Action = Action(name: "VERIFY", needs: needs, isReadOnly: true) { context in
+        var action: Action = Action(name: "VERIFY", needs: needs, isReadOnly: !repairs) { [named] context in
             var rows: [[Datum]] = []
-            for view in views { rows += Self.rows(of: try await Self.verify(view, context)) }
+            for view in named.isEmpty ? await context.coordinator.verifiable() : named {
+                rows += Self.rows(of: try await verify(view, context))
+            }
             return StatementResult(.rows(Rows(Self.columns, rows), of: .show))
         }
         action.columns = Self.columns
@@ -36,14 +45,14 @@ struct Verify: OwnStatement {
     }
 
     /// Tells a client with a connection how far it is.
-    private static func verify(_ view: Relation, _ context: Action.Context) async throws -> Verification {
+    private func verify(_ view: Relation, _ context: Action.Context) async throws -> Verification {
         let watch: Task<Void, Never>? = context.connection?.tellProgress {
             await context.coordinator.lastVerifications()[view.id]?.progress.map {
                 "\"\(view.name)\": \($0.done) of \($0.total) records are read"
             }
         }
         defer { watch?.cancel() }
-        return try await context.coordinator.verify(view.id)
+        return try await context.coordinator.verify(view.id, repairs: repairs)
     }
 
     private static func rows(of found: Verification) -> [[Datum]] {

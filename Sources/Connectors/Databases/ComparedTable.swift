@@ -1,0 +1,244 @@
+internal import Actors
+internal import CCrypto
+internal import Dataflow
+internal import Log
+internal import Reading
+
+extension DatabaseConnector: ComparingConnector {
+    /// A source that polls less often cannot be waited for.
+    private static let pollIntervalMax: Duration = .seconds(10)
+
+    func counterpart(of table: FedTable, columns: Int, positions: [String: [UInt8]]) async throws(ConnectorError)
+        -> any Counterpart
+    {
+        let (schema, options): (TableSchema, OptionValues) = (table.schema, table.context.options)
+        let interval: Duration? = options.text("cursor").map { _ in
+            .microseconds(options.text("interval").flatMap { OptionType.microseconds($0) } ?? 0)
+        }
+        guard interval ?? .zero <= Self.pollIntervalMax else {
+            throw ConnectorError(
+                "it polls less often than every \(Self.pollIntervalMax), so changes would look like differences")
+        }
+        let state: CaptureState? = try StoredJSON.value(positions[CapturedTable.positionName(table)])
+        let link: DatabaseLink = DatabaseLink(try access(options))
+        return try await link.run { session throws(ConnectorError) -> ComparedTable in
+            guard var remote: RemoteTable = try session.describe(schema.remoteName) else {
+                throw ConnectorError("the database has no table \(schema.remoteName), or the user may not see it")
+            }
+            if interval != nil { remote.excludesChildren = false }
+            var binding: TableBinding = state?.binding ?? TableBinding(remote, to: schema)
+            _ = binding.follow(remote, for: schema)
+            return try ComparedTable(
+                Array(schema.columns.prefix(columns)), binding.fields(of: schema).filter { $0.place < columns },
+                in: remote,
+                .source(schema, pollsEvery: interval), link)
+        }
+    }
+
+    func counterpart(of sink: SinkDefinition, _ options: OptionValues) async throws(ConnectorError) -> any Counterpart {
+        let link: DatabaseLink = DatabaseLink(try access(options))
+        return try await link.run { session throws(ConnectorError) -> ComparedTable in
+            let target: SinkTable = try SinkTable(sink, named: options.text("table") ?? "", session)
+            let fields: [TableBinding.Field] = sink.columns.enumerated().compactMap { place, own in
+                guard var remote: RemoteColumn = target.table[own.name] else { return nil }
+                var own: ColumnSchema = own
+                // These were written as JSON, into any column.
+                if own.type == .json || own.type == .jsonb || session.isMySQL && own.type.element != nil {
+                    (own.type, remote.type) = (.json, .json)
+                }
+                return TableBinding.Field(own: own, place: place, remote: remote, isKey: sink.key.contains(place))
+            }
+            return try ComparedTable(sink.columns, fields, in: target.table, .sink(target), link)
+        }
+    }
+}
+
+/// A database's table, for comparing it with ours. Both sides sort their rows into buckets by key, and sum up hashes of
+/// their texts. Only buckets with different sums are read. Typed values then decide, so another spelling costs only time.
+private struct ComparedTable: Counterpart {
+    enum Role: Sendable {
+        case source(TableSchema, pollsEvery: Duration?)
+        case sink(SinkTable)
+    }
+
+    private let schema: TableSchema
+    private let fields: [TableBinding.Field]
+    private let key: [Int]
+    private let table: RemoteTable
+    private let role: Role
+    private let link: DatabaseLink
+
+    /// About how many rows a bucket has, and the most buckets and bytes that one query reads.
+    private static let (bucketRows, bucketsMax, bytesMax): (Int, Int, Int) = (256, 1_000, 512 << 20)
+
+    init(
+        _ columns: [ColumnSchema], _ fields: [TableBinding.Field], in table: RemoteTable, _ role: Role,
+        _ link: DatabaseLink
+    )
+        throws(ConnectorError)
+    {
+        for (place, column) in columns.enumerated() where !fields.contains(where: { $0.place == place }) {
+            throw ConnectorError("\(table.fullName) has no column for \"\(column.name)\"")
+        }
+        // Without modifiers, a value that our column has rounded differs.
+        schema = TableSchema(
+            name: table.name, topic: "",
+            columns: columns.map { ColumnSchema(name: $0.name, type: $0.type) }, format: .json, connector: "",
+            rules: ReadingRules.newest)
+        (self.fields, key) = (fields, fields.filter(\.isKey).map(\.place))
+        (self.table, self.role, self.link) = (table, role, link)
+    }
+
+    func differences(from own: [Delta], limit: Int) async throws(ConnectorError) -> Differences {
+        try await link.run { session throws(ConnectorError) in
+            let source: String = session.source(table)
+            let theirs: Int = Int(try session.row("SELECT count(*) FROM \(source)", count: 1)[0]) ?? 0
+            let count: Int = max(own.reduce(0) { $0 + $1.count }, theirs) / Self.bucketRows + 1
+            var sums: [UInt64] = Array(repeating: 0, count: count)
+            var buckets: [[Int32]] = []
+            for delta in own {
+                guard !Task.isCancelled else { throw ConnectorError.cancelled }
+                let places: [Int32] = Self.hashes(key.map { delta.columns[$0] }).map { Int32($0 % UInt64(count)) }
+                for (place, hash) in zip(places, Self.hashes(delta.columns)) { sums[Int(place)] &+= hash }
+                buckets.append(places)
+            }
+            let bucket: String = "\(session.hash(of: key.map { fields[$0] })) % \(count)"
+            for row in try session.query("SELECT \(bucket), sum(\(session.hash(of: fields))) FROM \(source) GROUP BY 1")
+            {
+                guard let place: Int = Int(row[0] ?? ""), sums.indices.contains(place) else { continue }
+                sums[place] &-= UInt64(row[1] ?? "") ?? 1
+            }
+            var (found, open): (Differences, ArraySlice<Int>) = (
+                Differences(), sums.indices.filter { sums[$0] != 0 }[...]
+            )
+            let comparison: RowComparison = RowComparison(key: key)
+            while !open.isEmpty, found.rows.reduce(0, { $0 + $1.count }) < limit {
+                let some: Set<Int> = Set(open.prefix(Self.bucketsMax))
+                open = open.dropFirst(some.count)
+                let list: String = some.map { "\($0)" }.joined(separator: ",")
+                var rows: [Delta] = try read(where: "\(bucket) IN (\(list))", session, &found).map { $0.negated() }
+                for (delta, places) in zip(own, buckets) {
+                    let kept: [Int32] = (0..<Int32(delta.count)).filter { some.contains(Int(places[Int($0)])) }
+                    if !kept.isEmpty { rows.append(kept.withUnsafeBufferPointer { delta.gather($0) }) }
+                }
+                rows += found.rows
+                found.rows = comparison.rows(rows, among: comparison.digests(of: rows))
+            }
+            found.isWhole = open.isEmpty
+            return found
+        }
+    }
+
+    /// For each row, what ``DatabaseSession/hash(of:)`` gives.
+    private static func hashes(_ columns: [Column]) -> [UInt64] {
+        var (text, sum): ([UInt8], [UInt8]) = ([], Array(repeating: 0, count: 16))
+        let (method, context): (OpaquePointer?, OpaquePointer?) = (EVP_MD_fetch(nil, "MD5", nil), EVP_MD_CTX_new())
+        defer {
+            EVP_MD_CTX_free(context)
+            EVP_MD_free(method)
+        }
+        return (0..<columns[0].count).map { row in
+            text.removeAll(keepingCapacity: true)
+            for column in columns {
+                if column.isNull(row) { text.append(2) } else { TextFormat.append(column, row: row, to: &text) }
+                text.append(1)
+            }
+            // Where MD5 is forbidden, all buckets are read.
+            guard EVP_DigestInit_ex(context, method, nil) == 1, EVP_DigestUpdate(context, text, text.count - 1) == 1,
+                EVP_DigestFinal_ex(context, &sum, nil) == 1
+            else { return 1 }
+            return sum.prefix(6).reduce(0) { $0 << 8 | UInt64($1) }
+        }
+    }
+
+    private func read(where condition: String, _ session: any DatabaseSession, _ found: inout Differences)
+        throws(ConnectorError) -> [Delta]
+    {
+        let rows: RowEncoder = RowEncoder(fields, isMySQL: session.isMySQL)
+        guard
+            try session.read(
+                session.select(fields, from: table, where: [condition]), into: rows, bytesMax: Self.bytesMax)
+        else {
+            throw ConnectorError("more than \(Self.bytesMax >> 20) MiB of rows may differ")
+        }
+        let records: RecordSet = rows.take()
+        let decoded: Delta? = records.lengths.withUnsafeBytes { lengths in
+            records.bytes.withUnsafeBytes { bytes -> Delta? in
+                guard records.count > 0, let sizes = lengths.baseAddress, let start = bytes.baseAddress else {
+                    return nil
+                }
+                return SourceDecoder(schema: schema, partition: 0).decode(
+                    RawRecords(bytes: start, lengths: sizes, count: records.count, firstOffset: 0, appendTime: 0)
+                ).rows
+            }
+        }
+        found.readCount += records.count
+        found.unfitCount += records.count - (decoded?.count ?? 0)
+        return decoded.map { [Delta(columns: Array($0.columns.prefix(fields.count)), count: $0.count)] } ?? []
+    }
+
+    func rows(withKeysOf some: [Delta]) async throws(ConnectorError) -> [Delta] {
+        try await link.run { session throws(ConnectorError) in
+            var format: SQLRowFormat = SQLRowFormat(spelling: type(of: session).spelling)
+            for field in fields {
+                let name: String = session.quoted(field.remote.name)
+                format.comparisons[field.own.name] = SQLRowFormat.Comparison(
+                    isNull: "\(name) IS NULL", parts: ["\(name)=", ""])
+            }
+            let writer: (any RowWriter)? = format.writer(
+                FormatOutput(columns: schema.columns, key: key, hasRemovals: false, isMessages: true))
+            var conditions: Set<String> = []
+            for delta in some {
+                for row in 0..<delta.count {
+                    var text: [UInt8] = []
+                    writer?.appendKey(
+                        key.map { fields[$0].own.name }, key.map { delta.columns[$0] }, row: row, to: &text)
+                    conditions.insert(String(decoding: text, as: UTF8.self))
+                }
+            }
+            var (open, rows, found): (ArraySlice<String>, [Delta], Differences) = (
+                conditions.sorted()[...], [], Differences()
+            )
+            while !open.isEmpty {
+                rows += try read(
+                    where: open.prefix(TableWrite.conditionsMax).joined(separator: " OR "), session, &found)
+                open = open.dropFirst(TableWrite.conditionsMax)
+            }
+            return rows
+        }
+    }
+
+    func barrier() async throws(ConnectorError) -> @Sendable ([String: [UInt8]]) throws(ConnectorError) -> Bool {
+        guard case .source(let own, let interval) = role else { return { _ in true } }
+        if let interval {
+            // A poll without changes leaves no position.
+            try await ConnectorError.sleep(for: interval + .milliseconds(500))
+            return { positions throws(ConnectorError) in try PollingSource.copyState(of: own, in: positions).isComplete
+            }
+        }
+        let end: UInt64 = try await link.run { session throws(ConnectorError) in
+            try session.query("BEGIN")
+            return try session.endSnapshot()
+        }
+        return { positions throws(ConnectorError) in
+            let position: StreamPosition? = try StoredJSON.value(positions[CaptureSource.streamName])
+            return try CaptureSource.copyState(of: own, in: positions).isComplete && position?.offset ?? 0 >= end
+        }
+    }
+
+    func repair(_ differences: [Delta]) async throws(ConnectorError) {
+        guard case .sink(let target) = role else { return }
+        try await link.run { session throws(ConnectorError) in
+            let record: SinkRecord = SinkRecord(
+                writer: 0, from: nil, to: SinkPoint(epoch: 0, frontier: "-", clock: nil))
+            let text: SinkText = SinkText(
+                SinkBatch(record: record, changes: differences), of: target.sink, target.format, slices: 1,
+                isMessages: true)
+            try session.query("BEGIN")
+            if let refusal: String = try TableWrite(text.rows(ofSlice: 0), in: nil, to: target, session).run() {
+                throw ConnectorError("a row is refused: \(refusal)")
+            }
+            try session.query("COMMIT")
+        }
+    }
+}

@@ -1,0 +1,83 @@
+"""`VERIFY` compares sources and sinks with their tables in real databases."""
+
+import random
+import re
+from collections.abc import Iterator
+
+import pytest
+from databases import Database, behind, capture, copied, database, same, writing
+from support import Bare, until
+
+
+@pytest.fixture(params=["postgres", pytest.param("mysql", marks=pytest.mark.long)])
+def shop(request: pytest.FixtureRequest, bare: Bare) -> Iterator[Database]:
+    """Its table `t` goes through the source `t` and the sink `back` into its table `u`."""
+    with database(request.param) as db:
+        db(f"CREATE TABLE t (id int PRIMARY KEY, n int, note text, price decimal(8,2), at timestamp(3) NULL, raw {'blob' if db.connector == 'mysql' else 'bytea'})",
+           f"INSERT INTO t SELECT n, 0, CASE WHEN n % 2 = 0 THEN 'é😀' END, n / 4.0, TIMESTAMP '2026-01-01 10:00:00.5', 'ab' FROM {db.series(1, 5000)}")
+        db.name_in(bare.start())
+        capture(bare, "t")
+        bare.sql("CREATE SINK back FROM t WITH (connection = 'shop', table = 'u')")
+        same(bare, db, "SELECT count(*) FROM t")
+        copied(bare, "t")
+        yield db
+
+
+def results(node: Bare, names: str = "") -> dict[str, str]:
+    return {row["view"]: row["result"] for row in node.sql(f"VERIFY {names}")}
+
+
+def change_unseen(db: Database) -> None:
+    """Changes the row 7 of `t`, so that neither the log nor the catalogue's versions tell it."""
+    if db.connector == "mysql":
+        db.another()("SET sql_log_bin = 0", "UPDATE t SET n = 1 WHERE id = 7")
+    else:
+        db("UPDATE pg_class SET relpersistence = 'u' WHERE relname = 't'; UPDATE t SET n = 1 WHERE id = 7;"
+           "UPDATE pg_class SET relpersistence = 'p' WHERE relname = 't'")
+
+
+@pytest.mark.seconds(20)
+def test_it_names_the_keys_and_repairs_them(bare: Bare, shop: Database) -> None:
+    assert results(bare) == {"t": "equal", "back": "equal"}
+    change_unseen(shop)
+    shop("UPDATE u SET note = '' WHERE id = 1", "DELETE FROM u WHERE id = 2", "INSERT INTO u (id) VALUES (0)")
+    found = bare.sql("VERIFY")
+    assert [(row["view"], row["key"], bool(row["served"]), bool(row["computed"])) for row in found] == [
+        ("t", "id = 7", True, True), ("back", "id = 0", False, True), ("back", "id = 1", True, True), ("back", "id = 2", True, False)]
+    assert all(int(re.search(r"(\d+) rows were read", row["note"])[1]) < 1000 for row in found)
+    assert bare.sql("SELECT differing_rows FROM dataprism.verifications WHERE name = 'back'") == [{"differing_rows": 4}]
+    assert results(bare, "WITH REPAIR") == {"t": "equal", "back": "equal"}
+    for name in "tu":
+        same(bare, shop, f"SELECT id, n, note FROM {name} ORDER BY id", "SELECT id, n, note FROM t ORDER BY id")
+
+
+@pytest.mark.long
+@pytest.mark.seconds(120)
+def test_writes_raise_no_alarm(bare: Bare, shop: Database) -> None:
+    def step(session: Database, dice: random.Random) -> None:
+        some = dice.randrange(1, 5000)
+        session(f"UPDATE t SET n = 1 - n WHERE id BETWEEN {some} AND {some + 20} OR id = 1")
+    with writing(shop, step, pause=0.01):
+        for _ in range(10):
+            assert results(bare) == {"t": "equal", "back": "equal"}
+
+
+@pytest.mark.long
+def test_other_inputs_and_the_background(bare: Bare, shop: Database) -> None:
+    bare.sql("""CREATE VIEW few AS SELECT * FROM t WHERE id < 9; CREATE SINK few_out FROM few WITH (connection = 'shop', table = 'few');
+                CREATE MATERIALIZED VIEW sums AS SELECT note, sum(price) AS total, min(id) > 1 AS late, ARRAY[min(id)] AS ids, avg(id::float8) / 7 AS mean,
+                    jsonb_build_object('n', count(*)) AS document FROM t GROUP BY note;
+                CREATE SINK sums_out FROM sums WITH (connection = 'shop', table = 'sums');
+                CREATE SOURCE polled WITH (connection = 'shop', table = 't', cursor = 'id', overlap = '0', interval = '100 milliseconds')""")
+    until("results", lambda: results(bare, "few_out, sums_out, polled") == {"few_out": "unchecked", "sums_out": "equal", "polled": "equal"})
+    with behind(bare, "t"):
+        assert [(row["result"], row["note"]) for row in bare.sql("VERIFY t")] == [("unchecked", "it is paused")]
+    shop("DELETE FROM t WHERE id = 5")
+    assert results(bare, "polled WITH REPAIR") == {"polled": "equal"}
+    assert bare.sql("SELECT id FROM polled WHERE id = 5") == []
+    bare.sql("DROP SOURCE polled")
+    bare.kill()
+    shop("DELETE FROM u WHERE id = 6")
+    bare.extra = ["--verify-interval", "1"]
+    bare.start()
+    until("a finding", lambda: bare.sql("SELECT keys FROM dataprism.verifications WHERE name = 'back'") == [{"keys": ["id = 6"]}])
