@@ -104,6 +104,22 @@ extension ParsedStatement {
             text: other.text, position: other.position, syntax: .explain(other.syntax, options), map: other.map)
     }
 
+    /// The statement, so that a table which it creates gets this topic again.
+    package func keeping(topic: String?) -> ParsedStatement {
+        var statement: ParsedStatement = self
+        if case .createTable(var table) = syntax {
+            table.formerTopic = topic
+            statement.syntax = .createTable(table)
+        } else if case .write(.create(var table, let columns, let query, let hasData)) = syntax {
+            table.formerTopic = topic
+            statement.syntax = .write(.create(table, columns: columns, query, hasData: hasData))
+        }
+        return statement
+    }
+
+    /// nil for statements that PostgreSQL's grammar has read.
+    package var own: (any OwnStatement)? { if case .own(let own) = syntax { own } else { nil } }
+
     /// The first words, in lower case.
     package func words(_ count: Int) -> [String] {
         Lexer.tokens(map.original).prefix(count).compactMap { $0.identifier(in: map.original) }

@@ -34,7 +34,7 @@ package struct PostgresType: Hashable, Sendable {
         .init(24, 1008, "regproc", 4, .bigint), .init(2202, 2207, "regprocedure", 4, .bigint),
         .init(4089, 4090, "regnamespace", 4, .bigint), .init(4096, 4097, "regrole", 4, .bigint),
         .init(22, 1006, "int2vector", -1, .array(of: .smallint)), .init(30, 1013, "oidvector", -1, .array(of: .bigint)),
-        .init(2278, 0, "void", 4, .text),
+        .init(2278, 0, "void", 4, .text), .init(27, 1010, "tid", 6, .bigint), .init(28, 1011, "xid", 4, .bigint),
     ]
 
     private static let byOID: [UInt32: PostgresType] = Dictionary(uniqueKeysWithValues: all.map { ($0.oid, $0) })

@@ -10,7 +10,10 @@ package enum SessionCommand: Sendable {
     /// nil means all.
     case reset(name: String?)
     case discardAll
-    /// It concerns what a session never has here, such as temporary tables.
+    /// nil means all.
+    case unlisten(String?)
+    case discardTemporary
+    /// It concerns what a session never has here.
     case nothing(tag: String)
     /// The statement's text, with `$1` and so on for its arguments.
     case prepare(name: String, text: String, types: [ColumnSchema])

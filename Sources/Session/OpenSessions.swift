@@ -31,6 +31,8 @@ package final class OpenSession: Sendable {
         case terminate
         /// Send this notice now, while the statement runs.
         case notice(String)
+        /// Send this when no transaction is open. It takes the place of one of its channel that still waits.
+        case notification(channel: String, payload: String)
     }
 
     /// No other open session of the node has it.

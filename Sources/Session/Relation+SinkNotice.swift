@@ -16,12 +16,7 @@ extension [CatalogOperation] {
     var notice: String? {
         if case .index(_, _, let index?)? = last { return index.notice }
         let added: [Constraint] = compactMap { if case .addConstraint(_, let new) = $0 { new } else { nil } }
-        let checks: String? =
-            added.first { $0.kind == .check || $0.isCheckedUnique }.map {
-                "\($0.kind.rawValue) does not look at the rows that are there already"
-            }
-        let notices: [String] = [added.notice, checks].compactMap { $0 }
-        return resyncNotice ?? (notices.isEmpty ? nil : notices.joined(separator: "; "))
+        return resyncNotice ?? added.notice
     }
 
     /// What stays in the target of a sink that begins anew with these operations. nil if none does.

@@ -6,11 +6,7 @@ extension RelationIndex {
     var notice: String? {
         var parts: [String] = []
         if isUnique, !coversKey {
-            parts.append(
-                isCheckedUnique
-                    ? "refuses equal values only in the rows that statements write to a table from now on"
-                    : "does not refuse equal values: that needs plain columns, and neither WHERE nor NULLS NOT DISTINCT"
-            )
+            parts.append("refuses equal values only in the rows that statements write to a table")
         }
         if !isKept {
             parts.append(

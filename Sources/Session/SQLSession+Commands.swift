@@ -30,8 +30,16 @@ extension SQLSession {
             resetSettings()
             prepared.removeAll()
             drawn = DrawnNumbers()
+            unlisten(nil)
+            discardTemporary()
             await unlockAll()
             return StatementResult(.session("DISCARD ALL"))
+        case .discardTemporary:
+            discardTemporary()
+            return StatementResult(.session("DISCARD TEMP"))
+        case .unlisten(let name):
+            unlisten(name)
+            return StatementResult(.session("UNLISTEN"))
         case .nothing(let tag): return StatementResult(.session(tag))
         case .prepare(let name, let text, let types):
             try await prepare(text, named: name, types: types)

@@ -13,7 +13,8 @@ extension SQLSession {
     }
 
     /// Every statement passes here, and is refused unless the client may run it now.
-    func bind(_ statement: ParsedStatement, _ catalog: Catalog) async throws(SessionError) -> BoundStatement {
+    func bind(_ statement: ParsedStatement, _ given: Catalog) async throws(SessionError) -> BoundStatement {
+        let catalog: Catalog = statement.createsTemporary ? temporary.added(to: given) : withTemporary(given)
         rights = try await platform.caller.rights()
         guard let rights else { return try await plan(statement, catalog) }
         let bound: BoundStatement
@@ -25,8 +26,14 @@ extension SQLSession {
                 statement.isQuery ? "query" : statement.isWrite ? statement.words(1).first ?? "copy" : "statement"
             throw await platform.caller.refused(error, rights, action)
         }
-        let (permitted, demands): (BoundStatement, [Demand]) = try await platform.caller.permit(
+        let (permitted, own): (BoundStatement, [Demand]) = try await platform.caller.permit(
             bound, rights, catalog, replacesRows: settings.replacesRows)
+        var demands: [Demand] = own
+        if case .write(let plan) = bound {
+            for step in plan.steps {
+                demands += try await platform.caller.permit(.write(step), rights, catalog, replacesRows: false).1
+            }
+        }
         if let transaction, !demands.isEmpty, !transaction.needed.suffix(16).contains(where: { $0.demands == demands })
         {
             transaction.needed.append((demands, catalog))
@@ -35,6 +42,10 @@ extension SQLSession {
     }
 
     func compile(_ given: ParsedStatement, _ catalog: Catalog) async throws(SessionError) -> BoundStatement {
+        if given.own is CreateSequence, await !platform.coordinator.takesWorkflows {
+            throw SessionError(
+                .statement, .objectNotInPrerequisiteState, "CREATE SEQUENCE needs all nodes to be upgraded")
+        }
         var styled: ParsedStatement = given
         if given.lacksColumns { styled = try await withColumns(given, settings.applied(to: catalog)) }
         styled.style = settings.style.forPlans
@@ -46,7 +57,7 @@ extension SQLSession {
             try SQLCompiler.bind(statement, catalog: catalog, connectors: connectors)
         }
         guard case .action(let draft as ReleaseDraft) = bound else { return bound }
-        return try await release(draft, of: statement, catalog)
+        return try await release(draft, of: statement, temporary.removed(from: catalog))
     }
 
     /// Compiles a text of this size on one of the compiler's threads, until the statement's time is over. Without a

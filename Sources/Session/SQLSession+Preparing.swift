@@ -214,7 +214,8 @@ extension SQLSession {
     }
 
     /// Catalogs that share their memory are compared in no time.
-    func generation(of catalog: Catalog) -> Int {
+    func generation(of given: Catalog) -> Int {
+        let catalog: Catalog = withTemporary(given)
         let isSame: Bool =
             prepared.basis.map {
                 $0.policy === rights?.policy && $0.style == settings.style && $0.searchPath == settings.searchPath

@@ -1,5 +1,6 @@
 internal import Coordination
 internal import Dataflow
+internal import Log
 internal import SQL
 
 /// Whether a session is in a transaction, as ReadyForQuery tells it.
@@ -42,6 +43,9 @@ extension SQLSession {
     package func abandonTransaction() {
         if let transaction { close(transaction, isCommitted: false) }
         advisoryLocks = [:]
+        channels = [:]
+        temporaryStore.quota?.release()
+        temporaryStore = TemporaryStore()
     }
 
     /// Every statement passes here first, with its command if it is one. It refuses what a failed transaction does not
@@ -49,8 +53,10 @@ extension SQLSession {
     func admit(_ command: SessionCommand? = nil) throws(SessionError) {
         guard let transaction else {
             if beginsImplicitly { transaction = Transaction(settings.transactionModes, isImplicit: true) }
+            statementClock = nil
             return
         }
+        if transaction.hasBegunWork || !transaction.isImplicit { statementClock = WallClock.microseconds }
         guard transaction.isFailed else { return }
         switch command {
         case .transaction(.commit), .transaction(.rollback), .transaction(.rollbackTo): break
@@ -149,10 +155,26 @@ extension SQLSession {
         var isCommitted: Bool = false
         defer { close(ended, isCommitted: isCommitted) }
         let keeps: Bool = commits && !ended.isFailed
-        let result: StatementResult = keeps ? try await commit(ended) : StatementResult(.session("ROLLBACK"))
+        let result: StatementResult = keeps ? try await commitAll(ended) : StatementResult(.session("ROLLBACK"))
         isCommitted = keeps
         await ended.turn?.release()
         if !advisoryLocks.isEmpty { await releaseLocks { _ in true } }
+        return result
+    }
+
+    private func commitAll(_ ended: Transaction) async throws(SessionError) -> StatementResult {
+        if !ended.work.deferred.isEmpty { try await setConstraints([], areDeferred: false) }
+        ended.isCommitting = true
+        for case (let topic, var rows) in ended.work.topics where !rows.void.isEmpty {
+            try rows.dropVoid()
+            let isTemporary: Bool = temporary.all.contains { $0.schema?.topic == topic }
+            ended.work.topics[topic] = rows.records.count > 0 || isTemporary ? rows : nil
+            ended.ownTables = [:]
+        }
+        guard ended.work.temporary != nil || !temporary.isEmpty else { return try await commit(ended) }
+        let store: TemporaryStore = try takeTemporary(from: ended)
+        let result: StatementResult = try await commit(ended)
+        keep(store, after: ended)
         return result
     }
 

@@ -21,23 +21,38 @@ extension SQLSession {
             catalog = await catalogForRows()
         }
         let bound: BoundStatement = try await bind(statement, catalog)
+        catalog = withTemporary(catalog)
+        var running: RunningStatement?
+        if case .write(let plan) = bound { running = try await begin(statement: plan, in: open) }
         if let operations: [CatalogOperation] = bound.operations {
             try refuseIfReadOnly(statement.words(2).joined(separator: " ").uppercased(), in: open)
+            for operation in operations { try temporary.check(operation) }
+            let (own, others): ([CatalogOperation], [CatalogOperation]) = temporary.split(operations)
+            var then: SessionSettings = settings
+            then.temporary = temporary
             // CREATE TABLE AS has seen the materialized views of this transaction as inlined ones.
-            open.work.add(operations, of: statement, settings, open.work.catalog ?? newest, version)
+            if !others.isEmpty || own.isEmpty {
+                open.work.add(operations, of: statement, then, open.work.catalog ?? newest, version)
+            }
+            change(temporary: own, catalog, in: open)
         }
         switch bound {
         case .create(let deployment, _):
             return StatementResult(deployment.relation.creation, notice: catalog.notice(of: deployment))
         case .drop(let ids): return StatementResult(.dropped(ids.map(catalog.limited(to: rights).name(of:))))
         case .change(let operations, let tag):
+            if tag != "ALTER INDEX" { try await validate(operations, in: open) }
+            if temporary.split(operations).others.isEmpty { return StatementResult(.session(tag)) }
             let after: Catalog = open.work.catalog ?? catalog
             let notices: [String] =
                 [operations.notice].compactMap { $0 }
                 + operations.deployments.compactMap(\.relation.schema).compactMap { platform.copyNotice(of: $0, after) }
             return StatementResult(.session(tag), notice: notices.isEmpty ? nil : notices.joined(separator: "; "))
-        case .write(let plan): return try await write(plan, in: open)
+        case .write(let plan): return try await write(plan, as: running ?? RunningStatement(in: open))
         case .action(let action):
+            if let own: Action = action as? Action, temporary.all.contains(where: { own.needs.contains(.own($0.id)) }) {
+                throw TemporaryRelations.refusal("\(own.name) of a temporary relation is not supported")
+            }
             try await (action as? Action)?.onSession?(self)
             return try await platform.run(action, version, isInTransaction: !open.isImplicit || !open.work.isEmpty)
         default: return try await execute(bound, catalog)
@@ -46,8 +61,8 @@ extension SQLSession {
 
     /// The relations that queries and writes can name.
     func catalogForRows() async -> Catalog {
-        if let own: Catalog = transaction?.work.catalogForRows { return own }
-        return await platform.catalogForQueries()
+        if let own: Catalog = transaction?.work.catalogForRows { return withTemporary(own) }
+        return withTemporary(await platform.catalogForQueries())
     }
 
     func refuseIfReadOnly(_ statement: String, in open: Transaction) throws(SessionError) {
@@ -57,7 +72,7 @@ extension SQLSession {
             .statement, .readOnlySQLTransaction, "cannot execute \(statement) in a read-only transaction")
     }
 
-    /// Runs a write outside of a transaction, as one of its own.
+    /// Runs a statement outside of a transaction, as one of its own.
     func writeAtOnce(_ statement: ParsedStatement) async throws(SessionError) -> StatementResult {
         let own: Transaction = Transaction(settings.transactionModes, isImplicit: true)
         transaction = own
@@ -66,7 +81,7 @@ extension SQLSession {
         if case .inserted(let count) = result.effect { result.effect = .inserted(count - own.lateCount) }
         let notices: [String] = [result.notice, committed.notice].compactMap { $0 }
         result.notice = notices.isEmpty ? nil : notices.joined(separator: " ")
-        result.frontier = committed.frontier ?? Frontier()
+        if statement.isWrite { result.frontier = committed.frontier ?? Frontier() }
         return result
     }
 }

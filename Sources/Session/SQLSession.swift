@@ -58,10 +58,15 @@ package actor SQLSession {
     /// The statement that is running.
     var text = ""
     var transaction: Transaction?
+    /// When the running statement began. nil if that is now().
+    var statementClock: Int64?
+    var temporaryStore: TemporaryStore = TemporaryStore()
     /// The `COPY … FROM` that is under way.
     var copying: (write: RunningWrite, rules: RowRules)?
     /// What `set_config` is asked to do in the running query.
     var configured: SettingChanges?
+    /// What it listens to.
+    var channels: [String: Listening] = [:]
     var drawn: DrawnNumbers = DrawnNumbers()
     /// nil if the running query cannot use advisory locks.
     var lockCalls: LockCalls?
@@ -162,7 +167,15 @@ package actor SQLSession {
         }
         if let name: String = first.shownName, let shown: StatementResult = await show(setting: name) { return [shown] }
         if settings.asOf != nil, first.words(1) == ["subscribe"] { try refuseInThePast("SUBSCRIBE") }
-        guard let transaction else { return try await executeAtOnce(statements, first) }
+        guard let transaction else {
+            // Only a transaction reads temporary tables, and keeps writers out while it checks a new constraint.
+            let checksRows: Bool =
+                first.own is AlterTable || first.own != nil && first.words(2) == ["create", "unique"]
+            if checksRows || first.createsTemporary || !temporary.isEmpty { return [try await writeAtOnce(first)] }
+            let together: ArraySlice<ParsedStatement> =
+                first.isQuery || first.isWrite ? statements : statements.prefix { !$0.createsTemporary }
+            return try await executeAtOnce(together, first)
+        }
         return [try await execute(first, in: transaction)]
     }
 

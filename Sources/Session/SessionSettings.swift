@@ -36,6 +36,8 @@ package struct SessionSettings: Sendable {
     var transactionModes: TransactionModes = TransactionModes()
     /// Those of the running transaction. Only ``SQLSession/shownSettings`` has them.
     var runningModes: TransactionModes?
+    /// For a statement that COMMIT may bind again: the temporary relations that it saw.
+    var temporary: TemporaryRelations?
     var user: String = "dataprism"
     var isSuperuser: Bool = true
     /// The values that are kept as text, by the setting's name in lower case.
@@ -57,7 +59,7 @@ package struct SessionSettings: Sendable {
     /// The catalog as the session's statements see it.
     func applied(to given: Catalog) -> Catalog {
         var catalog: Catalog = given
-        (catalog.searchPath, catalog.emptiesNewTables) = (schemas, emptiesNewTables)
+        (catalog.searchPath, catalog.emptiesNewTables) = (given.withTemporarySchema(schemas), emptiesNewTables)
         return catalog
     }
 

@@ -1,5 +1,6 @@
 package import Dataflow
 package import Log
+internal import SQL
 
 /// What one statement did. Each protocol puts it in its own words.
 package struct StatementResult: Sendable {
@@ -51,7 +52,9 @@ package struct StatementResult: Sendable {
 extension Relation {
     /// The same as that of its kind, but for expectations and alerts.
     package var statementName: String {
-        function != nil ? "FUNCTION" : expectation != nil ? "EXPECTATION" : alert != nil ? "ALERT" : kind.statementName
+        if isSequence { return "SEQUENCE" }
+        return function != nil
+            ? "FUNCTION" : expectation != nil ? "EXPECTATION" : alert != nil ? "ALERT" : kind.statementName
     }
 
     /// What its CREATE statement answers.

@@ -21,6 +21,7 @@ final class Transaction {
     var isImplicit: Bool
     /// A statement has failed. Only the end of the transaction, or ROLLBACK TO, is accepted now.
     var isFailed: Bool = false
+    var isCommitting: Bool = false
     var isolation: TransactionModes.Isolation
     var isReadOnly: Bool
     /// Whether a statement has read or written. From then on, the isolation level stays.
@@ -31,7 +32,7 @@ final class Transaction {
     /// What it has found out from ``work``, by table.
     var ownTables: [RelationID: OwnTable] = [:]
     var room: MemoryBudget.Share?
-    /// The value of now() in its writes, in microseconds since 1970.
+    /// Its value of now(), in microseconds since 1970.
     let clock: Int64 = WallClock.microseconds
     var writeCount: Int32 = 0
     /// What it has read, if it is SERIALIZABLE.

@@ -21,6 +21,8 @@ struct TransactionWork {
         var updatedBytes: Int = 0
         /// Whether some of their new records have no ``RecordBasis``.
         var lacksBasis: Bool = false
+        /// The records that it has deleted or replaced again, in a table without a key.
+        var void: OffsetSet = OffsetSet()
     }
 
     private(set) var operations: [CatalogOperation] = []
@@ -39,20 +41,35 @@ struct TransactionWork {
     /// COMMIT waits for these views, even if they were created for the background.
     var refreshed: Set<RelationID> = []
 
+    /// The session's temporary relations. nil if it has not changed which there are.
+    var temporary: TemporaryRelations?
+    /// What COMMIT must check.
+    var deferred: [KeyCheck] = []
+    var deferredBytes: Int = 0
+    /// What SET CONSTRAINTS has said, by name. nil stands for all.
+    var deferrals: [String?: Bool] = [:]
+    /// For each table that it has written, the constraints that it knew then.
+    var rules: [RelationID: Set<String>] = [:]
+
+    /// The version that a table had before the transaction altered it.
+    func firstVersion(of id: RelationID) -> RelationID { created[id]?.relation.inheritance?.from ?? id }
+
     var isEmpty: Bool { operations.isEmpty && topics.isEmpty && amendments.isEmpty }
 
     mutating func add(
-        _ added: [CatalogOperation], of statement: ParsedStatement, _ settings: SessionSettings, _ before: Catalog,
+        _ all: [CatalogOperation], of statement: ParsedStatement, _ settings: SessionSettings, _ before: Catalog,
         _ version: Int64
     ) {
+        let added: [CatalogOperation] = settings.temporary?.split(all).others ?? all
         if catalog == nil { self.version = version }
         var after: Catalog = before
         for operation in added { after.apply(operation) }
         catalog = after
         operations += added
-        definitions.append((statement, settings))
+        definitions.append((statement.keeping(topic: added.deployments.first?.relation.schema?.topic), settings))
         for deployment in added.deployments {
             created[deployment.relation.id] = deployment
+            if deployment.relation.isSequence { numbers[deployment.relation.id] = [:] }
             guard let table: TableSchema = deployment.relation.schema else { continue }
             numbers[table.id] =
                 deployment.relation.inheritance == nil ? [:] : table.lineage.flatMap { numbers[$0.predecessor] }

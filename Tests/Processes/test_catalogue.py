@@ -164,7 +164,7 @@ def test_functions_and_casts_answer_as_postgresql_does(both):
     ]], errors=14)
 
 
-def test_a_transaction_keeps_its_id_and_pg_dump_is_told_what_to_use(bare, db):
+def test_a_transaction_keeps_its_id_and_pg_dumpall_is_told_what_to_use(bare, db):
     def txid():
         return db.execute("SELECT txid_current()").fetchone()
 
@@ -173,8 +173,8 @@ def test_a_transaction_keeps_its_id_and_pg_dump_is_told_what_to_use(bare, db):
         assert txid() == first
     assert txid() > first
     assert db.execute("SELECT inet_server_port()").fetchone() == (db.info.port,)
-    ended = subprocess.run([PROGRAMS / "pg_dump", address(bare)], capture_output=True, text=True, timeout=PATIENCE_SECONDS, check=False)
-    assert ended.returncode == 1 and all(way in ended.stderr for way in ["SHOW CREATE", "COPY", "dataprism backup"]), ended.stderr
+    ended = subprocess.run([PROGRAMS / "pg_dumpall", "-d", address(bare)], capture_output=True, text=True, timeout=PATIENCE_SECONDS, check=False)
+    assert ended.returncode == 1 and all(way in ended.stderr for way in ["pg_dump writes", "dataprism backup"]), ended.stderr
 
 
 def test_a_recursion_may_compare_its_start_with_outer_values(both):

@@ -81,7 +81,7 @@ def test_a_lock_is_waited_for_until_its_session_ends(db, bare):
     db.execute("CREATE TABLE jobs (id int PRIMARY KEY); INSERT INTO jobs VALUES (1)")
     with pytest.raises(psycopg.errors.FeatureNotSupported, match="reads no relation"):
         db.execute("SELECT id FROM jobs WHERE pg_try_advisory_lock(id) LIMIT 1")
-    for statement in ["CREATE SEQUENCE", "CREATE DATABASE", "DROP DATABASE", "CREATE EXTENSION"]:
+    for statement in ["CREATE DATABASE", "DROP DATABASE", "CREATE EXTENSION"]:
         with pytest.raises(psycopg.errors.FeatureNotSupported, match=f"{statement} is not supported") as refused:
             db.execute(f"{statement} x")
         assert "ROLE" not in refused.value.diag.message_hint

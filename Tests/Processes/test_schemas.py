@@ -234,13 +234,13 @@ def test_what_is_not_enforced_is_told(db):
     assert notices == []
     with db.transaction():
         db.execute("CREATE UNLOGGED TABLE t (a int UNIQUE CHECK (a > 0)) WITH (fillfactor = 50)")
-        db.execute("ALTER TABLE t ADD FOREIGN KEY (a) REFERENCES plain")
+        db.execute("ALTER TABLE t ADD FOREIGN KEY (a) REFERENCES plain NOT ENFORCED")
     assert notices == [
         'UNIQUE "t_a_key", CHECK "t_a_check" are enforced for the rows that statements write from now on, '
         "but not for pushes; PostgreSQL's storage parameters have no effect: fillfactor; "
         "UNLOGGED has no effect: the records of every table are in the log",
         'FOREIGN KEY "t_a_fkey" is recorded, but not enforced']
-    for text in ["CREATE TEMP TABLE u (a int)", "ALTER TABLE plain DROP CONSTRAINT named"]:
+    for text in ["CREATE TEMP TABLE u (a int) WITH (topic = 't')", "ALTER TABLE plain DROP CONSTRAINT named"]:
         assert outcome(db, text) == "0A000", text
 
 

@@ -125,7 +125,7 @@ def test_times_follow_the_zone_as_in_postgresql(db, postgres):
             pair.run("SELECT current_date = now()::date, localtimestamp = now(), localtimestamp - (now() AT TIME ZONE 'UTC')")
 
 
-def test_a_view_keeps_its_zone(bare):
+def test_only_a_materialized_view_keeps_its_zone(bare):
     queries = {"days": "MATERIALIZED VIEW days AS SELECT t::date::text AS day, count(*) FROM events WHERE t > '2026-01-01' GROUP BY 1",
                "inlined": "VIEW inlined AS SELECT t::date::text AS day, count(*) FROM events WHERE t > '2026-01-01' GROUP BY 1"}
     with connect(bare.start(), options="-c TimeZone=Asia/Tokyo") as tokyo:
@@ -139,8 +139,8 @@ def test_a_view_keeps_its_zone(bare):
         denver.execute("INSERT INTO events VALUES (%s)", ["2026-01-01 09:00"])
         with denver.cursor().copy("COPY events FROM STDIN") as copy:
             copy.write("2026-01-01 07:00\n")
-        for view in queries:
-            assert denver.execute(f"SELECT * FROM {view} ORDER BY 1").fetchall() == [("2026-01-01", 2), ("2026-01-02", 1)]
+        assert denver.execute("SELECT * FROM days ORDER BY 1").fetchall() == [("2026-01-01", 2), ("2026-01-02", 1)]
+        assert denver.execute("SELECT * FROM inlined ORDER BY 1").fetchall() == [("2025-12-31", 1), ("2026-01-01", 2)]
     assert bare.sql("SELECT min(t) AS t FROM events") == [{"t": "2025-12-31 16:00:00+00"}]
     assert bare.sql("SET TIME ZONE 'Asia/Tokyo'; SELECT min(t) AS t FROM events; RESET ALL") == [{"t": "2026-01-01 01:00:00+09"}]
 

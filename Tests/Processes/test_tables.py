@@ -154,7 +154,7 @@ def test_indexes_say_what_they_do_not_do(db):
         db.execute("CREATE INDEX CONCURRENTLY ON t (a) INCLUDE (j) WHERE id > 0; CREATE INDEX ON t (a); CREATE VIEW v AS TABLE log")
     assert notices == []
     for statement, said in (("CREATE UNIQUE INDEX u ON t (a)", "only in the rows that statements write"),
-                            ("CREATE UNIQUE INDEX p ON t (a) WHERE id > 0", "does not refuse equal values"), ("CREATE INDEX l ON log (a)", "without a key"),
+                            ("CREATE UNIQUE INDEX p ON t (a) WHERE id > 0", "only in the rows"), ("CREATE INDEX l ON log (a)", "without a key"),
                             ("CREATE INDEX e ON t (lower(a))", "plain columns"), ("CREATE INDEX IF NOT EXISTS one ON t (a)", "already exists"),
                             ("DROP INDEX IF EXISTS two", "does not exist")):
         db.execute(statement)

@@ -1,5 +1,4 @@
-/// What a table's definition says about its rows. Statements enforce a primary key and checks. The others are kept for the tools that
-/// read the catalog.
+/// What a table's definition says about its rows. Statements enforce it, but pushes and connectors do not.
 package struct Constraint: Hashable, Sendable, Codable {
     package enum Kind: String, Hashable, Sendable, Codable {
         case primaryKey = "PRIMARY KEY"
@@ -23,6 +22,10 @@ package struct Constraint: Hashable, Sendable, Codable {
     /// The condition of a check, as it was written.
     package var check: String?
     package var comment: String?
+    /// Whether statements check a foreign key. nil for `NOT ENFORCED`, which all those of earlier releases are.
+    package var isEnforced: Bool?
+    /// Whether it was added with `NOT VALID`, so that older rows may break it. nil for no.
+    package var isNotValid: Bool?
 
     package init(name: String, kind: Kind, columns: [Int]) {
         (self.name, self.kind, self.columns) = (name, kind, columns)

@@ -55,21 +55,19 @@ actor Connection {
         let session: SQLSession = server.sessions.open(settings, for: greeting.entry.client, as: open, on: executor)
         await session.useImplicitTransactions()
         try await session.start(with: greeting.settings)
-        // Its dump would lack what PostgreSQL's catalogue has no place for, such as connectors and sinks.
-        if let tool: String = greeting.settings.last(where: { $0.name == "application_name" })?.value,
-            tool == "pg_dump" || tool == "pg_dumpall"
-        {
+        guard await session.settings.applicationName != "pg_dumpall" else {
             throw SessionError(
-                .statement, .featureNotSupported, "\(tool) is not supported",
-                hint: "SHOW CREATE name gives a relation's statements, COPY name TO STDOUT its rows, "
-                    + "and the command dataprism backup saves everything.")
+                .statement, .featureNotSupported, "pg_dumpall is not supported",
+                hint: "pg_dump writes the one database, and the command dataprism backup saves everything.")
         }
+        let warning: String? = try await session.dumpWarning()
         server.sessions.connected.add(open)
         let talk: Conversation = Conversation(link, session, open, greeting.entry, server.memory) { [weak self] in
             let (scope, isCommitted): (Int, Bool) = ($0, $1)
             self?.assumeIsolated { $0.conversation?.close(scope: scope, isCommitted: isCommitted) }
         }
         conversation = talk
+        if let warning { talk.tell(warning, isWarning: true) }
         talk.greet(pid: pid, secret: secret)
         await withCheckedContinuation { continuation in
             finished = continuation
@@ -109,6 +107,7 @@ actor Connection {
         case .cancel: soon { $0.cancel() }
         case .terminate:
             end(SessionError(.execution, .adminShutdown, "terminating connection due to administrator command"))
+        case .notification(let channel, let payload): soon { $0.conversation?.notify(channel, payload) }
         case .notice(let text):
             soon { connection in
                 connection.conversation?.tell(text)

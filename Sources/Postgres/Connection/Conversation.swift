@@ -21,6 +21,8 @@ final class Conversation {
     /// Whoever has made the first user of an open node may finish that work.
     private var hasMadeUser: Bool = false
 
+    /// The payloads that wait, by channel.
+    private var notifications: [String: String] = [:]
     var unnamedStatement: Described?
     /// The statements that were bound lately.
     var described: [ObjectIdentifier: Described] = [:]
@@ -52,7 +54,10 @@ final class Conversation {
     /// Handles the messages that have come, until this task is cancelled.
     func serve() async {
         while !Task.isCancelled {
-            guard let message: FrontendMessage = link.take() else { return link.rest() }
+            guard let message: FrontendMessage = link.take() else {
+                sendNotifications()
+                return link.rest()
+            }
             exchange(&idleTimer, with: nil)?.cancel()
             isBusy = true
             await handle(message)
@@ -109,6 +114,25 @@ final class Conversation {
             ? (.idleSessionTimeout, "idle-session") : (.idleInTransactionSessionTimeout, "idle-in-transaction")
         idleTimer = link.end(
             after: limit, SessionError(.execution, code, "terminating connection due to \(name) timeout"))
+    }
+
+    func notify(_ channel: String, _ payload: String) {
+        notifications[channel] = payload
+        if !isBusy { sendNotifications() }
+    }
+
+    private func sendNotifications() {
+        guard !notifications.isEmpty, link.channel.isWritable, session.assumeIsolated({ !$0.isInTransaction }) else {
+            return
+        }
+        for (channel, payload) in exchange(&notifications, with: [:]) {
+            link.out.message("A") {
+                $0.put(Int32(0))
+                $0.put(text: channel)
+                $0.put(text: payload)
+            }
+        }
+        link.flush()
     }
 
     private func reportSettings() {

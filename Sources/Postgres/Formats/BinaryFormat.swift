@@ -8,9 +8,12 @@ package struct WireType: Sendable {
     let scalarOID: UInt32
     /// Whether its numbers are OIDs, which have 4 bytes in messages and 8 in columns.
     let isOID: Bool
+    /// Whether its texts are values of `tid`, which are two numbers in messages.
+    var isRowID: Bool = false
 
     package init(_ column: ColumnSchema) {
         type = column.type
+        isRowID = column.alias == PostgresType[named: "tid"]?.oid
         isOID = column.alias.flatMap { PostgresType[oid: $0] }?.length == 4 && (type.element ?? type) == .bigint
         guard let element: DataType = type.element else {
             scalarOID = 0
@@ -56,6 +59,13 @@ package enum BinaryFormat {
         case .bigint where wire.isOID: out.put(UInt32(truncatingIfNeeded: ValueBytes.load(raw, as: Int64.self)))
         case .bigint, .double, .time: out.put(ValueBytes.load(raw, as: Int64.self))
         case .numeric: append(ValueBytes.load(raw, as: Decimal.self), to: &out)
+        case .text where wire.isRowID:
+            var (page, row): (UInt32, UInt32) = (0, 0)
+            for byte in raw.dropFirst().dropLast() {
+                if byte == UInt8(ascii: ",") { (page, row) = (row, 0) } else { row = row &* 10 &+ UInt32(byte & 15) }
+            }
+            out.put(page)
+            out.put(UInt16(truncatingIfNeeded: row))
         case .text, .character, .json, .bytea: out.append(contentsOf: raw)
         case .jsonb:
             out.append(1)

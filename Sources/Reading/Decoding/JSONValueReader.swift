@@ -32,6 +32,9 @@ final class JSONValueReader {
     /// valid until the next call.
     func read(_ text: UnsafeBufferPointer<UInt8>, isString: Bool, column: Int) -> UnsafePointer<CChar>? {
         let (type, modifier) = columns[column]
+        if type == .jsonb || type == .json, text.elementsEqual(JSONNull.written.utf8) {
+            return Array("null".utf8).withUnsafeBufferPointer { read($0, isString: false, column: column) }
+        }
         do throws(RowFailure) {
             if type == .jsonb {
                 try JSONBParser.parse(text).withUnsafeBytes { store($0) }

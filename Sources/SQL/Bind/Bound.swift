@@ -20,6 +20,9 @@ struct Bound {
 
 /// Converts between types as PostgreSQL does.
 enum Coercion {
+    /// How the constants of the view that is being inlined are read.
+    @TaskLocal static var literalStyle: TextStyle?
+
     /// Whether a value of one type can be converted to another implicitly. nil stands for an unknown literal.
     static func isPossible(from: DataType?, to: DataType, _ context: Cast.Context = .implicit) -> Bool {
         guard let from, from != to else { return true }
@@ -48,7 +51,10 @@ enum Coercion {
         }
         guard case .literal(.text(let text), _) = bound.expression else { return .literal(.null, type: type) }
         if type == .text { return .literal(.text(text), type: .text) }
-        return .literal(try parse(text, as: type, modifier, at: bound.location), type: type)
+        let style: TextStyle = literalStyle ?? TextStyle.current ?? .standard
+        return .literal(
+            try style.apply { () throws(Failure) in try parse(text, as: type, modifier, at: bound.location) },
+            type: type)
     }
 
     static func parse(

@@ -25,6 +25,10 @@ struct Scope {
         var schema: String?
         /// Why the client may not read it. nil if it may.
         var refusal: String?
+        /// Its place in its element. USING moves columns, but `t.*` keeps their order.
+        var rank: Int = 0
+        /// Set if the system columns of its element are computed from it.
+        var anchor: SystemColumns.Anchor?
 
         func check(at location: Int?) throws(Failure) {
             if let refusal { throw Failure(.insufficientPrivilege, "permission denied: \(refusal)", at: location) }
@@ -106,6 +110,6 @@ struct Scope {
             return !column.isHidden
         }
         for index in all { try columns[index].check(at: location) }
-        return all
+        return qualifier == nil ? all : all.sorted { columns[$0].rank < columns[$1].rank }
     }
 }

@@ -5,9 +5,6 @@ enum Alternative {
     static func hint(_ node: TreeReader.Node) -> String? {
         let value = node.pointee
         switch value.node_case {
-        case PG_QUERY__NODE__NODE_MERGE_STMT:
-            let table = name(value.merge_stmt.pointee.relation)
-            return "INSERT INTO \(table) … ON CONFLICT (key) DO UPDATE adds a row or changes it."
         case PG_QUERY__NODE__NODE_REINDEX_STMT: return "An index never needs it: each start of a node builds it anew."
         case PG_QUERY__NODE__NODE_ALTER_TABLE_STMT, PG_QUERY__NODE__NODE_RENAME_STMT,
             PG_QUERY__NODE__NODE_ALTER_OBJECT_SCHEMA_STMT:
@@ -28,12 +25,8 @@ enum Alternative {
         case PG_QUERY__NODE__NODE_CREATE_EXTENSION_STMT:
             return "There are no extensions. gen_random_uuid() is built in."
         case PG_QUERY__NODE__NODE_LISTEN_STMT, PG_QUERY__NODE__NODE_NOTIFY_STMT:
-            return "SUBSCRIBE TO view gives the changes of a materialized view."
+            return "LISTEN and SUBSCRIBE tell of the changes of a materialized view."
         default: return nil
         }
-    }
-
-    private static func name(_ relation: UnsafeMutablePointer<PgQuery__RangeVar>?) -> String {
-        relation.map { TreeReader.string($0.pointee.relname) } ?? "…"
     }
 }

@@ -26,6 +26,7 @@ struct Excerpt {
         for index in tokens.indices {
             let token = tokens[index]
             for edit in joins.edits(at: index) { replace(edit.range, with: edit.replacement) }
+            if let words: Range<Int> = enforcement(at: index) { replace(words, with: " ") }
             if token.isSymbol("(") {
                 open.append(
                     index > tokens.startIndex && !["over", "as"].contains { tokens[index - 1].isWord($0, in: text) })
@@ -37,6 +38,18 @@ struct Excerpt {
                 replace(token.range.lowerBound..<tokens[index + 1].range.upperBound, with: ",")
             }
         }
+    }
+
+    /// `[NOT] ENFORCED` behind a foreign key, if it ends with this token. ``ConstraintBinder`` reads it from the text.
+    private func enforcement(at index: Int) -> Range<Int>? {
+        guard tokens[index].isWord("enforced", in: text),
+            let start: Int = tokens[..<index].lastIndex(where: { $0.isWord("references", in: text) }),
+            index > start + 1, !tokens[index - 1].isSymbol("."), tokens[start...index].items.count == 1,
+            tokens[start..<index].count(where: { $0.isSymbol("(") })
+                == tokens[start..<index].count(where: { $0.isSymbol(")") })
+        else { return nil }
+        let first: Int = tokens[index - 1].isWord("not", in: text) ? index - 1 : index
+        return tokens[first].range.lowerBound..<tokens[index].range.upperBound
     }
 
     /// Parses the tokens. The tree lives only as long as `read` runs.

@@ -12,6 +12,9 @@ struct ConstraintSyntax: Sendable {
     var location: Int
     /// Where the next part of its column's definition begins. nil if there is none.
     var end: Int?
+    var hasEqualNulls: Bool = false
+    /// False for MATCH FULL, and for an action that names columns.
+    var isEnforceable: Bool = true
 }
 
 extension TreeReader {
@@ -41,6 +44,11 @@ extension TreeReader {
             targetColumns: Self.names(node.pk_attrs, node.n_pk_attrs), check: try optional(node.raw_expr),
             location: location)
         if let target = node.pktable?.pointee { syntax.target = try relationName(target) }
+        syntax.hasEqualNulls = node.nulls_not_distinct != 0
+        if node.skip_validation != 0 { syntax.constraint.isNotValid = true }
+        if syntax.columns.count > 1, Self.string(node.fk_matchtype) == "f" || node.n_fk_del_set_cols > 0 {
+            syntax.isEnforceable = false
+        }
         syntax.constraint.onUpdate = Self.actions[Self.string(node.fk_upd_action)]
         syntax.constraint.onDelete = Self.actions[Self.string(node.fk_del_action)]
         if node.deferrable != 0 { syntax.constraint.deferral = Self.deferral(isDeferred: node.initdeferred != 0) }

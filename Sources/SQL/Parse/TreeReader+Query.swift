@@ -33,11 +33,15 @@ extension TreeReader {
                             "Collect the path in an array: path || id. Order by it, or stop with WHERE id <> ALL (path)."
                     )
                 }
+                let isQuery: Bool = table.ctequery.pointee.node_case == PG_QUERY__NODE__NODE_SELECT_STMT
+                let write: WriteSyntax? =
+                    isQuery ? nil : try descend(-1) { (reader) throws(Failure) in try reader.write(table.ctequery) }
                 with.append(
                     CommonTableSyntax(
                         name: Self.string(table.ctename),
                         columns: Self.names(table.aliascolnames, table.n_aliascolnames),
-                        query: try query(table.ctequery), location: Int(table.location)))
+                        query: write == nil ? try query(table.ctequery) : QuerySyntax(items: [], from: []),
+                        location: Int(table.location), write: write))
             }
         }
         return QuerySyntax(
@@ -162,9 +166,16 @@ extension TreeReader {
         case PG_QUERY__NODE__NODE_RANGE_TABLE_SAMPLE where Self.versions(node) != nil:
             throw TimeJoins.misplaced(at: Int(value.range_table_sample.pointee.location))
         case PG_QUERY__NODE__NODE_RANGE_TABLE_SAMPLE:
-            throw .unsupported(
-                "TABLESAMPLE", at: Int(value.range_table_sample.pointee.location),
-                hint: "A view is a function of the log: nothing in it may be random.")
+            let sample: PgQuery__RangeTableSample = value.range_table_sample.pointee
+            let method: String = Self.names(sample.method, sample.n_method).last ?? ""
+            guard method == "system" || method == "bernoulli", sample.n_args == 1 else {
+                throw Failure(
+                    .undefinedObject, "tablesample method \(method) does not exist", at: Int(sample.location),
+                    hint: "There are SYSTEM (percent) and BERNOULLI (percent).")
+            }
+            return .sample(
+                try source(sample.relation), percent: try expression(sample.args[0]),
+                seed: try optional(sample.repeatable))
         default: throw .unsupported("\(Self.description(node)) in FROM", at: nil)
         }
     }

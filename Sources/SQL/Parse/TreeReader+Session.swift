@@ -35,9 +35,11 @@ extension TreeReader {
             case PG_QUERY__DISCARD_MODE__DISCARD_ALL: return .discardAll
             case PG_QUERY__DISCARD_MODE__DISCARD_PLANS: return .nothing(tag: "DISCARD PLANS")
             case PG_QUERY__DISCARD_MODE__DISCARD_SEQUENCES: return .nothing(tag: "DISCARD SEQUENCES")
-            default: return .nothing(tag: "DISCARD TEMP")
+            default: return .discardTemporary
             }
-        case PG_QUERY__NODE__NODE_UNLISTEN_STMT: return .nothing(tag: "UNLISTEN")
+        case PG_QUERY__NODE__NODE_UNLISTEN_STMT:
+            let name: String = Self.string(value.unlisten_stmt.pointee.conditionname)
+            return .unlisten(name.isEmpty ? nil : name)
         case PG_QUERY__NODE__NODE_CONSTRAINTS_SET_STMT: return .nothing(tag: "SET CONSTRAINTS")
         default: return nil
         }

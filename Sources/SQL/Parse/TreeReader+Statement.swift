@@ -8,7 +8,9 @@ extension TreeReader {
         if let write: WriteSyntax = try write(node) { return .write(write) }
         let value = node.pointee
         switch value.node_case {
-        case PG_QUERY__NODE__NODE_SELECT_STMT: return .query(try query(node))
+        case PG_QUERY__NODE__NODE_SELECT_STMT:
+            let query: QuerySyntax = try query(node)
+            return query.with.contains { $0.write != nil } ? .write(.query(query)) : .query(query)
         case PG_QUERY__NODE__NODE_CREATE_STMT: return try createTable(value.create_stmt.pointee)
         case PG_QUERY__NODE__NODE_CREATE_TABLE_AS_STMT: return try createTableAs(value.create_table_as_stmt.pointee)
         case PG_QUERY__NODE__NODE_VIEW_STMT: return try createView(value.view_stmt.pointee)
@@ -52,8 +54,20 @@ extension TreeReader {
             default: throw .unsupported(Self.description(element), at: nil)
             }
         }
+        table.onCommit = try Self.ending(create.oncommit, of: name)
         table.isUnlogged = Self.string(create.relation?.pointee.relpersistence) == "u"
         return table
+    }
+
+    static func ending(_ action: PgQuery__OnCommitAction, of name: NameSyntax) throws(Failure) -> Temporary.Ending? {
+        guard
+            action == PG_QUERY__ON_COMMIT_ACTION__ONCOMMIT_DROP
+                || action == PG_QUERY__ON_COMMIT_ACTION__ONCOMMIT_DELETE_ROWS
+        else { return nil }
+        guard name.qualifier == Temporary.schema else {
+            throw Failure(.invalidTableDefinition, "ON COMMIT can only be used on temporary tables", at: name.location)
+        }
+        return action == PG_QUERY__ON_COMMIT_ACTION__ONCOMMIT_DROP ? .drop : .deleteRows
     }
 
     mutating func column(_ definition: PgQuery__ColumnDef) throws(Failure) -> ColumnSyntax {

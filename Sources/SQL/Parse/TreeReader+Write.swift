@@ -27,7 +27,10 @@ extension TreeReader {
             for table in Self.list(truncate.relations, truncate.n_relations) {
                 names.append(try relationName(table.pointee.range_var.pointee))
             }
-            return .truncate(names, restartsNumbers: truncate.restart_seqs != 0)
+            return .truncate(
+                names, restartsNumbers: truncate.restart_seqs != 0,
+                cascades: truncate.behavior == PG_QUERY__DROP_BEHAVIOR__DROP_CASCADE)
+        case PG_QUERY__NODE__NODE_MERGE_STMT: return .merge(try merge(value.merge_stmt.pointee))
         case PG_QUERY__NODE__NODE_CREATE_TABLE_AS_STMT:
             let create: PgQuery__CreateTableAsStmt = value.create_table_as_stmt.pointee
             guard create.objtype == PG_QUERY__OBJECT_TYPE__OBJECT_TABLE, let into = create.into?.pointee,
@@ -49,9 +52,10 @@ extension TreeReader {
         guard let relation: PgQuery__RangeVar = into.rel?.pointee else {
             throw Failure(.syntaxError, "a table name is missing")
         }
-        let table: CreateTableSyntax = CreateTableSyntax(
+        var table: CreateTableSyntax = CreateTableSyntax(
             name: try relationName(relation), ifNotExists: ifNotExists,
             options: try options(Self.list(into.options, into.n_options)))
+        table.onCommit = try Self.ending(into.on_commit, of: table.name)
         return .create(
             table, columns: Self.names(into.col_names, into.n_col_names), query, hasData: into.skip_data == 0)
     }
@@ -77,13 +81,46 @@ extension TreeReader {
     private mutating func insert(_ insert: PgQuery__InsertStmt) throws(Failure) -> InsertSyntax {
         let target: TargetSyntax = try target(
             insert.relation, insert.with_clause, returning: (insert.n_returning_list, insert.returning_list))
-        var made: InsertSyntax = InsertSyntax(target: target, columns: [], source: nil, overriding: .nothing)
-        for node in Self.list(insert.cols, insert.n_cols) { made.columns.append(try Self.column(node)) }
+        var made: InsertSyntax = try Self.insert(into: target, Self.list(insert.cols, insert.n_cols), insert.override)
         if let source: Node = insert.select_stmt { made.source = try query(source) }
-        if insert.override == PG_QUERY__OVERRIDING_KIND__OVERRIDING_SYSTEM_VALUE { made.overriding = .systemValue }
-        if insert.override == PG_QUERY__OVERRIDING_KIND__OVERRIDING_USER_VALUE { made.overriding = .userValue }
         if let clause: PgQuery__OnConflictClause = insert.on_conflict_clause?.pointee {
             made.conflict = try conflict(clause)
+        }
+        return made
+    }
+
+    private static func insert(into target: TargetSyntax, _ columns: [Node], _ overriding: PgQuery__OverridingKind)
+        throws(Failure) -> InsertSyntax
+    {
+        var made: InsertSyntax = InsertSyntax(target: target, columns: [], source: nil, overriding: .nothing)
+        for node in columns { made.columns.append(try column(node)) }
+        if overriding == PG_QUERY__OVERRIDING_KIND__OVERRIDING_SYSTEM_VALUE { made.overriding = .systemValue }
+        if overriding == PG_QUERY__OVERRIDING_KIND__OVERRIDING_USER_VALUE { made.overriding = .userValue }
+        return made
+    }
+
+    private mutating func merge(_ merge: PgQuery__MergeStmt) throws(Failure) -> MergeSyntax {
+        var made: MergeSyntax = MergeSyntax(
+            target: try target(merge.relation, merge.with_clause, returning: (0, nil)),
+            source: try source(merge.source_relation), condition: try expression(merge.join_condition))
+        for node in Self.list(merge.merge_when_clauses, merge.n_merge_when_clauses) {
+            let clause: PgQuery__MergeWhenClause = node.pointee.merge_when_clause.pointee
+            let columns: [Node] = Self.list(clause.target_list, clause.n_target_list)
+            let isMatched: Bool = clause.matched != 0
+            guard !made.clauses.contains(where: { $0.isMatched == isMatched && $0.condition == nil }) else {
+                throw Failure(.syntaxError, "unreachable WHEN clause specified after unconditional WHEN clause")
+            }
+            let action: MergeSyntax.Action =
+                switch clause.command_type {
+                case PG_QUERY__CMD_TYPE__CMD_UPDATE: .update(try assignments(columns))
+                case PG_QUERY__CMD_TYPE__CMD_DELETE: .delete
+                case PG_QUERY__CMD_TYPE__CMD_INSERT:
+                    .insert(
+                        try Self.insert(into: made.target, columns, clause.override),
+                        values: try expressions(Self.list(clause.values, clause.n_values)))
+                default: .nothing
+                }
+            made.clauses.append((isMatched, try optional(clause.condition), action))
         }
         return made
     }
@@ -101,10 +138,14 @@ extension TreeReader {
             return conflict
         }
         conflict.location = Int(infer.location)
-        conflict.columns = Self.list(infer.index_elems, infer.n_index_elems).map {
-            Self.string($0.pointee.index_elem.pointee.name)
+        for node in Self.list(infer.index_elems, infer.n_index_elems) {
+            let part: PgQuery__IndexElem = node.pointee.index_elem.pointee
+            let column: ExpressionSyntax = ExpressionSyntax(
+                .column(qualifier: nil, name: Self.string(part.name)), at: conflict.location)
+            conflict.parts.append(try optional(part.expr) ?? column)
         }
-        if conflict.columns.isEmpty { conflict.constraint = Self.string(infer.conname) }
+        conflict.predicate = try optional(infer.where_clause)
+        if conflict.parts.isEmpty { conflict.constraint = Self.string(infer.conname) }
         return conflict
     }
 

@@ -78,9 +78,11 @@ struct TreeReader {
     func relationName(_ range: PgQuery__RangeVar) throws(Failure) -> NameSyntax {
         let location = Int(range.location)
         if Self.string(range.relpersistence) == "t" {
-            throw .unsupported(
-                "a temporary relation", at: location,
-                hint: "Use WITH in a query, or create a relation in a schema of your own and drop it afterwards.")
+            guard ["", Temporary.schema].contains(Self.string(range.schemaname)) else {
+                throw Failure(
+                    .invalidTableDefinition, "cannot create temporary relation in non-temporary schema", at: location)
+            }
+            return NameSyntax(qualifier: Temporary.schema, name: Self.string(range.relname), location: location)
         }
         let parts: [String] = [range.catalogname, range.schemaname, range.relname].map(Self.string)
         return try NameSyntax(parts: parts.filter { !$0.isEmpty }, location: location)

@@ -302,10 +302,15 @@ extension RelationIndex {
         guard new.kind != .view else { return nil }
         var index: RelationIndex = self
         let names: [String: String] = old.columnNames(in: new)
+        // Its expressions and its WHERE name columns, too.
+        let named: [String] = ReadingView.identifiers(String(definition.drop { $0 != "(" }))
+        for column in old.columns where named.contains(column.name) && names[column.name] == nil && new.schema != nil {
+            guard new.columns.contains(where: { $0.name == column.name }) else { return nil }
+        }
+        index.definition = ReadingView.renaming(definition, names)
         for (place, key) in keys.enumerated() {
             let former: String = old.columns[key.column].name
             let name: String = names[former] ?? former
-            index.definition = ReadingView.renaming(index.definition, [former: name])
             guard let column: Int = new.columns.firstIndex(where: { $0.name == name }),
                 (new.columns[column].type.element ?? new.columns[column].type) != .json
             else { return nil }

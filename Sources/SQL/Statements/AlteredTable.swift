@@ -150,7 +150,7 @@ struct AlteredTable {
 
     private var readers: [ReadingView] {
         binder.catalog.ordered.filter { $0.standby == nil && $0.kind != .sink && $0.dependencies.contains(table.id) }
-            .filter { $0.function == nil }.map { ReadingView($0, of: table, binder.catalog) }
+            .filter { $0.function == nil && !$0.isTemporary }.map { ReadingView($0, of: table, binder.catalog) }
     }
 
     /// The present names of the old columns that are left.
@@ -180,7 +180,8 @@ struct AlteredTable {
     func statement() throws(Failure) -> BoundStatement {
         let text: String = create
         if !changesRows, !skipped.isEmpty { return .nothing(notice: skipped.joined(separator: "; ")) }
-        let new: TableSchema = try compile(text)
+        if table.isTemporary { return try binder.replace(temporary: table, by: text, values: columns.map(source)) }
+        let (version, new): (Relation, TableSchema) = try compile(text)
         guard changesRows else {
             let keeps: [CatalogOperation] =
                 (new.retention == nil) == (table.schema?.retention == nil)
@@ -192,6 +193,7 @@ struct AlteredTable {
         for (place, column) in new.columns.enumerated() {
             changes.values[place] = try convert(place, to: column, checks: &draft.checks)
         }
+        draft.checks += checks(ofConstraintsIn: version)
         let (id, fixed, names): (RelationID, ColumnChanges, [String: String]) = (table.id, changes, names)
         draft.prepare = { old, catalog in if old?.id == id { catalog.columnChanges = fixed } }
         draft.statements = [ReleaseDraft.Statement(text, replaces: id)]
@@ -206,7 +208,36 @@ struct AlteredTable {
         return .action(draft)
     }
 
-    private func compile(_ text: String) throws(Failure) -> TableSchema {
+    /// SQL for a column's value in an old row. nil for a new column.
+    private func source(of column: Column) -> String? {
+        column.origin.map { origin in column.using.map { "(\($0))" } ?? SQLText.typed(table.columns[origin].name) }
+    }
+
+    /// The rows must fit new constraints, and those whose columns get other values.
+    private func checks(ofConstraintsIn version: Relation) -> [ReleaseDraft.Check] {
+        var (version, changed, list): (Relation, Set<Int>, [String]) = (version, [], [])
+        for (place, (column, new)) in zip(columns, version.columns).enumerated() {
+            let standard: Substring? = column.clauses.first { $0.word == "default" }?.text.dropFirst("DEFAULT".count)
+            var value: String = source(of: column) ?? standard.map { String($0) } ?? "NULL"
+            if column.using != nil || column.origin.map({ table.columns[$0].typeName }) != new.typeName {
+                changed.insert(place)
+                value = "CAST(\(value) AS \(new.typeName))"
+            }
+            list.append("\(value) AS \(SQLText.typed(new.name))")
+        }
+        version.indexes = table.indexes?.compactMap { $0.moved(from: table, to: version) }
+        let known: [String] = table.allConstraints.map(\.name)
+        let constraints: [Constraint] = version.allConstraints.filter {
+            !known.contains($0.name) || !changed.isDisjoint(with: $0.columns)
+        }
+        let keys: [TableKey] = version.uniqueKeys.filter { !changed.isDisjoint(with: $0.columns) }
+        let rows: String = "(SELECT \(list.joined(separator: ", ")) FROM \(SQLText.typed(table)))"
+        return Set(constraints.map(\.name) + keys.map(\.name)).sorted().compactMap {
+            version.check(of: $0, binder.catalog, rows: rows)
+        }
+    }
+
+    private func compile(_ text: String) throws(Failure) -> (Relation, TableSchema) {
         var catalog: Catalog = binder.catalog
         catalog.replaced = table.id
         do throws(Failure) {
@@ -218,7 +249,7 @@ struct AlteredTable {
             guard let schema: TableSchema = made.schema, schema.columns.count == columns.count else {
                 throw Failure(.syntaxError, "that is no definition of a column")
             }
-            return schema
+            return (made, schema)
         } catch {
             // Nobody has typed this text.
             var failure: Failure = error

@@ -86,6 +86,12 @@ package struct ColumnAlteration: OwnStatement {
             return .type(column, type, using: parser.take("USING") ? rest(&parser) : nil)
         }
         if parser.take("SET DEFAULT") { return .clause(column, word: "default", text: "DEFAULT " + rest(&parser)) }
+        if parser.take("ADD GENERATED") {
+            return .clause(column, word: "generated", text: "GENERATED " + rest(&parser))
+        }
+        if parser.take("DROP IDENTITY IF EXISTS") || parser.take("DROP IDENTITY") {
+            return .clause(column, word: "generated", text: nil)
+        }
         if parser.take("DROP DEFAULT") { return .clause(column, word: "default", text: nil) }
         if parser.take("SET NOT NULL") { return .clause(column, word: "not", text: "NOT NULL") }
         try parser.expect("DROP NOT NULL")

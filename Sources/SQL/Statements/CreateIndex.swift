@@ -88,6 +88,11 @@ struct CreateIndex: OwnStatement {
             coversKey: !target.key.isEmpty && Set(keys.map(\.column)).isSuperset(of: target.key),
             isKept: target.hasShards && !keys.isEmpty,
             definition: "USING \(method) (\(list))" + (tail.isEmpty ? "" : " " + tail))
+        if isUnique, target.schema != nil {
+            do { _ = try TableKey(index, of: target) } catch {
+                throw Failure(error.code, error.message, hint: error.hint)
+            }
+        }
         return .change([.index(target.id, name: chosen, index)], tag: "CREATE INDEX")
     }
 

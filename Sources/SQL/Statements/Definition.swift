@@ -15,6 +15,7 @@ struct Definition {
     /// The CREATE statement.
     func create() throws(Failure) -> String {
         let name: String = SQLText.typed(relation)
+        if relation.isSequence { return relation.sequenceStatement }
         if relation.function != nil {
             return SQLText.definition(relation.statement, named: relation.localName, in: relation.schemaName)
         }
@@ -124,7 +125,7 @@ struct Definition {
         var options: [(String, String)] = written.filter {
             $0.name != "topic" && $0.name != "dead_letters" && !StorageParameters.has($0)
         }.map { ($0.name, $0.value) }
-        if let topic: String = other ?? relation.schema?.topic,
+        if let topic: String = other ?? relation.schema?.topic, !relation.isTemporary,
             topic != TopicName.valid(relation.name) || written.contains(where: { $0.name == "topic" })
         {
             options.append(("topic", topic))
@@ -174,13 +175,13 @@ struct Definition {
         binder.allowsSystem = true
         var edits: [Int: (count: Int, text: String)] = [:]
         for (name, input) in try binder.mentions(in: try viewSyntax().query, of: relation) {
-            guard name.text != input.name,
+            guard name.text != input.name || catalog.typed(input) != SQLText.typed(input),
                 let first = tokens.firstIndex(where: { $0.range.lowerBound == name.location })
             else { continue }
             let alias: String = name.name == input.localName ? "" : " AS \(SQLText.typed(name.name))"
             let needsAlias: Bool =
                 binder.unaliased.contains(name.location) && !tokens[first - 1].isWord("table", in: text)
-            edits[first] = (dotted(from: first).count * 2 - 1, SQLText.typed(input) + (needsAlias ? alias : ""))
+            edits[first] = (dotted(from: first).count * 2 - 1, catalog.typed(input) + (needsAlias ? alias : ""))
             // For `tumble(t, …)`, the alias goes behind the call.
             if tokens[first - 1].isSymbol("("), binder.unaliased.contains(tokens[first - 2].range.lowerBound),
                 ["tumble", "hop", "session"].contains(where: { tokens[first - 2].isWord($0, in: text) })
@@ -208,7 +209,12 @@ struct Definition {
             bytes += edit.text.utf8
             from = tokens[place + edit.count - 1].range.upperBound
         }
-        return String(decoding: bytes + text[from...], as: UTF8.self)
+        // WITH [NO] DATA is no part of the query.
+        let with: Int? =
+            tokens.last?.isWord("data", in: text) == true
+            ? tokens.suffix(3).firstIndex { $0.isWord("with", in: text) } : nil
+        let end: Int = with.map { tokens[$0 - 1].range.upperBound } ?? text.count
+        return String(decoding: bytes + text[from..<end], as: UTF8.self)
     }
 
     /// The names that begin at this token and have points between them. The last may be `*`.
@@ -270,5 +276,16 @@ extension ArraySlice<Token> {
             if token.isSymbol(")") || token.isSymbol("]") { depth -= 1 }
             return depth == 0 && token.isSymbol(",")
         }
+    }
+}
+
+extension Relation {
+    /// Whether it is a table or a materialized view with `WITH (…)`.
+    package var hasOptions: Bool {
+        guard schema != nil && alert == nil || isQueryable && expectation == nil else { return false }
+        let text: [UInt8] = Array(statement.utf8)
+        let tokens: [Token] = Lexer.tokens(text)
+        return memory != nil || freshness != nil
+            || zip(tokens, tokens.dropFirst()).contains { $0.isWord("with", in: text) && $1.isSymbol("(") }
     }
 }

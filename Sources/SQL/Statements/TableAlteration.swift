@@ -6,7 +6,8 @@ package struct TableAlteration: Sendable {
     private enum Step: Sendable {
         case add(ConstraintSyntax)
         case drop(String, ifExists: Bool)
-        /// It is about PostgreSQL's files, or about checks that are not made. The text says which.
+        case validate(String)
+        /// It is about PostgreSQL's files or triggers. The text says which.
         case nothing(String)
     }
 
@@ -34,7 +35,7 @@ package struct TableAlteration: Sendable {
             case PG_QUERY__ALTER_TABLE_TYPE__AT_DropConstraint:
                 steps.append(.drop(TreeReader.string(command.name), ifExists: command.missing_ok != 0))
             case PG_QUERY__ALTER_TABLE_TYPE__AT_ValidateConstraint:
-                steps.append(.nothing("constraints are not validated"))
+                steps.append(.validate(TreeReader.string(command.name)))
             case PG_QUERY__ALTER_TABLE_TYPE__AT_EnableTrigAll, PG_QUERY__ALTER_TABLE_TYPE__AT_DisableTrigAll:
                 steps.append(.nothing("there are no triggers"))
             case PG_QUERY__ALTER_TABLE_TYPE__AT_SetLogged, PG_QUERY__ALTER_TABLE_TYPE__AT_SetUnLogged,
@@ -64,6 +65,13 @@ package struct TableAlteration: Sendable {
         var (operations, notices): ([CatalogOperation], [String]) = ([], [])
         for step in steps {
             switch step {
+            case .add(let syntax) where syntax.constraint.kind == .primaryKey && table.isTemporary && steps.count == 1:
+                var next: AlteredTable = try AlteredTable(table, binder)
+                let head: String =
+                    syntax.constraint.name.isEmpty ? "" : "CONSTRAINT \(SQLText.typed(syntax.constraint.name)) "
+                try next.apply(
+                    .constraint("\(head)PRIMARY KEY (\(syntax.columns.map(SQLText.typed).joined(separator: ", ")))"))
+                return try next.statement()
             case .add(let syntax) where syntax.constraint.kind == .primaryKey:
                 throw table.key.isEmpty
                     ? .unsupported(
@@ -73,6 +81,13 @@ package struct TableAlteration: Sendable {
                         .invalidTableDefinition,
                         "multiple primary keys for table \"\(table.localName)\" are not allowed", at: syntax.location)
             case .add(let syntax): operations.append(.addConstraint(table.id, try constraints.add(syntax)))
+            case .validate(let name):
+                guard var known: Constraint = constraints.table.allConstraints.first(where: { $0.name == name }) else {
+                    throw Failure(
+                        .undefinedObject, "constraint \"\(name)\" of relation \"\(table.localName)\" does not exist")
+                }
+                known.isNotValid = nil
+                operations += [.dropConstraint(table.id, name: name), .addConstraint(table.id, known)]
             case .nothing(let reason): notices.append("\(reason), skipping")
             case .drop(let name, _) where name == table.primaryKeyName:
                 throw .unsupported(
@@ -93,7 +108,7 @@ package struct TableAlteration: Sendable {
     /// nil unless the statement only gives a table its first key.
     package func keyedCopy(_ binder: StatementBinder) throws(Failure) -> KeyedCopy? {
         guard steps.count == 1, case .add(let key) = steps[0], key.constraint.kind == .primaryKey,
-            let table: Relation = binder.catalog[name], table.schema?.primaryKey.isEmpty == true
+            let table: Relation = binder.catalog[name], table.schema?.primaryKey.isEmpty == true, !table.isTemporary
         else { return nil }
         try binder.catalog.check(.read, table.id, at: name.location)
         return try KeyedCopy(of: table, key, binder)
@@ -110,14 +125,16 @@ package struct KeyedCopy: Sendable {
     package let create: String
     /// Puts the copy in the table's place.
     package let exchange: String
+    /// If others depend on the table: the release that gives it the topic of the copy instead.
+    package let release: ReleaseDraft?
 
     fileprivate init(of table: Relation, _ syntax: ConstraintSyntax, _ binder: StatementBinder) throws(Failure) {
         let catalog: Catalog = binder.catalog
         var key: Constraint = syntax.constraint
         (key.columns, key.deferral) = (try ConstraintBinder.places(syntax.columns, in: table, syntax), nil)
-        if let obstacle: String = Self.obstacle(table, binder) {
+        guard binder.connectors.first(where: { $0.name == table.schema?.connector })?.source?.isPushed == true else {
             throw .unsupported(
-                "adding a primary key to a table \(obstacle)", at: syntax.location,
+                "adding a primary key to a table whose rows come from a connector", at: syntax.location,
                 hint: "Create a table with the key, and copy the rows with INSERT … SELECT.")
         }
         self.table = table
@@ -125,21 +142,18 @@ package struct KeyedCopy: Sendable {
         topic = "\(TopicName.valid(table.name))-\(catalog.nextOperator)"
         let definition: Definition = Definition(table, catalog)
         let head: String = key.name.isEmpty ? "" : "CONSTRAINT \(SQLText.typed(key.name)) "
-        create = try definition.table(named: name, key: head + key.definition(of: table, in: catalog), topic: topic)
+        let clause: String = head + key.definition(of: table, in: catalog)
+        create = try definition.table(named: name, key: clause, topic: topic)
+        var draft: ReleaseDraft = ReleaseDraft(source: "ALTER TABLE \(table.name)", tag: "ALTER TABLE")
+        draft.statements = [
+            ReleaseDraft.Statement(
+                try definition.table(named: SQLText.typed(table), key: clause, topic: topic), replaces: table.id)
+        ]
+        release =
+            catalog.readers(of: table.id).isEmpty && catalog.relations(with: .refers(table.id)).isEmpty ? nil : draft
         let renaming: [String] = [
             "DROP TABLE \(SQLText.typed(table))", "ALTER TABLE \(name) RENAME TO \(SQLText.typed(table.localName))",
         ]
         exchange = (renaming + definition.others).joined(separator: "; ")
-    }
-
-    private static func obstacle(_ table: Relation, _ binder: StatementBinder) -> String? {
-        if binder.connectors.first(where: { $0.name == table.schema?.connector })?.source?.isPushed != true {
-            return "whose rows come from a connector"
-        }
-        if table.columns.contains(where: { $0.identity != nil }) { return "that numbers its rows" }
-        let isUsed: Bool = binder.catalog.ordered.contains { other in
-            other.dependencies.contains(table.id) || other.constraints?.contains { $0.target == table.id } == true
-        }
-        return isUsed ? "that views, sinks or foreign keys depend on" : nil
     }
 }

@@ -67,6 +67,8 @@ package struct ExpressionSyntax: Sendable {
         case assigned(ExpressionSyntax, ColumnSchema)
         /// An item of a select list that the binder has made of this clause, which allows no aggregates.
         case ofOneRow(ExpressionSyntax, clause: String)
+        /// A column of FROM by its place. Only the binder makes it.
+        case input(Int)
     }
 }
 

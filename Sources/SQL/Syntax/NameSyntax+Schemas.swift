@@ -39,9 +39,14 @@ extension Catalog {
         relation(name.name, in: name.qualifier).flatMap { $0.function == nil ? $0 : nil }
     }
 
+    /// A relation's name as SQL. With an empty search path, as `pg_dump` sets it, `public` is written too.
+    package func typed(_ relation: Relation) -> String {
+        (searchPath.isEmpty && relation.schemaName == Namespace.standard ? "public." : "") + SQLText.typed(relation)
+    }
+
     /// The name of a new relation, with the schema that it goes into.
     package func placed(_ name: NameSyntax) throws(Failure) -> NameSyntax {
-        guard let schema: String = name.qualifier ?? schemasInPath.first else {
+        guard let schema: String = name.qualifier ?? schemasInPath.first(where: { $0 != Temporary.schema }) else {
             throw Failure(
                 .invalidSchemaName, "no schema has been selected to create in", at: name.location,
                 hint: "Name one before the relation's name, or SET search_path to one that exists.")
@@ -94,14 +99,16 @@ extension Constraint {
         func list(_ places: [Int], _ relation: Relation) -> String {
             "(" + places.map { SQLText.typed(relation.columns[$0].name) }.joined(separator: ", ") + ")"
         }
-        if let check { return "CHECK (\(check))" }
+        let validity: String = isNotValid == true ? " NOT VALID" : ""
+        if let check { return "CHECK (\(check))" + validity }
         let hasNulls: Bool = kind == .primaryKey && table.schema?.hasNullKeys == true
         var words: [String?] = [hasNulls ? "UNIQUE NULLS NOT DISTINCT" : kind.rawValue, list(columns, table)]
         if let other: Relation = target.flatMap({ catalog[$0] }) {
-            words.append("REFERENCES \(SQLText.typed(other))\(list(targetColumns, other))")
+            words.append("REFERENCES \(catalog.typed(other))\(list(targetColumns, other))")
         }
         words += [onUpdate.map { "ON UPDATE \($0)" }, onDelete.map { "ON DELETE \($0)" }, deferral]
-        return words.compactMap { $0 }.joined(separator: " ")
+        if !isChecked { words.append("NOT ENFORCED") }
+        return words.compactMap { $0 }.joined(separator: " ") + validity
     }
 }
 
@@ -114,9 +121,9 @@ extension [Constraint] {
                 ? [] : ["\(named.joined(separator: ", ")) \(named.count == 1 ? "is" : "are") \(remark)"]
         }
         let parts: [String] =
-            about("recorded, but not enforced") { $0.kind == .foreignKey || $0.kind == .unique && !$0.isCheckedUnique }
+            about("recorded, but not enforced") { !$0.isChecked }
             + about("enforced for the rows that statements write from now on, but not for pushes") {
-                $0.kind == .check || $0.isCheckedUnique
+                $0.kind != .primaryKey && $0.isChecked
             }
         return parts.isEmpty ? nil : parts.joined(separator: "; ")
     }

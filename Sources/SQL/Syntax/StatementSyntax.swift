@@ -39,6 +39,9 @@ package struct CreateTableSyntax: Sendable {
     var isUnlogged: Bool = false
     var hasNullKeys: Bool = false
     var likes: [LikeSyntax] = []
+    var onCommit: Temporary.Ending?
+    /// The topic that it got when it was bound before. Its transaction may have rows for it.
+    var formerTopic: String?
     package var options: [OptionSyntax] = []
 }
 
@@ -70,7 +73,9 @@ struct CreateViewSyntax: Sendable {
 
 struct DropSyntax: Sendable {
     /// The kind of relation that the statement names.
-    enum Kind: String { case table, source, sink, view, expectation, alert, materializedView = "materialized view" }
+    enum Kind: String {
+        case table, source, sink, view, expectation, alert, sequence, materializedView = "materialized view"
+    }
 
     var kind: Kind
     var names: [NameSyntax]
@@ -117,6 +122,8 @@ struct CommonTableSyntax: Sendable {
     var columns: [String]
     var query: QuerySyntax
     var location: Int
+    /// The statement whose RETURNING gives the rows. The query is empty then.
+    var write: WriteSyntax?
 }
 
 struct SelectSyntax: Sendable {
@@ -142,12 +149,16 @@ indirect enum FromSyntax: Sendable {
     case function(TableFunctionSyntax, AliasSyntax?, location: Int)
     case join(FromSyntax, FromSyntax, JoinKind, JoinCondition, AliasSyntax?)
     case asOf(AsOfSyntax, AliasSyntax?)
+    case sample(FromSyntax, percent: ExpressionSyntax, seed: ExpressionSyntax?)
+    /// Rows that the session gives under this id, with each one's place behind these columns. Only the binder makes it.
+    case rows(RelationID, [Scope.Column])
 
     /// Where it begins. −1 if unknown.
     var location: Int {
         switch self {
         case .relation(let name, _): name.location
-        case .subquery: -1
+        case .subquery, .rows: -1
+        case .sample(let table, _, _): table.location
         case .function(_, _, let location): location
         case .join(let left, _, _, _, _): left.location
         case .asOf(let join, _): join.left.location

@@ -1,9 +1,12 @@
 /// A statement that changes rows, as written.
-enum WriteSyntax: Sendable {
+indirect enum WriteSyntax: Sendable {
     case insert(InsertSyntax)
     case update(TargetSyntax, [AssignmentSyntax])
     case delete(TargetSyntax)
-    case truncate([NameSyntax], restartsNumbers: Bool)
+    case truncate([NameSyntax], restartsNumbers: Bool, cascades: Bool)
+    case merge(MergeSyntax)
+    /// A query with writes in its WITH.
+    case query(QuerySyntax)
     /// CREATE TABLE AS. The table has no columns yet.
     case create(CreateTableSyntax, columns: [String], QuerySyntax, hasData: Bool)
     /// What `COPY … FROM` does with the rows that a protocol has read.
@@ -39,10 +42,49 @@ struct AssignmentSyntax: Sendable {
 
 /// ON CONFLICT.
 struct ConflictSyntax: Sendable {
-    var columns: [String] = []
+    /// The columns or expressions of a unique key, and its WHERE.
+    var parts: [ExpressionSyntax] = []
+    var predicate: ExpressionSyntax?
     var constraint: String?
     /// Empty for DO NOTHING.
     var assignments: [AssignmentSyntax]
     var condition: ExpressionSyntax?
     var location: Int
+}
+
+struct MergeSyntax: Sendable {
+    enum Action: Sendable {
+        case update([AssignmentSyntax])
+        case delete
+        case insert(InsertSyntax, values: [ExpressionSyntax])
+        case nothing
+    }
+
+    var target: TargetSyntax
+    var source: FromSyntax
+    var condition: ExpressionSyntax
+    var clauses: [(isMatched: Bool, condition: ExpressionSyntax?, action: Action)] = []
+}
+
+extension WriteSyntax {
+    /// The statement with other tables in its WITH.
+    func changingTables(_ change: (inout [CommonTableSyntax], _ recursive: inout Int?) throws(Failure) -> Void)
+        throws(Failure) -> WriteSyntax
+    {
+        switch self {
+        case .insert(var insert):
+            try change(&insert.target.with, &insert.target.recursive)
+            return .insert(insert)
+        case .update(var target, let assignments):
+            try change(&target.with, &target.recursive)
+            return .update(target, assignments)
+        case .delete(var target):
+            try change(&target.with, &target.recursive)
+            return .delete(target)
+        case .query(var query):
+            try change(&query.with, &query.recursive)
+            return .query(query)
+        case .merge, .truncate, .create, .copy: return self
+        }
+    }
 }

@@ -14,6 +14,8 @@ struct PendingAmendment {
     var replacements: [Int: [(record: [UInt8], former: Int64)]] = [:]
     var earliest: Int64?
     var byteCount: Int = 0
+    /// The version that the new rows are of, if the transaction has added columns.
+    var version: TableSchema?
 
     /// Adds rows that have the table's columns first.
     ///
@@ -21,7 +23,7 @@ struct PendingAmendment {
     mutating func add(_ rows: Delta, replacing places: [(partition: Int, offset: Int64)], from text: [UInt8]? = nil)
         throws(SessionError)
     {
-        guard let schema: TableSchema = table.schema, rows.count > 0 else { return }
+        guard let schema: TableSchema = version ?? table.schema, rows.count > 0 else { return }
         let records: RecordSet = RecordEncoder.records(
             rows, of: schema, written: Array(schema.columns.indices), deletes: false)
         if let problem: Verdict.Problem = Verdict(records, tables: [schema], appendTime: WallClock.microseconds).firsts
@@ -43,7 +45,9 @@ struct PendingAmendment {
     /// The new rows. After an UPDATE, they have the fields of the former records that no column reads.
     fileprivate func records(_ coordinator: Coordinator) async throws -> [Int: [[UInt8]]] {
         var records: [Int: [[UInt8]]] = replacements.mapValues { $0.map(\.record) }
-        guard kind == .update, let schema: TableSchema = table.schema, schema.format == .json else { return records }
+        guard kind == .update, let schema: TableSchema = version ?? table.schema, schema.format == .json else {
+            return records
+        }
         let places: [Int: [Int64: Int]] = replacements.mapValues { Dictionary(zip($0.map(\.former), 0...)) { $1 } }
         try await coordinator.forEachBatch(of: schema.topic, at: void) { batch, partition in
             for (offset, (key, value)) in zip(batch.firstOffset..., batch.records.records) {
@@ -126,7 +130,8 @@ extension SQLSession {
     func amend(_ source: Rows, _ rules: RowRules, _ write: RunningWrite) async throws(SessionError) {
         let (open, deletes): (Transaction, Bool) = (write.open, write.plan.verb == .delete)
         var pending: PendingAmendment = try await pending(deletes ? .delete : .update, write)
-        var seen: [Int: Set<Int64>] = [:]
+        var seen: [Int: Set<Int64>] = write.statement.amended.removeValue(forKey: write.table.id) ?? [:]
+        var (committed, own): ([Int: [Int64]], [Int64]) = ([:], [])
         let place: Int = rules.rewrite.carried.upperBound
         while let batch: Delta = try await source.pull() {
             guard batch.count > 0 else { continue }
@@ -139,8 +144,21 @@ extension SQLSession {
                 deletes
                 ? Delta(columns: Array(old.columns[..<write.table.columns.count]), count: old.count)
                 : try await rows(from: old, rules, write)
-            if !deletes { try pending.add(rows, replacing: old.places(at: place)) }
-            rows.columns += old.columns[rules.rewrite.carried] + [Self.places(rows.count, write)]
+            try write.statement.checkRepeats(batch, old)
+            try write.note(old: old, new: deletes ? nil : rows)
+            // The transaction's own rows are not in the log yet, so they need no amendment.
+            let places: [(partition: Int, offset: Int64)] = old.places(at: place)
+            let stored: [(partition: Int, offset: Int64)] = places.filter { $0.offset < OwnTable.firstOffset }
+            own += places.map(\.offset).filter { $0 >= OwnTable.firstOffset }
+            for (partition, offset) in stored { committed[partition, default: []].append(offset) }
+            if !deletes {
+                if !stored.isEmpty { try pending.requireColumns(in: write.table) }
+                try pending.add(rows.kept { places[$0].offset < OwnTable.firstOffset }, replacing: stored)
+                write.add(rows.kept { places[$0].offset >= OwnTable.firstOffset }, written: rules.rewrite.written)
+                try await settle(write)
+            }
+            rows.columns += old.columns[rules.rewrite.carried]
+            if write.plan.conflict == nil { rows.columns.append(Self.places(rows.count, write)) }
             write.count += rows.count
             if write.plan.returning != nil {
                 write.returned.append(rows)
@@ -148,11 +166,20 @@ extension SQLSession {
             }
             try holdMemory(of: open, besides: pending.byteCount + write.returnedBytes + 32 * write.count)
         }
-        pending.void = OffsetSet(offsets: seen.mapValues(Array.init))
-        if !pending.void.isEmpty { open.work.amendments.append(pending) }
+        write.statement.amended[write.table.id] = seen
+        if let void: OffsetSet = open.work.topics[write.table.topic]?.void {
+            open.work.topics[write.table.topic]?.void = OffsetSet(joining: [void, OffsetSet(offsets: [0: own])])
+        }
+        pending.void = OffsetSet(offsets: committed)
+        if !pending.void.isEmpty { open.work.add(pending) }
     }
 
     func amend(truncating write: RunningWrite) async throws(SessionError) {
+        let count: Int64 = Int64(write.open.work.topics[write.table.topic]?.records.count ?? 0)
+        write.open.work.topics[write.table.topic]?.void = OffsetSet([
+            0: [OwnTable.firstOffset..<OwnTable.firstOffset + count]
+        ])
+        guard !isPrivate(write.table.id, in: write.open) else { return }
         var pending: PendingAmendment = try await pending(.truncate, write)
         var query: RowQuery = RowQuery(relation: write.target.relation.name)
         query.limit = 1
@@ -163,34 +190,44 @@ extension SQLSession {
         guard let topic: ControlState.Topic = await platform.coordinator.topic(of: write.table) else { return }
         pending.void = OffsetSet(
             Dictionary(uniqueKeysWithValues: topic.partitions.map { ($0.partition, [0..<frontier[$0]]) }))
-        write.open.work.amendments.append(pending)
+        write.open.work.add(pending)
     }
 
     private func pending(_ kind: Amendment.Kind, _ write: RunningWrite) async throws(SessionError) -> PendingAmendment {
-        let (table, work): (Relation, TransactionWork) = (write.target.relation, write.open.work)
-        try refuseIfAmended([table.id], in: write.open)
-        var reason: String? =
-            work.topics[write.table.topic] != nil || work.created[table.id] != nil
-            ? "after its transaction has written to it" : nil
-        if kind == .update, !write.uniques.isEmpty { reason = "in a column that is unique" }
+        var table: Relation = write.target.relation
+        if table.isUncommittedVersion {
+            table = await platform.catalog().0[write.open.work.firstVersion(of: table.id)] ?? table
+        }
         let origin = await platform.coordinator.topic(of: write.table)?.plan.origin
-        if origin?.computed != nil || kind == .update && origin?.isStored == false { reason = "with a virtual topic" }
-        guard let reason else { return PendingAmendment(table: table, kind: kind) }
-        throw SessionError(
-            .statement, .featureNotSupported,
-            "\(kind.rawValue.uppercased()) of table \"\(table.name)\", which has no primary key, is not supported \(reason)"
-        )
-    }
-
-    /// A transaction cannot see its own amendments.
-    func refuseIfAmended(_ relations: [RelationID], in open: Transaction) throws(SessionError) {
-        guard let table: Relation = open.work.amendments.first(where: { relations.contains($0.table.id) })?.table else {
-            return
+        guard origin?.computed != nil || kind == .update && origin?.isStored == false else {
+            return PendingAmendment(table: table, kind: kind, version: write.table)
         }
         throw SessionError(
             .statement, .featureNotSupported,
-            "this transaction has amended table \"\(table.name)\", and cannot read or change it again",
-            hint: "COMMIT first.")
+            "\(kind.rawValue.uppercased()) of table \"\(table.name)\", which has no primary key, is not supported with a virtual topic"
+        )
+    }
+}
+
+extension TransactionWork {
+    /// A transaction makes one amendment of a table.
+    fileprivate mutating func add(_ later: PendingAmendment) {
+        guard let place: Int = amendments.firstIndex(where: { $0.table.id == later.table.id }) else {
+            return amendments.append(later)
+        }
+        var both: PendingAmendment = later
+        let earlier: PendingAmendment = amendments[place]
+        for (partition, rows) in earlier.replacements {
+            let kept: [(record: [UInt8], former: Int64)] = rows.filter {
+                !later.void.contains($0.former, in: partition)
+            }
+            if !kept.isEmpty { both.replacements[partition, default: []].insert(contentsOf: kept, at: 0) }
+        }
+        if !both.replacements.isEmpty { both.kind = .update }
+        both.void = OffsetSet(joining: [earlier.void, later.void])
+        both.earliest = [earlier.earliest, later.earliest].compactMap { $0 }.min()
+        both.byteCount += earlier.byteCount
+        amendments[place] = both
     }
 }
 

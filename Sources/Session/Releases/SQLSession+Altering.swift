@@ -5,6 +5,8 @@ internal import SQL
 extension SQLSession {
     /// Refuses a change of a table that its rows do not fit.
     func checkRows(for draft: ReleaseDraft, _ catalog: Catalog) async throws(SessionError) {
+        // COMMIT may bind the statement again, when later ones have changed the rows.
+        guard transaction?.isCommitting != true else { return }
         if let table: TableSchema = draft.rereads.flatMap({ catalog[$0]?.schema }),
             transaction?.work.topics[table.topic] != nil
         {
@@ -18,7 +20,6 @@ extension SQLSession {
             do throws(SQLError) { parsed = try SQLCompiler.parse(check.query) } catch { throw SessionError(error) }
             let shown: Catalog = await catalogForRows()
             let bound: BoundStatement = try await bind(parsed[0], shown)
-            if case .query(_, let read) = bound, read.contains(where: { isBehindOwnRows($0) }) { continue }
             let found: StatementResult = try await execute(bound, shown)
             while let rows: Delta = try await found.rows?.pull() {
                 if rows.count > 0 { throw SessionError(.execution, check.code, check.message) }
@@ -55,14 +56,5 @@ extension SQLSession {
         }
         if let error: RowError = errors.first { throw SessionError(.execution, error.code, error.message) }
         return found
-    }
-
-    /// A transaction reads a table that it has altered through the former version. That cannot show the rows which it
-    /// has written to the new one.
-    func isBehindOwnRows(_ id: RelationID) -> Bool {
-        guard let work: TransactionWork = transaction?.work, let topic: String = work.catalog?[id]?.schema?.topic,
-            work.catalog?[id]?.standby != nil
-        else { return false }
-        return work.topics[topic]?.isOfNewVersion == true
     }
 }

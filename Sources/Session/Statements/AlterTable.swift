@@ -38,10 +38,16 @@ extension KeyedCopy {
         func hasRow(where condition: String) async throws(SessionError) -> Bool {
             try await session.execute("SELECT 1 WHERE \(condition)").first?.rows?.count == 1
         }
+        var numbers: [Int: Int64] = [:]
+        for (place, column) in table.columns.enumerated() where column.identity != nil {
+            numbers[place] = try await session.draw(NumberDraw(table: table.id, column: column.name, span: 0))
+        }
+        let end: Frontier = try await end(context.coordinator)
         do throws(SessionError) {
             try await session.execute(create)
             try await noteOrigin(context.coordinator)
-            let written: [StatementResult] = try await session.execute("INSERT INTO \(name) SELECT * FROM \(own)")
+            let written: [StatementResult] = try await session.execute(
+                "INSERT INTO \(name) OVERRIDING SYSTEM VALUE SELECT * FROM \(own)")
             guard case .inserted(let count)? = written.first?.effect else { preconditionFailure("an INSERT inserts") }
             // A row has replaced another one that has its key.
             if try await hasRow(where: "(SELECT count(*) FROM \(name)) <> \(count)") {
@@ -54,7 +60,12 @@ extension KeyedCopy {
                     .execution, .serializationFailure, "rows were added to \"\(table.name)\" while it got its key",
                     hint: "Stop its writers, and try again.")
             }
-            try await session.execute("BEGIN; \(exchange); ALTER TABLE \(own) OWNER TO \(owner); COMMIT")
+            if let release {
+                try await session.execute("DROP TABLE \(name)")
+                _ = try await context.rebuild(release)
+            } else {
+                try await session.execute("BEGIN; \(exchange); ALTER TABLE \(own) OWNER TO \(owner); COMMIT")
+            }
         } catch {
             var failure: SessionError = error
             failure.position = nil
@@ -65,10 +76,26 @@ extension KeyedCopy {
             if case .failure = await tidying.result { failure.hint = "Drop the unfinished copy \(name)." }
             throw failure
         }
-        try await session.execute(grants.joined(separator: "; "))
+        if release == nil { try await session.execute(grants.joined(separator: "; ")) }
+        if let keyed: Relation = await context.coordinator.catalog().0[named: table.name] {
+            for (place, next) in numbers { try await session.setNumber(of: place, in: keyed, to: next, isUsed: false) }
+        }
+        if release != nil, !end.covers(try await self.end(context.coordinator)) {
+            throw SessionError(
+                .execution, .objectInUse,
+                "\"\(table.name)\" has its key, but lacks the rows that were written meanwhile",
+                hint: "They are in topic \"\(table.schema?.topic ?? "")\". Create a table over it, and copy them.")
+        }
         return StatementResult(
             .session("ALTER TABLE"),
             notice: "the rows of \"\(table.name)\" were copied to the new topic \"\(topic)\"; pushes must go there now")
+    }
+
+    private func end(_ coordinator: Coordinator) async throws(SessionError) -> Frontier {
+        guard let schema: TableSchema = table.schema else { return Frontier() }
+        do throws(CoordinationError) { return try await coordinator.end(of: schema) } catch {
+            throw SessionError(error)
+        }
     }
 
     /// The old topic keeps its records, so an erasure must know it.

@@ -4,7 +4,9 @@ internal import SQL
 /// Gives a relation another name. Its rows, its readers, and a table's topic and a sink's files stay as they are.
 struct Rename: OwnStatement {
     static let form: String = "ALTER {TABLE | VIEW | MATERIALIZED VIEW | SINK} name RENAME TO new_name"
-    static let kinds: [String] = ["TABLE", "SOURCE", "VIEW", "MATERIALIZED VIEW", "SINK", "EXPECTATION", "ALERT"]
+    static let kinds: [String] = [
+        "TABLE", "SOURCE", "VIEW", "MATERIALIZED VIEW", "SINK", "EXPECTATION", "ALERT", "SEQUENCE",
+    ]
     private let kind: String
     private let ifExists: Bool
     private let name: NameSyntax

@@ -56,18 +56,29 @@ struct ShowCreate: OwnStatement {
     }
 }
 
-/// Frameworks send it around their changes. There is nothing to defer: a primary key is checked at once.
+/// Says when the transaction checks its deferrable unique and foreign keys.
 struct SetConstraints: OwnStatement {
     static let form: String = "SET CONSTRAINTS {ALL | name, …} {DEFERRED | IMMEDIATE}"
 
+    /// Empty for all.
+    private var names: [String] = []
+    private let areDeferred: Bool
+
     init(_ parser: inout StatementParser) throws(Failure) {
-        repeat { _ = try parser.name(allowsKeywords: true) } while parser.take(",")
-        if !parser.take("DEFERRED") { try parser.expect("IMMEDIATE") }
+        if !parser.take("ALL") {
+            repeat { names.append(try parser.name(allowsKeywords: true).name) } while parser.take(",")
+        }
+        areDeferred = parser.take("DEFERRED")
+        if !areDeferred { try parser.expect("IMMEDIATE") }
     }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
-        .action("SET CONSTRAINTS", needs: [.logIn], isReadOnly: true) { _ in
-            StatementResult(.session("SET CONSTRAINTS"))
+        let tag: String = "SET CONSTRAINTS"
+        var action: Action = Action(
+            name: tag, needs: [.logIn], isReadOnly: true, body: { _ in StatementResult(.session(tag)) })
+        action.onSession = { (session) async throws(SessionError) in
+            try await session.setConstraints(names, areDeferred: areDeferred)
         }
+        return .action(action)
     }
 }

@@ -16,6 +16,7 @@ extension SQLSession {
             DropIdentityProvider.self, ShowAccess.self, SetSchema.self, ShowCreate.self, SetConstraints.self,
             OrderSource.self, CheckConnector.self, ShowConnections.self, DropTopic.self, DropUnreadTopics.self,
             CreatePolicy.self, AlterPolicy.self, DropPolicy.self,
+            Listen.self, CreateSequence.self, AlterSequence.self, DropSequence.self,
             AlterTable.self,
         ]
 }

@@ -6,11 +6,15 @@ internal import Synchronization
 /// Gives a plan the rows of the system's relations, and the values of its functions.
 extension SQLSession {
     /// A plan that names nothing of ``SystemObjects`` any more. It can run as long as the loan is kept.
-    func filled(_ plan: QueryPlan) async throws(SessionError) -> (plan: QueryPlan, loan: FunctionLoan?) {
+    func filled(_ given: QueryPlan) async throws(SessionError) -> (plan: QueryPlan, loan: FunctionLoan?) {
         configured = nil
+        let clock: Int64? = settings.asOf == nil ? transaction?.clock : nil
+        let plan: QueryPlan = clock == nil ? given : given.at(clock: clock)
         guard plan.readsSystem == true else { return (plan, nil) }
         let committed: Catalog = await platform.catalogForQueries()
-        var catalog: Catalog = (transaction?.work.catalog ?? committed).limited(to: rights).with(SystemTable.objects)
+        var catalog: Catalog = withTemporary(transaction?.work.catalog ?? committed).limited(to: rights).with(
+            SystemTable.objects)
+        if isDump { catalog = catalog.dumped }
         // The node's own schema has the name of the usual user, but is not that user's.
         catalog.searchPath = settings.searchPath.compactMap { name in
             name != "$user" ? name : catalog.namespaces[settings.user]?.name
@@ -18,7 +22,8 @@ extension SQLSession {
         let context: SystemContext = SystemContext(
             coordinator: platform.coordinator, queries: queries, rights: rights, catalog: catalog,
             settings: shownSettings, sessions: connected, own: connection, prepared: prepared.named,
-            changes: SettingChanges(shownSettings), session: self, locks: lockCalls)
+            changes: SettingChanges(shownSettings), session: self, locks: lockCalls,
+            began: clock.map { statementClock ?? $0 })
         configured = context.changes
         let loan: FunctionLoan = FunctionLoan()
         return (try await context.fill(plan, loan), loan)
@@ -91,6 +96,9 @@ extension SystemContext {
         let isSteady: Bool = !found.values.contains { $0.function.isVolatile }
         var unknown: RowFailure?
         func replace(_ name: String, _ operands: [Expression], _ type: DataType) -> Expression {
+            if name == SystemSignature.statementTime {
+                return began.map { .literal(.timestamptz($0), type: type) } ?? .now
+            }
             guard let (function, body) = found[name] else { return .system(name, operands, type: type) }
             let values: [Datum] = operands.compactMap { if case .literal(let value, _) = $0 { value } else { nil } }
             if isSteady, values.count == operands.count {

@@ -17,7 +17,7 @@ struct SystemFunction: Sendable {
     static let all: [SystemFunction] = ofSessions + ofObjects + ofRights + ofSizes + ofNumbers + ofLocks
 
     static let byName: [String: SystemFunction] = Dictionary(
-        uniqueKeysWithValues: (all + casts).map { ($0.signature.name, $0) })
+        uniqueKeysWithValues: (all + casts + [peeking]).map { ($0.signature.name, $0) })
 
     func value(of arguments: [Datum], as type: DataType, _ body: Body) throws(RowFailure) -> Datum {
         if arguments.prefix(isStrict ? arguments.count : 1).contains(where: \.isNull) { return .null }

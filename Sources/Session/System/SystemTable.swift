@@ -52,6 +52,8 @@ struct SystemContext: Sendable {
     let changes: SettingChanges
     let session: SQLSession
     let locks: LockCalls?
+    /// When the statement began. nil if it reads the clock of the log.
+    var began: Int64?
     var memo: CatalogueMemo = CatalogueMemo()
     /// The query needs only the rows with this name. nil if it may need all.
     var onlyName: String?

@@ -64,6 +64,9 @@ final class OwnTable {
         indexedCount = records.count
     }
 
+    /// The next transaction numbers its statements anew.
+    func forgetStatements() { for slot in marks.indices where marks[slot] > 0 { marks[slot] = Mark.written } }
+
     /// The slots of the keys of rows that begin with the table's columns.
     func slots(of rows: Delta) -> [Int32] {
         let table: KeyTable =

@@ -16,13 +16,13 @@ struct RowRules {
         }
     }
 
-    private static func compile(_ expression: Expression) throws(SessionError) -> CompiledExpression {
+    static func compile(_ expression: Expression) throws(SessionError) -> CompiledExpression {
         do throws(GraphError) {
             return try CompiledExpression(expression)
         } catch { throw SessionError(.execution, .internalError, error.message) }
     }
 
-    private static func evaluate(_ expression: CompiledExpression, _ rows: Delta) throws(SessionError) -> Column {
+    static func evaluate(_ expression: CompiledExpression, _ rows: Delta) throws(SessionError) -> Column {
         var errors: [RowError] = []
         let column: Column = expression.evaluate(rows.columns, count: rows.count, errors: &errors)
         if let error: RowError = errors.first { throw SessionError(.statement, error.code, error.message) }
@@ -47,12 +47,12 @@ struct RowRules {
     /// The table's columns for rows of the source. Those that are numbered may still have NULLs.
     func rows(from source: Delta) throws(SessionError) -> Delta {
         var columns: [Column] = []
-        for value in values { columns.append(Self.withoutJSONNulls(try Self.evaluate(value, source))) }
+        for value in values { columns.append(try Self.evaluate(value, source)) }
         return Delta(columns: columns, count: source.count)
     }
 
-    /// In a record, the JSON value null is SQL's NULL.
-    private static func withoutJSONNulls(_ column: Column) -> Column {
+    /// With SQL's NULL for the JSON value null, as nodes of earlier releases read it.
+    static func withoutJSONNulls(_ column: Column) -> Column {
         guard column.type == .jsonb || column.type == .json else { return column }
         let null: [UInt8] =
             column.type == .json ? Array("null".utf8) : ValueBytes.withRaw(of: .jsonb("null")) { Array($0) }
@@ -96,22 +96,33 @@ struct RowRules {
 
     /// The error for a row whose key is there already.
     func duplicate(_ rows: Delta, _ row: Int) -> SessionError {
-        let key: [Int] = target.schema.primaryKey
-        return target.duplicate(of: target.relation.primaryKeyName ?? "", key, key.map { rows.columns[$0] }, row)
+        let constraint: Constraint = Constraint(
+            name: target.relation.primaryKeyName ?? "", kind: .primaryKey, columns: [])
+        let key: TableKey = TableKey(constraint, target.schema.primaryKey, of: target.relation)
+        return key.duplicate(target.schema.primaryKey.map { rows.columns[$0] }, row)
+    }
+}
+
+extension TableKey {
+    /// The error for a row of `values` that another row has.
+    func duplicate(_ values: [Column], _ row: Int) -> SessionError {
+        violation(
+            .uniqueViolation, "duplicate key value violates unique constraint \"\(name)\"",
+            "\(text(values, row)) already exists.")
+    }
+
+    func violation(_ code: SQLState, _ message: String, _ detail: String) -> SessionError {
+        var error: SessionError = SessionError(.statement, code, message)
+        (error.detail, error.schema, error.table, error.constraint) = (detail, table.schemaName, table.localName, name)
+        return error
+    }
+
+    func text(_ values: [Column], _ row: Int) -> String {
+        "Key (\(parts.joined(separator: ", ")))=(\(WriteTarget.text(values, row)))"
     }
 }
 
 extension WriteTarget {
-    /// The error for a row of `values`, which another row has in these columns of a constraint.
-    func duplicate(of constraint: String, _ columns: [Int], _ values: [Column], _ row: Int) -> SessionError {
-        let names: String = columns.map { schema.columns[$0].name }.joined(separator: ", ")
-        var error: SessionError = violation(
-            .uniqueViolation, "duplicate key value violates unique constraint \"\(constraint)\"",
-            "Key (\(names))=(\(Self.text(values, row))) already exists.")
-        error.constraint = constraint
-        return error
-    }
-
     fileprivate func violation(_ code: SQLState, _ message: String, _ detail: String) -> SessionError {
         var error: SessionError = SessionError(.statement, code, message)
         (error.detail, error.schema, error.table) = (detail, relation.schemaName, relation.localName)
@@ -119,7 +130,7 @@ extension WriteTarget {
     }
 
     /// As in PostgreSQL, long values are cut.
-    fileprivate static func text(_ columns: [Column], _ row: Int) -> String {
+    static func text(_ columns: [Column], _ row: Int) -> String {
         columns.map { column in
             let text: String = column.isNull(row) ? "null" : TextFormat.string(column.datum(at: row))
             return text.count > 64 ? text.prefix(64) + "..." : text

@@ -38,6 +38,7 @@ final class RunningWrite {
 
     let plan: WritePlan
     let target: WriteTarget
+    let statement: RunningStatement
     let open: Transaction
     /// Its place among the transaction's writes, from 1.
     let number: Int32
@@ -45,9 +46,11 @@ final class RunningWrite {
     let isPush: Bool
     /// nil if it need not know which keys are there.
     var keys: OwnTable?
-    /// The unique keys whose values it may change, and those in which ON CONFLICT looks.
-    let uniques: [UniqueValues]
-    let arbiters: [UniqueValues]
+    /// The unique and foreign keys whose values it may change, and the keys in which ON CONFLICT looks.
+    let checked: [KeyValues]
+    let arbiters: [KeyValues]
+    /// The foreign keys that refer to values which it may remove.
+    let referrers: [(key: ForeignKey, values: KeyValues)]
     /// How many rows of its source it has seen, and how many it has written.
     var seenCount: Int = 0
     var count: Int = 0
@@ -66,18 +69,41 @@ final class RunningWrite {
     private static let taskBytes: Int = 512 << 10
     private static let tasksMax: Int = 3
 
-    init(_ plan: WritePlan, _ target: WriteTarget, in open: Transaction, replaces: Bool) {
-        open.writeCount = open.writeCount % (OwnTable.Mark.written - 1) + 1
-        (self.plan, self.target, self.open, number) = (plan, target, open, open.writeCount)
+    init(_ plan: WritePlan, _ target: WriteTarget, of statement: RunningStatement, replaces: Bool) throws(SessionError)
+    {
+        (self.plan, self.target, self.statement) = (plan, target, statement)
+        (open, number) = (statement.open, statement.number)
         isPush = replaces && plan.verb == .insert && plan.conflict == nil && plan.returning == nil
         func changes(_ index: Int) -> Bool {
             guard plan.verb == .update, case .column(index, _)? = plan.rewrite?.row[index] else { return true }
             return false
         }
-        let changed: [UniqueKey] = target.uniques.filter { $0.columns.contains(where: changes) }
-        uniques =
-            plan.verb == .delete || plan.verb == .truncate ? [] : changed.map { UniqueValues($0, of: target.schema) }
-        arbiters = plan.arbiters.map { UniqueValues($0, of: target.schema) }
+        let keys: [TableKey] =
+            plan.verb == .delete || plan.verb == .truncate ? [] : target.uniques + target.references.map(\.child)
+        checked = try keys.filter { $0.columns.isEmpty || $0.columns.contains(where: changes) }.map(KeyValues.init)
+        arbiters = try plan.arbiters.map(KeyValues.init)
+        var referrers: [(key: ForeignKey, values: KeyValues)] = []
+        for key in target.referrers where key.parent.columns.contains(where: changes) {
+            referrers.append((key, try KeyValues(key.parent)))
+        }
+        self.referrers = referrers
+    }
+
+    /// Tells the keys of rows that come, go, or change in pairs.
+    func note(old: Delta?, new: Delta?) throws(SessionError) {
+        if let new, new.count > 0 { for values in checked { try values.note(new, beside: old) } }
+        if let old, old.count > 0 {
+            for (_, values) in referrers { try values.note(old, beside: new, keepsBoth: true) }
+        }
+    }
+
+    /// Leaves what it has noted to the statement's end.
+    func handOverKeys() {
+        statement.checks += checked.filter { !$0.noted.isEmpty }.map { KeyCheck($0.key, $0.noted) }
+        for (key, values) in referrers where !values.noted.isEmpty {
+            statement.removals.append(
+                (key, plan.verb == .delete ? key.constraint.onDelete : key.constraint.onUpdate, values.noted))
+        }
     }
 
     var table: TableSchema { target.schema }

@@ -189,6 +189,11 @@ extension SQLSession {
         (work.topics, work.awaitsReaders) = (former.topics, former.awaitsReaders)
         for (id, numbers) in former.numbers where former.created[id] == nil { work.numbers[id] = numbers }
         for (id, deployment) in former.created {
+            if deployment.relation.isSequence, let name: String = former.catalog?[id]?.name,
+                let new: Relation = work.catalog?[named: name]
+            {
+                work.numbers[new.id] = former.numbers[id]
+            }
             guard let table: TableSchema = deployment.relation.schema,
                 former.topics[table.topic] != nil || former.numbers[id]?.isEmpty == false
             else {

@@ -1,10 +1,23 @@
 internal import Coordination
 internal import Dataflow
 internal import Log
+internal import SQL
 
 /// Pushes and `ALTER TABLE` wait for no transaction. So COMMIT checks that its rows still fit.
 extension SQLSession {
     func checkRows(of ended: Transaction, _ catalog: Catalog) async throws(SessionError) {
+        for (id, known) in ended.work.rules {
+            var added: Set<String> = catalog.rules(of: id).subtracting(known)
+            for operation in ended.work.operations {
+                switch operation {
+                case .dropConstraint(_, let name), .index(_, let name, _): added.remove(name)
+                case .drop(let ids): for gone in ids { added.subtract(catalog.rules(of: gone)) }
+                case .standBy(let gone, _): added.subtract(catalog.rules(of: gone))
+                default: break
+                }
+            }
+            if let name: String = added.min() { throw Self.concurrent("constraint \"\(name)\" was added") }
+        }
         for (topic, rows) in ended.work.topics {
             if !rows.isOfNewVersion { try checkVersions(of: rows, topic, catalog) }
             if !rows.updated.isEmpty { try await checkUpdates(of: rows, topic, in: ended, catalog) }

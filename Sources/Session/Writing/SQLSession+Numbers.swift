@@ -14,10 +14,19 @@ extension SQLSession {
     /// The column with the next numbers in place of its NULLs.
     func numbered(_ column: Column, _ index: Int, _ write: RunningWrite) async throws(SessionError) -> Column {
         let missing: Int = (0..<column.count).count(where: column.isNull)
-        guard let identity: ColumnSchema.Identity = write.table.columns[index].identity, missing > 0 else {
-            return column
+        guard missing > 0 else { return column }
+        var (source, place): (WriteTarget, Int) = (write.target, index)
+        if let id: RelationID = write.table.columns[index].sequence {
+            guard let sequence: Relation = await catalogForRows()[id] else {
+                throw SessionError(.statement, .undefinedTable, "sequence \"\(id.label)\" does not exist")
+            }
+            (source, place) = (WriteTarget(numbering: sequence), 0)
         }
-        let first: Int64 = try await draw(missing, of: index, in: write.target, write.open)
+        guard let identity: ColumnSchema.Identity = source.schema.columns[place].identity else { return column }
+        let first: Int64 = try await draw(missing, of: place, in: source, write.open)
+        guard try lastNumber() <= column.type.wholeMax else {
+            throw SessionError(.statement, .numericValueOutOfRange, "\(column.type.name) out of range")
+        }
         func filled<Value: FixedWidthInteger & FixedWidthValue>(_: Value.Type) -> Column {
             Column(type: column.type, count: column.count) { (out: UnsafeMutableBufferPointer<Value>) in
                 column.withValues(as: Value.self) { given in
@@ -71,9 +80,10 @@ extension SQLSession {
         span: Int64, _ index: Int, _ identity: ColumnSchema.Identity, _ target: WriteTarget, _ open: Transaction
     ) async throws(SessionError) -> Int64 {
         let (table, name): (TableSchema, String) = (target.schema, target.schema.columns[index].name)
+        borrow(temporary: table, for: open)
         if let own: [String: Int64] = open.work.numbers[table.id] {
             // This refuses a new table whose former records come back, since they have numbers.
-            _ = try await ownTable(table, in: open)
+            if !target.relation.isSequence { _ = try await ownTable(table, in: open) }
             let first: Int64 = own[name] ?? identity.start
             open.work.numbers[table.id]?[name] = Int64(clamping: Int128(first) + Int128(span))
             return first
@@ -83,6 +93,7 @@ extension SQLSession {
             if let first: Int64 = try await self.draw(draw) { return first }
             // The very first number is above those that the table has got in other ways.
             draw.start = identity.start
+            if target.relation.isSequence { continue }
             let outer: SettingChanges? = configured
             defer { configured = outer }
             let found: Rows = try await rows { catalog throws(SQLError) in try target.greatest(index, catalog) }
@@ -116,6 +127,7 @@ extension SQLSession {
         let (name, next): (String, Int64) = (
             table.columns[index].name, Int64(clamping: Int128(value) + Int128(isUsed ? sequence.identity.step : 0))
         )
+        if let schema: TableSchema = table.schema { borrow(temporary: schema, for: open) }
         if open.work.numbers[table.id] != nil {
             open.work.numbers[table.id]?[name] = next
         } else {
@@ -124,6 +136,17 @@ extension SQLSession {
             _ = try await draw(restart)
         }
         if isUsed { drawn.current[table.id, default: [:]][index] = value }
+    }
+
+    /// The number that comes next. It is not drawn.
+    func peekNumber(of index: Int, in table: Relation) async throws(SessionError) -> Int64 {
+        let column: ColumnSchema = table.columns[index]
+        let start: Int64 = column.identity?.start ?? 1
+        if let own: [String: Int64] = transaction?.work.numbers[table.id] ?? temporaryStore.tables[table.id]?.numbers {
+            return own[column.name] ?? start
+        }
+        return try await draw(NumberDraw(table: table.id, column: column.name, span: 0).first(of: table.schema))
+            ?? start
     }
 
     func currentNumber(of index: Int, in table: Relation) throws(SessionError) -> Int64 {
@@ -146,7 +169,10 @@ private struct ColumnSequence {
 
     init(_ index: Int, of table: Relation) {
         let column: ColumnSchema = table.columns[index]
-        (name, identity) = ("\(table.localName)_\(column.name)_seq", column.identity ?? ColumnSchema.Identity(.serial))
+        (name, identity) = (
+            table.isSequence ? table.localName : "\(table.localName)_\(column.name)_seq",
+            column.identity ?? ColumnSchema.Identity(.serial)
+        )
         most = column.type == .smallint ? Int64(Int16.max) : column.type == .integer ? Int64(Int32.max) : Int64.max - 1
     }
 }

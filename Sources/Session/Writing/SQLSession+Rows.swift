@@ -22,14 +22,14 @@ extension SQLSession {
             let (new, old, present): ([Int32], [Int32], Delta?) = try await arbitrate(rows, updates: updates, write)
             let added: Delta = rows.gather(new)
             if let keys: OwnTable = write.keys, added.count > 0 { try await claim(added, rules, keys, write) }
-            try await add(added, rules.rewrite.written, write)
+            try await add(new: added, rules, write)
             if let present { try await update(present, with: rows.gather(old), write) }
             return
         }
-        guard let keys: OwnTable = write.keys else { return try await add(rows, rules.rewrite.written, write) }
+        guard let keys: OwnTable = write.keys else { return try await add(new: rows, rules, write) }
         guard let conflict: WritePlan.Conflict = write.plan.conflict else {
             try await claim(rows, rules, keys, write)
-            return try await add(rows, rules.rewrite.written, write)
+            return try await add(new: rows, rules, write)
         }
         let slots: [Int32] = try await slots(of: rows, keys, write)
         var (new, old): ([Int32], [Int32]) = ([], [])
@@ -45,7 +45,7 @@ extension SQLSession {
                 old.append(Int32(row))
             }
         }
-        try await add(rows.gather(new), rules.rewrite.written, write)
+        try await add(new: rows.gather(new), rules, write)
         guard !old.isEmpty else { return }
         let excluded: Delta = rows.gather(old)
         try await update(try await presentRows(of: excluded, keys, write), with: excluded, write)
@@ -55,15 +55,24 @@ extension SQLSession {
     private func update(_ present: Delta, with excluded: Delta, _ write: RunningWrite) async throws(SessionError) {
         guard case .update(let update)? = write.plan.conflict, let query: WritePlan.Query = update.query else { return }
         guard present.count == excluded.count else { throw Self.deletedMeanwhile }
-        let pairs: Delta = Delta(columns: present.columns + excluded.columns, count: excluded.count)
+        let places: Column = Column.bigints(excluded.offsets(at: excluded.columns.count - 1).map { $0 + 1 })
+        var pairs: Delta = Delta(columns: present.columns + excluded.columns, count: excluded.count)
+        pairs.columns[pairs.columns.count - 1] = places
         try await change(
-            try await self.rows(of: query, given: [pairs]), try RowRules(update, write.target, clock: write.open.clock),
+            try await self.rows(of: query, given: [pairs], in: write.statement),
+            try RowRules(update, write.target, clock: write.open.clock),
             write)
     }
 
+    /// They are even. An odd one tells `xmax` that ON CONFLICT has updated the row.
     static func places(_ count: Int, _ write: RunningWrite) -> Column {
         defer { write.seenCount += count }
-        return Column.bigints(Array(Int64(write.seenCount)..<Int64(write.seenCount + count)))
+        return Column.bigints((write.seenCount..<write.seenCount + count).map { Int64(2 * $0) })
+    }
+
+    private func add(new rows: Delta, _ rules: RowRules, _ write: RunningWrite) async throws(SessionError) {
+        try write.note(old: nil, new: rows)
+        try await add(rows, rules.rewrite.written, write)
     }
 
     /// Writes rows that count for the statement's answer. They have the columns that RETURNING is given.
@@ -74,10 +83,6 @@ extension SQLSession {
         async throws(SessionError)
     {
         guard rows.count > 0 else { return }
-        for unique in write.uniques {
-            guard let row: Int = unique.note(rows) else { continue }
-            throw write.target.duplicate(of: unique.key.name, unique.key.columns, unique.values(of: rows).columns, row)
-        }
         write.add(rows, written: written, deletes: deletes, keys: keys)
         write.count += rows.count
         if write.plan.returning != nil {
@@ -118,10 +123,7 @@ extension SQLSession {
     }
 
     private func hasCommittedRows(_ target: WriteTarget) async throws(SessionError) -> Bool {
-        let catalog: Catalog = await catalogForRows()
-        let first: WritePlan.Query
-        do throws(SQLError) { first = try target.rows(catalog, limit: 1) } catch { throw SessionError(error) }
-        return try await query(first.plan, first.relations, isExplained: false).result.rows?.pull() != nil
+        try await rows { catalog throws(SQLError) in try target.rows(catalog, limit: 1) }.pull() != nil
     }
 
     /// For each of the rows, the one that has its key now, with the table's columns.
@@ -161,7 +163,7 @@ extension SQLSession {
 
     /// The source's rows begin with the old ones. If it has one several times, the first counts.
     func change(_ source: Rows, _ rules: RowRules, _ write: RunningWrite) async throws(SessionError) {
-        guard let keys: OwnTable = write.keys else { preconditionFailure("\(write.table.name) has no key") }
+        guard let keys: OwnTable = write.keys else { return try await amend(source, rules, write) }
         let (table, deletes): (TableSchema, Bool) = (write.table, write.plan.verb == .delete)
         // With `newest_by`, only a deletion makes room for a row that is older.
         let removesFirst: Bool = !deletes && (rules.rewrite.movesKey || write.target.keepsNewest)
@@ -178,6 +180,8 @@ extension SQLSession {
                 deletes
                 ? Delta(columns: Array(old.columns[..<table.columns.count]), count: old.count)
                 : try await rows(from: old, rules, write)
+            try write.statement.checkRepeats(batch, old)
+            try write.note(old: old, new: deletes ? nil : rows)
             rows.columns += old.columns[rules.rewrite.carried]
             if write.plan.conflict == nil { rows.columns.append(Self.places(rows.count, write)) }
             var offsets: [Int64] = rules.rewrite.readsOffset ? old.offsets(at: rules.rewrite.carried.upperBound) : []
@@ -213,6 +217,9 @@ extension SQLSession {
         var rows: Delta = try rules.rows(from: source)
         for index in rules.rewrite.numbered {
             rows.columns[index] = try await numbered(rows.columns[index], index, write)
+        }
+        if rows.columns.contains(where: \.hasJSONNull), await !platform.coordinator.takesWorkflows {
+            rows.columns = rows.columns.map(RowRules.withoutJSONNulls)
         }
         try rules.check(rows)
         return rows

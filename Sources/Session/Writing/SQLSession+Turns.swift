@@ -11,27 +11,41 @@ extension SQLSession {
         OwnRows]
     {
         guard let open: Transaction = transaction else { return [:] }
-        try refuseIfAmended(relations, in: open)
         if open.isolation == .serializable { open.read.formUnion(relations) }
-        guard plan.locks != nil || !open.work.isEmpty else { return [:] }
+        guard plan.locks != nil || !open.work.isEmpty || !temporary.isEmpty else { return [:] }
         let catalog: Catalog = await catalogForRows()
         for (id, waits) in (plan.locks ?? [:]).sorted(by: { $0.key < $1.key }) {
             try refuseIfReadOnly("SELECT FOR UPDATE", in: open)
             if let table: TableSchema = catalog[id]?.schema { try await takeTurn(on: table, in: open, waits: waits) }
         }
         var own: [RelationID: OwnRows] = [:]
-        for id in relations {
-            guard let table: TableSchema = catalog[id]?.schema,
-                open.work.topics[table.topic] != nil || open.work.created[id] != nil
-            else { continue }
-            guard !isBehindOwnRows(id) else {
-                throw SessionError(
-                    .statement, .featureNotSupported,
-                    "table \"\(table.name)\" was altered and then written in this transaction, and cannot be read in it",
-                    hint: "COMMIT first.")
+        for id in relations where own[id] == nil {
+            guard let relation: Relation = catalog[id], let table: TableSchema = relation.schema else { continue }
+            if relation.isTemporary { borrow(temporary: table, for: open) }
+            let pending: PendingAmendment? = open.work.amendments.first {
+                $0.table.id == open.work.firstVersion(of: id)
             }
-            let known: OwnTable = try await ownTable(table, in: open)
-            own[id] = try known.rows(open.work.topics[table.topic]?.records ?? TopicRecords())
+            guard open.work.topics[table.topic] != nil || open.work.created[id] != nil || pending != nil else {
+                continue
+            }
+            // The transaction's new version speaks for it.
+            if relations.contains(where: { $0 != id && open.work.firstVersion(of: $0) == id }) { continue }
+            var rows: OwnRows = try await ownTable(table, in: open).rows(
+                open.work.topics[table.topic]?.records ?? TopicRecords())
+            if let void: OffsetSet = open.work.topics[table.topic]?.void { rows.remove(void, of: table) }
+            if let pending { rows = try pending.applied(to: rows, of: table) }
+            if relation.isUncommittedVersion, relation.inheritance?.values != nil,
+                let former: TableSchema = catalog[open.work.firstVersion(of: id)]?.schema
+            {
+                var hiding: OwnRows = try rows.hiding(in: former, from: table)
+                if open.work.created[former.id] != nil {
+                    _ = try await ownTable(former, in: open)
+                    hiding.replacesAll = true
+                }
+                own[former.id] = hiding
+                rows.replacesAll = true
+            }
+            own[id] = rows
         }
         if !own.isEmpty { try holdMemory(of: open) }
         return own
@@ -41,19 +55,27 @@ extension SQLSession {
         if let known: OwnTable = open.ownTables[table.id] { return known }
         let created: Deployment? = open.work.created[table.id].flatMap { $0.relation.inheritance == nil ? $0 : nil }
         if let created, created.beginsEmpty != true { try await requireNoRecords(of: table) }
-        let made: OwnTable = OwnTable(table, isNew: created != nil)
+        let made: OwnTable = OwnTable(table, isNew: created != nil || temporary.has(table.id))
         open.ownTables[table.id] = made
         return made
+    }
+
+    func isPushed(_ table: TableSchema) -> Bool {
+        platform.coordinator.connectors.descriptions.contains {
+            $0.name == table.connector && $0.source?.isPushed == true
+        }
+    }
+
+    /// Whether no other session knows the table, in any version.
+    func isPrivate(_ id: RelationID, in open: Transaction) -> Bool {
+        open.work.created[open.work.firstVersion(of: id)] != nil || temporary.has(id)
     }
 
     /// The node reads a table only once it is created.
     private func requireNoRecords(of table: TableSchema) async throws(SessionError) {
         let coordinator: Coordinator = platform.coordinator
-        let isPushed: Bool = coordinator.connectors.descriptions.contains {
-            $0.name == table.connector && $0.source?.isPushed == true
-        }
         do throws(CoordinationError) {
-            if isPushed, try await !coordinator.hasTopic(table.topic) { return }
+            if isPushed(table), try await !coordinator.hasTopic(table.topic) { return }
         } catch { throw SessionError(error) }
         throw SessionError(
             .statement, .featureNotSupported,
@@ -66,8 +88,7 @@ extension SQLSession {
     func takeTurn(
         on table: TableSchema, in open: Transaction, waits: Bool = true, readsRows: Bool = true
     ) async throws(SessionError) {
-        // Nobody else knows it yet.
-        guard open.work.created[table.id] == nil else { return }
+        guard !isPrivate(table.id, in: open) else { return }
         let frontier: Frontier = try await takeTurn(ofTopic: table.topic, named: table.name, in: open, waits: waits)
         let lasting: Frontier = await platform.coordinator.lasting(frontier, isOneAppend: false)
         seen = seen.merging(lasting)
@@ -111,7 +132,8 @@ extension SQLSession {
         let records: Int = open.work.topics.values.reduce(open.savepoints.last?.bytes ?? 0) {
             $0 + $1.records.byteCount + $1.updatedBytes
         }
-        guard !room.set(open.ownTables.values.reduce(records + more) { $0 + $1.byteCount }) else { return }
+        let rest: Int = open.work.amendments.reduce(more + open.work.deferredBytes) { $0 + $1.byteCount }
+        guard !room.set(open.ownTables.values.reduce(records + rest) { $0 + $1.byteCount }) else { return }
         throw SessionError(
             .overload, .outOfMemory, room.refusal("the transaction"), hint: "Write the rows in several transactions.")
     }

@@ -13,9 +13,49 @@ package struct CopyTarget: Sendable {
 
 /// Statements that add records to their transaction.
 extension SQLSession {
-    func write(_ given: WritePlan, in open: Transaction) async throws(SessionError) -> StatementResult {
-        guard given.verb != .truncate else { return try await truncate(given, in: open) }
-        let write: RunningWrite = try await begin(given, given.targets[0], in: open)
+    /// A statement of several steps takes its turns first, and keeps the rows that all its steps see.
+    func begin(statement plan: WritePlan, in open: Transaction) async throws(SessionError) -> RunningStatement {
+        let statement: RunningStatement = RunningStatement(in: open)
+        guard !plan.steps.isEmpty || plan.form == .alter else { return statement }
+        statement.isMerge = plan.form == .merge
+        for part in plan.steps + [plan] where part.form == nil {
+            let target: WriteTarget = part.targets[0]
+            if !target.relation.isTemporary { try refuseIfReadOnly(part.verb.rawValue, in: open) }
+            if statement.isMerge && isPushed(target.schema) || !target.schema.primaryKey.isEmpty {
+                try await takeTurn(on: target.schema, in: open)
+            }
+        }
+        var before: [RelationID: OwnRows] = [:]
+        for query in plan.queries { before.merge(try await prepare(toRead: query.relations, for: query.plan)) { $1 } }
+        statement.before = before
+        return statement
+    }
+
+    func write(_ plan: WritePlan, as statement: RunningStatement) async throws(SessionError) -> StatementResult {
+        var count: Int = 0
+        for (place, step) in plan.steps.enumerated() {
+            let done: StatementResult = try await write(part: step, of: statement)
+            statement.given[WritePlan.rows(ofStep: place)] = try await done.rows?.collected().withPlaces
+            try holdMemory(of: statement.open, besides: statement.givenBytes)
+            switch done.effect {
+            case .inserted(let rows), .wrote(_, let rows): count += rows
+            default: break
+            }
+        }
+        var result: StatementResult =
+            plan.form == .merge ? StatementResult(.wrote("MERGE", count)) : try await write(part: plan, of: statement)
+        if plan.form == .alter { result.effect = .session("ALTER TABLE") }
+        try await enforceKeys(after: statement, in: statement.open)
+        return result
+    }
+
+    func write(part given: WritePlan, of statement: RunningStatement) async throws(SessionError) -> StatementResult {
+        let open: Transaction = statement.open
+        if given.form == .query, let query: WritePlan.Query = given.returning {
+            return StatementResult(.rows(try await rows(of: query, in: statement), of: .select))
+        }
+        guard given.verb != .truncate else { return try await truncate(given, as: statement) }
+        let write: RunningWrite = try await begin(given, given.targets[0], of: statement)
         guard let rewrite: WritePlan.Rewrite = write.plan.rewrite else {
             return StatementResult(.session("CREATE TABLE AS"))
         }
@@ -26,10 +66,8 @@ extension SQLSession {
             }
             return try await end(write)
         }
-        let source: Rows = try await rows(of: query)
-        if given.verb == .update || given.verb == .delete, write.table.primaryKey.isEmpty {
-            try await amend(source, rules, write)
-        } else if given.verb == .update || given.verb == .delete {
+        let source: Rows = try await rows(of: query, in: statement)
+        if given.verb == .update || given.verb == .delete {
             try await change(source, rules, write)
         } else {
             while let batch: Delta = try await source.pull() { try await insert(batch, rules, write) }
@@ -37,21 +75,32 @@ extension SQLSession {
         return try await end(write)
     }
 
-    private func begin(_ given: WritePlan, _ target: WriteTarget, in open: Transaction) async throws(SessionError)
-        -> RunningWrite
+    private func begin(_ given: WritePlan, _ target: WriteTarget, of statement: RunningStatement)
+        async throws(SessionError) -> RunningWrite
     {
-        try refuseIfReadOnly(given.verb == .copy ? "COPY FROM" : given.verb.rawValue, in: open)
+        let open: Transaction = statement.open
+        let replaces: Bool = settings.replacesRows && statement.before == nil
+        if target.relation.isTemporary {
+            borrow(temporary: target.schema, for: open)
+        } else {
+            try refuseIfReadOnly(given.verb == .copy ? "COPY FROM" : given.verb.rawValue, in: open)
+        }
+        if open.work.rules[target.relation.id] == nil, !isPrivate(target.relation.id, in: open) {
+            open.work.rules[target.relation.id] = target.rules
+        }
         let clock: Int64 = open.clock
         let plan: WritePlan = given.mapping {
             $0.at(clock: .timestamptz(clock))
         } plans: {
             $0.at(clock: clock)
         }
-        let write: RunningWrite = RunningWrite(plan, target, in: open, replaces: settings.replacesRows)
+        let write: RunningWrite = try RunningWrite(plan, target, of: statement, replaces: replaces)
         if !write.isPush { open.work.awaitsReaders = true }
-        if !write.uniques.isEmpty || !write.arbiters.isEmpty { try await takeTurn(on: target.schema, in: open) }
+        if !write.checked.isEmpty || !write.arbiters.isEmpty, isPushed(target.schema) {
+            try await takeTurn(on: target.schema, in: open, readsRows: !target.uniques.isEmpty)
+        }
         guard !target.schema.primaryKey.isEmpty else {
-            if [.update, .delete, .truncate].contains(plan.verb), open.work.created[target.schema.id] == nil {
+            if [.update, .delete, .truncate].contains(plan.verb), !isPrivate(target.schema.id, in: open) {
                 try await platform.coordinator.catchUp(beforeAmending: target.schema)
             }
             return write
@@ -62,9 +111,9 @@ extension SQLSession {
             plan.rewrite?.query?.relations.contains {
                 $0 == target.schema.id || $0 == target.relation.inheritance?.from
             } == true
-        guard !onlyAdds || !settings.replacesRows || readsTable else { return write }
+        guard !onlyAdds || !replaces || readsTable else { return write }
         try await takeTurn(on: target.schema, in: open, readsRows: readsTable || !onlyAdds && plan.verb != .truncate)
-        guard !onlyAdds || !settings.replacesRows else { return write }
+        guard !onlyAdds || !replaces else { return write }
         write.keys = try await ownTable(target.schema, in: open)
         try write.keys?.index(open.work.topics[target.schema.topic]?.records ?? TopicRecords())
         return write
@@ -77,7 +126,8 @@ extension SQLSession {
         }
         if isEnding { try write.take(write.encodeRest()) }
         if Task.isCancelled { throw .cancelled }
-        let bytes: Int = (write.uniques + write.arbiters).reduce(write.returnedBytes) { $0 + $1.byteCount }
+        let keys: [KeyValues] = write.checked + write.arbiters + write.referrers.map(\.values)
+        let bytes: Int = keys.reduce(write.returnedBytes + write.statement.givenBytes) { $0 + $1.byteCount }
         try holdMemory(of: write.open, besides: bytes)
     }
 
@@ -85,11 +135,11 @@ extension SQLSession {
         // Sub-queries of RETURNING see the table as it was.
         var returned: Rows?
         if let query: WritePlan.Query = write.plan.returning {
-            returned = try await rows(of: query, given: write.returned)
+            returned = try await rows(of: query, given: write.returned, in: write.statement)
         }
         try await settle(write, isEnding: true)
         write.keys?.indexedCount = write.open.work.topics[write.table.topic]?.records.count ?? 0
-        try await checkUniqueKeys(of: write)
+        write.handOverKeys()
         let (verb, count): (WritePlan.Verb, Int) = (write.plan.verb, write.count - write.refused.count)
         var result: StatementResult = StatementResult(
             verb == .insert ? .inserted(count) : .wrote(verb == .create ? "SELECT" : verb.rawValue, count),
@@ -99,13 +149,20 @@ extension SQLSession {
     }
 
     /// Runs one of a write's queries.
-    func rows(of source: WritePlan.Query, given: [Delta]? = nil) async throws(SessionError) -> Rows {
-        var own: [RelationID: OwnRows] = try await prepare(toRead: source.relations, for: source.plan)
+    func rows(of source: WritePlan.Query, given: [Delta]? = nil, in statement: RunningStatement? = nil)
+        async throws(SessionError) -> Rows
+    {
+        var own: [RelationID: OwnRows] = statement?.before?.filter { source.relations.contains($0.key) } ?? [:]
+        if statement?.before == nil { own = try await prepare(toRead: source.relations, for: source.plan) }
         var relations: [RelationID] = source.relations
+        var all: [RelationID: [Delta]] = statement?.given ?? [:]
         if let given {
-            let keyless: TableSchema = TableSchema(name: "", topic: "", columns: [], format: .json, connector: "")
-            own[WritePlan.given] = OwnRows(keyless, changes: given, replacesAll: true)
-            relations.append(WritePlan.given)
+            all[WritePlan.given] = given
+            if !relations.contains(WritePlan.given) { relations.append(WritePlan.given) }
+        }
+        let keyless: TableSchema = TableSchema(name: "", topic: "", columns: [], format: .json, connector: "")
+        for (id, rows) in all where relations.contains(id) {
+            own[id] = OwnRows(keyless, changes: rows, replacesAll: true)
         }
         let answer: StatementResult = try await query(source.plan, relations, isExplained: false, own: own).result
         guard let rows: Rows = answer.rows else { preconditionFailure("a query without rows") }
@@ -122,13 +179,20 @@ extension SQLSession {
 
     // MARK: TRUNCATE
 
-    private func truncate(_ plan: WritePlan, in open: Transaction) async throws(SessionError) -> StatementResult {
+    private func truncate(_ plan: WritePlan, as statement: RunningStatement) async throws(SessionError)
+        -> StatementResult
+    {
+        let open: Transaction = statement.open
         open.work.awaitsReaders = true
+        for table in plan.targets.map(\.relation) + plan.operations.deployments.map(\.relation)
+        where plan.restartsNumbers && !table.isTemporary {
+            for sequence in await catalogForRows().ownedSequences(of: table) { open.work.numbers[sequence.id] = [:] }
+        }
         for empty in plan.operations.deployments where !plan.restartsNumbers {
             try await continueNumbers(in: empty, open)
         }
         for target in plan.targets {
-            let write: RunningWrite = try await begin(plan, target, in: open)
+            let write: RunningWrite = try await begin(plan, target, of: statement)
             if target.schema.primaryKey.isEmpty {
                 try await amend(truncating: write)
             } else if target.tables.allSatisfy({ $0.rules >= ReadingRules.origins }) {
@@ -161,7 +225,7 @@ extension SQLSession {
             let rewrite: WritePlan.Rewrite = plan.rewrite
         else { throw Self.noCopy }
         open.hasBegunWork = true
-        let write: RunningWrite = try await begin(plan, plan.targets[0], in: open)
+        let write: RunningWrite = try await begin(plan, plan.targets[0], of: RunningStatement(in: open))
         copying = (write, try RowRules(write.plan.rewrite ?? rewrite, write.target, clock: open.clock))
         open.endings.append { session, _ in session.copying = nil }
         return CopyTarget(columns: plan.input)
@@ -182,7 +246,9 @@ extension SQLSession {
     /// The result has the number of rows. They take effect when the transaction ends.
     package func endCopy(_ target: CopyTarget) async throws(SessionError) -> StatementResult {
         guard let (write, _) = exchange(&copying, with: nil) else { throw Self.noCopy }
-        return try await end(write)
+        let result: StatementResult = try await end(write)
+        try await enforceKeys(after: write.statement, in: write.open)
+        return result
     }
 
     private static let noCopy: SessionError = SessionError(.statement, .invalidTransactionState, "no COPY is under way")

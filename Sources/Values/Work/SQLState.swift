@@ -52,6 +52,7 @@ package struct SQLState: Hashable, Sendable, CustomStringConvertible {
     package static var untranslatableCharacter: SQLState { "22P05" }
     package static var nonstandardUseOfEscapeCharacter: SQLState { "22P06" }
     package static var notNullViolation: SQLState { "23502" }
+    package static var foreignKeyViolation: SQLState { "23503" }
     package static var uniqueViolation: SQLState { "23505" }
     package static var checkViolation: SQLState { "23514" }
     package static var invalidTransactionState: SQLState { "25000" }
@@ -101,6 +102,7 @@ package struct SQLState: Hashable, Sendable, CustomStringConvertible {
     package static var invalidCursorDefinition: SQLState { "42P11" }
     package static var invalidFunctionDefinition: SQLState { "42P13" }
     package static var invalidTableDefinition: SQLState { "42P16" }
+    package static var invalidObjectDefinition: SQLState { "42P17" }
     package static var indeterminateDatatype: SQLState { "42P18" }
     package static var invalidRecursion: SQLState { "42P19" }
     package static var windowingError: SQLState { "42P20" }

@@ -36,6 +36,12 @@ extension ExpressionBinder {
             return Bound(expression: try set(call, location), location: location)
         }
         if Self.isClock(call) {
+            if call.name == SystemSignature.statementTime, let queries, queries.mode == .adHoc,
+                !queries.catalog.system.functions.isEmpty
+            {
+                queries.readsSystem = true
+                return Bound(expression: .system(call.name, [], type: .timestamptz), location: location)
+            }
             return Bound(expression: try clock(call.name, location), location: location)
         }
         if call.name == "pg_typeof", call.arguments.count == 1 {

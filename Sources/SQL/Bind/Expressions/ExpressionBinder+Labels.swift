@@ -11,7 +11,7 @@ struct TypeLabel: Hashable {
     var isNumbered: Bool = false
 
     /// Whether the value prints otherwise than its ``DataType``.
-    var printsOtherwise: Bool { alias.map { $0.isReference || $0.isVector } ?? false }
+    var printsOtherwise: Bool { alias.map { $0.isReference || $0.isVector || $0.name == "tid" } ?? false }
 
     /// The label of an array's elements.
     fileprivate var ofElements: TypeLabel {
@@ -87,7 +87,8 @@ extension ExpressionBinder {
             guard let qualifier else { return column.name == name && !column.isMerged }
             return column.name == name && column.belongs(to: qualifier)
         }
-        return found?.label ?? outer?.label(ofColumn: name, in: qualifier) ?? TypeLabel()
+        return found?.label ?? SystemColumns.label(of: name, scope, qualifier) ?? outer?.label(
+            ofColumn: name, in: qualifier) ?? TypeLabel()
     }
 
     private func label(ofAll operands: [ExpressionSyntax]) -> TypeLabel {
@@ -117,6 +118,6 @@ extension PostgresType {
     /// A type that only the catalogue's columns and casts have.
     static func ofCatalogue(_ name: String) -> PostgresType? {
         guard let found: PostgresType = PostgresType[named: name] else { return nil }
-        return found.isReference || found.isVector || ["oid", "name", "char"].contains(name) ? found : nil
+        return found.isReference || found.isVector || ["oid", "name", "char", "tid", "xid"].contains(name) ? found : nil
     }
 }

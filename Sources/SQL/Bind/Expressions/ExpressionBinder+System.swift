@@ -4,6 +4,10 @@ package import Dataflow
 extension ExpressionBinder {
     /// nil if ``SystemObjects`` has no function with this name.
     func systemCall(_ call: CallSyntax, _ location: Int) throws(Failure) -> Bound? {
+        if call.name == "age", call.arguments.count == 1, label(of: call.arguments[0]).alias?.name == "xid" {
+            // Tools then take every object for changed, and read it again.
+            return Bound(expression: try .formula("(a * 0)::integer", try value(call.arguments[0])), location: location)
+        }
         if let row: ExpressionSyntax = RecordCalls.numbered(call, at: location) { return try bind(row) }
         if let user, ["current_user", "session_user", "user", "current_role"].contains(call.name) {
             return Bound(expression: .literal(.text(user), type: .text), location: location)
@@ -45,6 +49,7 @@ extension ExpressionBinder {
     /// A cast to `oid`, `name`, `"char"`, `regclass` and their kin. nil for other types.
     func systemCast(_ operand: ExpressionSyntax, _ syntax: TypeSyntax, _ location: Int) throws(Failure) -> Bound? {
         guard let alias: PostgresType = PostgresType.ofCatalogue(syntax.name) else { return nil }
+        if alias.name == "tid" { return try rowID(operand, isArray: syntax.isArray, at: location) }
         guard alias.isReference else {
             var plain: TypeSyntax = syntax
             plain.name = alias.type == .text ? "varchar" : alias.name == "int2vector" ? "int2" : "int8"
@@ -79,6 +84,7 @@ extension ExpressionBinder {
         guard let type: DataType = bound.type, let alias: PostgresType = label.fitted(to: type).alias,
             label.printsOtherwise
         else { return bound }
+        if alias.name == "tid" { return try SystemColumns.printed(bound) }
         guard alias.isReference else {
             let blank: Bound = Bound(expression: .literal(.text(" "), type: .text), location: bound.location)
             return Bound(
@@ -133,6 +139,9 @@ extension SystemSignature {
     /// The casts of references. Their second operand is the type's name, such as `regclass`.
     package static let toOID: String = "oid_of"
     package static let toName: String = "name_of"
+    package static let nextNumber: String = "next_number"
+    package static let statementTime: String = "statement_timestamp"
+    package static let catalogVersion: String = "catalog_version"
 }
 
 extension Expression {

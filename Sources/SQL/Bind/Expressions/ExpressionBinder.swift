@@ -137,6 +137,9 @@ final class ExpressionBinder {
         do throws(Failure) {
             index = try scope.find(qualifier: qualifier, name: name, at: location)
         } catch {
+            if error.code == .undefinedColumn, let own: Bound = try systemColumn(qualifier, name, location) {
+                return own
+            }
             let isMine =
                 [.ambiguousColumn, .insufficientPrivilege].contains(error.code) || qualifier.map(scope.has) ?? false
             guard let outer, !isMine else { throw error }
@@ -200,7 +203,7 @@ final class ExpressionBinder {
     }
 
     private func typed(_ syntax: ExpressionSyntax) throws(Failure) -> Expression {
-        if let plain = try withoutWholeRows(syntax) { return try bind(plain).expression }
+        if let plain = try withRowIDs(syntax) ?? withoutWholeRows(syntax) { return try bind(plain).expression }
         if let fields = try RowValues.rewritten(syntax) {
             return try Repeats.counting { () throws(Failure) in try typed(fields) }
         }
@@ -275,6 +278,7 @@ final class ExpressionBinder {
         case .grouping(let operands):
             return try grouping(operands, location)
         case .assigned(let value, let column): return try assigned(value, to: column)
+        case .input(let index): return reference(index, at: location)
         case .ofOneRow(let value, let clause): return try ofOneRow(value, in: clause)
         case .defaultValue: throw Failure(.syntaxError, "DEFAULT is not allowed in this context", at: location)
         case .star(let qualifier?): throw Self.refusal(ofWholeRow: qualifier, at: location)

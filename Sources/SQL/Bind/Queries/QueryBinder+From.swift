@@ -46,6 +46,8 @@ extension QueryBinder {
             if alias == nil, viewDepth == 1 { unaliased.insert(location) }
             if Self.isWindow(function) { return try window(function, alias, location) }
             return try expand((.values([[]], types: []), Scope()), function, alias, location, .inner, .cross)
+        case .rows(let id, let columns): return rows(given: id, columns)
+        case .sample(let table, let percent, let seed): return try sample(try source(table), percent, seed)
         case .asOf(let join, let alias):
             return try aliased(try asOf(try source(join.left), try source(join.right), join), alias)
         case .join(let left, .function(let function, let inner, let location), let kind, let condition, let alias)
@@ -163,6 +165,7 @@ extension QueryBinder {
         for index in columns.indices {
             (columns[index].table, columns[index].isWhole, columns[index].isOptional) = (table, false, false)
             (columns[index].isFirm, columns[index].schema) = (!columns[index].isNullable, nil)
+            columns[index].rank = index
         }
         if let names = alias?.columns, !names.isEmpty {
             let visible = columns.indices.filter { !columns[$0].isHidden }

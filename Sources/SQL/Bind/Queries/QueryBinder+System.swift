@@ -21,7 +21,7 @@ extension QueryBinder {
         columns.append(
             Scope.Column(
                 name: "tableoid", type: .bigint, isNullable: false, isHidden: true,
-                label: TypeLabel(alias: PostgresType[named: "oid"])))
+                label: TypeLabel(alias: PostgresType[named: "oid"]), anchor: .catalogue))
         // The query of a view that is not materialized is bound only to find errors.
         guard mode == .adHoc else { return (.values([], types: types + [.bigint]), columns) }
         let leaf: Plan.Leaf = Plan.Leaf(

@@ -43,7 +43,7 @@ final class QueryBinder {
     private(set) var bindings: [String: RelationID] = [:]
     var dependencies: [RelationID] { Set(bindings.values).sorted() }
     /// The relations that are scanned, including those inside inlined views.
-    private(set) var scans: Set<RelationID> = []
+    var scans: Set<RelationID> = []
     /// The tables of WITH. The innermost come last.
     var commonTables: [[String: BoundQuery]] = []
     /// The tables of WITH RECURSIVE that use themselves. Each comes after those that it reads.
@@ -105,6 +105,11 @@ final class QueryBinder {
             guard commonTables[commonTables.count - 1][table.name] == nil else {
                 throw Failure(
                     .duplicateAlias, "WITH query name \"\(table.name)\" specified more than once", at: table.location)
+            }
+            guard table.write == nil else {
+                throw Failure(
+                    .featureNotSupported, "WITH clause containing a data-modifying statement must be at the top level",
+                    at: table.location)
             }
             let before = relationCount
             var recursive: BoundQuery?
@@ -290,6 +295,7 @@ final class QueryBinder {
             )
         }
         try count(1, at: name.location)
+        if let sequence = try sequenceRow(name) { return sequence }
         if let relation = relation(named: name) {
             // An inlined view reads with its owner's rights, which the check of the view itself has covered.
             // A function reads with those of its caller.
@@ -389,18 +395,20 @@ final class QueryBinder {
             let former: Relation? =
                 mode == .adHoc && relation.isUncommittedVersion && relation.inheritance?.values != nil
                 ? relation.inheritance.flatMap { catalog[$0.from] } : nil
-            if mode == .adHoc { scans.insert((former ?? relation).id) }
+            if mode == .adHoc { scans.formUnion([relation.id, (former ?? relation).id]) }
             try lock(relation, at: location)
             let columns = relation.columns + TableSchema.metadataColumns
             var scope = columns.map(Self.scopeColumn)
             for index in relation.columns.count..<columns.count { scope[index].isHidden = true }
             for index in relation.key { scope[index].isKey = true }
-            // A version that the transaction has made has no rows yet.
-            if let former, let was: TableSchema = former.schema, let values = relation.inheritance?.values {
-                return (.project(leaf(former.id, was.sourceColumns, former), Array(values[..<scope.count])), scope)
+            scope[relation.columns.count + 1].anchor = .record(oid: relation.numberedOID ?? 0)
+            let rows: Plan = .selecting(leaf(relation.id, schema.sourceColumns, relation), Array(scope.indices))
+            // A version that the transaction has made has only that one's own rows.
+            guard let former, let was: TableSchema = former.schema, let values = relation.inheritance?.values else {
+                return (rows, scope)
             }
-            let rows = leaf(relation.id, schema.sourceColumns, relation)
-            return (.selecting(rows, Array(scope.indices)), scope)
+            let committed: Plan = .project(leaf(former.id, was.sourceColumns, former), Array(values[..<scope.count]))
+            return (.unionAll([committed, rows]), scope)
         }
     }
 
@@ -412,7 +420,15 @@ final class QueryBinder {
             guard let view: CreateViewSyntax = try StatementParser.stored(relation.statement).view else {
                 throw Failure(.internalError, "the stored statement of view \"\(relation.name)\" is not one")
             }
-            return try bind(view.query, isTop: true)
+            var query: BoundQuery = try bind(view.query, isTop: true)
+            // Earlier releases put the columns of USING first in `t.*`, and their views keep that order.
+            let places: [Int] = relation.columns.compactMap { column in
+                query.columns.firstIndex { $0.name == column.name }
+            }
+            if view.columns.isEmpty, places.count == query.columns.count, places != Array(places.indices) {
+                query = BoundQuery(plan: .selecting(query.plan, places), columns: places.map { query.columns[$0] })
+            }
+            return query
         }
         // An error would show a value of a row that the view hides from this client.
         let hides: Bool = catalog.inputs(of: relation).contains { catalog.refusal?(.read, $0) != nil }
@@ -424,7 +440,8 @@ final class QueryBinder {
         )
     }
 
-    /// Binds the statement of a view or a function with its own names and its own time zone.
+    /// Binds the statement of a view or a function with its own names and its own time zone. In a query, a plain view
+    /// reads only its constants in that zone, and computes in its reader's.
     func inlining<Result>(_ relation: Relation, at location: Int, _ body: () throws(Failure) -> Result) throws(Failure)
         -> Result
     {
@@ -443,7 +460,11 @@ final class QueryBinder {
                 throw Failure(
                     .invalidParameterValue, "time zone \"\(zone)\" not recognized", hint: "Install this node's tzdata.")
             }
-            return try relation.style.apply(body)
+            let followsReader: Bool = mode == .adHoc && relation.node == nil && relation.function == nil
+            let style: TextStyle = followsReader ? TextStyle.current ?? .standard : relation.style
+            return try Coercion.$literalStyle.withValue(relation.style) {
+                Swift.Result { () throws(Failure) in try style.apply(body) }
+            }.get()
         } catch {
             var failure = error
             failure.location = location

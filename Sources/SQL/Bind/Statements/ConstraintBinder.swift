@@ -25,7 +25,8 @@ struct ConstraintBinder {
         for syntax in create.constraints where syntax.constraint.kind != .primaryKey { try binder.add(syntax) }
         deployment.relation = binder.table
         let notices: [String] = [
-            binder.table.constraints?.notice, StorageParameters.notice(create.options),
+            binder.table.constraints?.filter { !binder.table.isTemporary || !$0.isChecked }.notice,
+            StorageParameters.notice(create.options),
             create.isUnlogged ? "UNLOGGED has no effect: the records of every table are in the log" : nil,
         ].compactMap { $0 }
         if !notices.isEmpty { deployment.notice = notices.joined(separator: "; ") }
@@ -49,6 +50,11 @@ struct ConstraintBinder {
             new.check = condition(at: syntax.location)
         } else {
             new.columns = try Self.places(syntax.columns, in: table, syntax)
+        }
+        if syntax.hasEqualNulls {
+            throw .unsupported(
+                "adding a constraint with NULLS NOT DISTINCT", at: syntax.location,
+                hint: "Use CREATE UNIQUE INDEX … NULLS NOT DISTINCT.")
         }
         let types: [DataType] = new.columns.map { table.columns[$0].type }
         if new.kind == .unique, let type: DataType = types.first(where: { ($0.element ?? $0) == .json }) {
@@ -122,6 +128,26 @@ struct ConstraintBinder {
                 .invalidForeignKey, "number of referencing and referenced columns for foreign key disagree",
                 at: syntax.location)
         }
+        guard target.isTemporary == table.isTemporary else {
+            throw Failure(
+                .invalidTableDefinition, "a foreign key cannot join a temporary and a permanent table",
+                at: syntax.location)
+        }
+        let areComparable: Bool = zip(key.columns, key.targetColumns).allSatisfy { own, other in
+            let (first, second): (DataType, DataType) = (table.columns[own].type, target.columns[other].type)
+            return first != .json
+                && (Coercion.isPossible(from: first, to: second) || Coercion.isPossible(from: second, to: first))
+        }
+        if areComparable, syntax.isEnforceable, !saysNotEnforced(syntax) { key.isEnforced = true }
+    }
+
+    private func saysNotEnforced(_ syntax: ConstraintSyntax) -> Bool {
+        let bytes: [UInt8] = Array(text.utf8)
+        let own: ArraySlice<Token> =
+            Lexer.tokens(bytes).drop { $0.range.lowerBound < syntax.location }.prefix {
+                $0.range.lowerBound < syntax.end ?? .max
+            }.items.first ?? []
+        return zip(own, own.dropFirst()).contains { $0.isWord("not", in: bytes) && $1.isWord("enforced", in: bytes) }
     }
 }
 

@@ -28,7 +28,8 @@ enum DropBinder {
                 hint: "Use DROP ... CASCADE to drop the dependent objects too.", detail: details(order, ids, catalog))
         }
         if !drop.cascade { try checkForeignKeys(to: ids, catalog) }
-        return order
+        let owned: Set<RelationID> = Set(named.filter { !$0.isTemporary }.flatMap(catalog.ownedSequences).map(\.id))
+        return order + owned.filter { catalog.tables(using: $0).allSatisfy { ids.contains($0.id) } }.sorted()
     }
 
     /// These relations and everything that depends on them. The closest dependents come last.
@@ -73,6 +74,7 @@ enum DropBinder {
         case .table where relation.alert != nil: "alert"
         case .materializedView where relation.expectation != nil: "expectation"
         case .view where relation.function != nil: "function"
+        case .view where relation.isSequence: "sequence"
         case .table: "table"
         case .view: "view"
         case .materializedView: "materialized view"

@@ -34,7 +34,11 @@ extension StatementBinder {
         do throws(Failure) {
             let binder: StatementBinder = StatementBinder(
                 catalog: catalog, connectors: connectors, text: whole, isExplained: isExplained)
-            created = try binder.bind(try StatementParser.stored(whole))
+            guard case .createTable(var own) = try StatementParser.stored(whole) else {
+                throw Failure(.internalError, "\(whole) creates no table")
+            }
+            own.formerTopic = table.formerTopic
+            created = try binder.create(own)
         } catch {
             // Its place is in a text that the client has not written.
             throw Failure(error.code, error.message, hint: error.hint, detail: error.detail)
@@ -50,7 +54,8 @@ extension StatementBinder {
         let varchars: Set<String> = model.varcharColumns
         return model.columns.enumerated().map { place, column in
             let rule: String = model.schema == nil || column.isNullable ? "" : " NOT NULL"
-            let hasDefault: Bool = column.identity?.kind == .serial || column.writtenDefault != nil
+            let hasDefault: Bool =
+                column.identity?.kind == .serial || column.writtenDefault != nil || column.sequence != nil
             let isWanted: Bool =
                 hasDefault ? like.includes(.defaults) : column.identity != nil && like.includes(.identity)
             if isWanted, place < written.count {

@@ -12,15 +12,15 @@ extension StatementBinder {
         guard let old: Relation = catalog[named: name.text] else {
             return try StatementBinder(catalog: catalog, connectors: connectors, text: plain).create(view)
         }
-        guard old.kind == .view else {
+        guard old.kind == .view, !old.isSequence else {
             throw Failure(.wrongObjectType, "\"\(name.name)\" is not a view", at: name.location)
         }
         try catalog.check(.see, old.id, at: name.location)
-        let all: [Relation] = withReaders(old)
+        let all: [Relation] = withReaders(old).filter { $0.id == old.id || !$0.isTemporary }
         guard catalog.numbersIDs else {
             throw .unsupported("replacing a view", at: name.location, hint: "Upgrade all nodes first.")
         }
-        var after: Catalog = catalog
+        var after: Catalog = catalog.numbering(name)
         after.apply(.drop(all.map(\.id)))
         let created: BoundStatement = try StatementBinder(catalog: after, connectors: connectors, text: plain)
             .create(view)

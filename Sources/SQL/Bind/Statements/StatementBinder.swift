@@ -100,7 +100,7 @@ package struct StatementBinder {
         var table: CreateTableSyntax = table
         table.name = try catalog.placed(table.name)
         return try create(table.name, ifNotExists: table.ifNotExists) { () throws(Failure) in
-            try TableBinder.bind(table, text, catalog: catalog, connectors)
+            try TableBinder.bind(table, text, catalog: catalog.numbering(table.name), connectors)
         }
     }
 
@@ -111,10 +111,18 @@ package struct StatementBinder {
 
     func create(_ view: CreateViewSyntax) throws(Failure) -> BoundStatement {
         var view: CreateViewSyntax = view
+        let mayBeTemporary: Bool = view.name.qualifier == nil && !view.isMaterialized
         view.name = try catalog.placed(view.name)
-        return try create(view.name, ifNotExists: view.ifNotExists) { () throws(Failure) in
-            try ViewBinder.bind(view, text, catalog: catalog)
+        let created: BoundStatement = try create(view.name, ifNotExists: view.ifNotExists) { () throws(Failure) in
+            try ViewBinder.bind(view, text, catalog: catalog.numbering(view.name))
         }
+        guard mayBeTemporary, case .create(let new, _) = created,
+            new.relation.dependencies.contains(where: { catalog[$0]?.isTemporary == true })
+        else { return created }
+        view.name.qualifier = Temporary.schema
+        guard case .create(var own, _) = try create(view) else { return created }
+        own.notice = "view \"\(view.name.name)\" will be a temporary view"
+        return .create(own, ifNotExists: false)
     }
 
     /// Creates what `compile` returns, if a new relation can have this name. It comes from `catalog.placed`.

@@ -9,7 +9,7 @@ enum TableBinder {
         let options = try TableOptions(
             try catalog.connected(create.options.filter { !StorageParameters.has($0) }, connectors),
             table: create.name.name, connectors)
-        var columns = try self.columns(create)
+        var columns = try self.columns(create, catalog)
         if let fixed = options.source.columns?(options.options) { columns = try check(columns, fixed, create) }
         guard !columns.isEmpty else {
             throw Failure(.invalidTableDefinition, "table \"\(name)\" has no columns", at: create.name.location)
@@ -20,7 +20,9 @@ enum TableBinder {
         if let time, primaryKey.isEmpty { columns[time.column].isNullable = false }
         let newRules: Int = catalog.numbersIDs ? ReadingRules.newest : options.rules
         let old: Relation? = catalog.replaced.flatMap { catalog[$0] }
-        let topic: String = TopicName.of(create.name, options, columns, after: old?.schema, catalog)
+        let topic: String =
+            create.formerTopic.flatMap { catalog.relations(with: .topic($0)).isEmpty ? $0 : nil }
+            ?? TopicName.of(create.name, options, columns, after: old?.schema, catalog)
         var schema = TableSchema(
             name: name, topic: topic, columns: columns, primaryKey: primaryKey, eventTime: time,
             format: options.logForm, connector: options.connector,
@@ -39,6 +41,7 @@ enum TableBinder {
         if !primaryKey.isEmpty, options.source.isPushed, options.options["partitions"] != "1" {
             schema.hasPlaces = true
         }
+        if create.name.qualifier == Temporary.schema { try schema.makeTemporary(create, catalog) }
         var version: TableVersion?
         if let old, let was: TableSchema = old.schema, was.topic == topic {
             guard was.format == schema.format else {
@@ -143,7 +146,7 @@ enum TableBinder {
 
     // MARK: Columns
 
-    private static func columns(_ create: CreateTableSyntax) throws(Failure) -> [ColumnSchema] {
+    private static func columns(_ create: CreateTableSyntax, _ catalog: Catalog) throws(Failure) -> [ColumnSchema] {
         guard create.columns.count <= Limits.columnsMax else {
             throw Failure(
                 .tooManyColumns, "tables can have at most \(Limits.columnsMax) columns", at: create.name.location)
@@ -165,10 +168,11 @@ enum TableBinder {
                     name: column.name, type: type.type, modifier: type.modifier,
                     isNullable: !column.isNotNull && identity == nil,
                     defaultValue: try column.defaultValue.flatMap { (syntax) throws(Failure) in
-                        try defaultValue(syntax, of: column.name, type)
+                        if let drawn: Expression = try catalog.sequenceDefault(syntax, of: type.type) { return drawn }
+                        return try defaultValue(syntax, of: column.name, type)
                     }))
             columns[columns.count - 1].identity = identity
-            if columns[columns.count - 1].defaultValue?.isVolatile == true {
+            if let value: Expression = columns[columns.count - 1].defaultValue, value.isVolatile || value.callsSystem {
                 columns[columns.count - 1].drawnDefault = columns[columns.count - 1].defaultValue.take()
             }
         }

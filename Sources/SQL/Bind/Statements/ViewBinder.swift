@@ -107,7 +107,7 @@ enum ViewBinder {
         columns.enumerated().map { index, column in
             ColumnSchema(
                 name: column.name, type: column.type,
-                modifier: (column.type.element ?? column.type) == .numeric ? column.label.modifier : nil,
+                modifier: column.label.modifier,
                 isNullable: column.isNullable && result.isNullable[index])
         }
     }

@@ -5,11 +5,25 @@ extension QueryBinder {
     /// Lets ``FromSyntax/given`` stand for rows that the session gives: these columns, and then each row's place.
     func give(_ columns: [Scope.Column]) {
         let all: [Scope.Column] =
-            columns + [Scope.Column(name: ExpressionSyntax.placeName, type: .bigint, isNullable: false, isHidden: true)]
+            columns + [
+                Scope.Column(
+                    name: ExpressionSyntax.placeName, type: .bigint, isNullable: false, isHidden: true,
+                    anchor: .written(table: columns.first?.table))
+            ]
         let leaf: Plan.Leaf = Plan.Leaf(
             id: WritePlan.given, name: "the written rows", node: nil, names: all.map(\.name), types: all.map(\.type),
             isNullable: all.map(\.isNullable), isAppendOnly: false, key: [], eventTimes: [])
         given = (.leaf(leaf), Scope(columns: all))
+    }
+
+    /// See ``FromSyntax/rows(_:_:)``.
+    func rows(given id: RelationID, _ columns: [Scope.Column]) -> Source {
+        scans.insert(id)
+        let leaf: Plan.Leaf = Plan.Leaf(
+            id: id, name: "the given rows", node: nil, names: columns.map(\.name) + ["place"],
+            types: columns.map(\.type) + [.bigint], isNullable: columns.map(\.isNullable) + [false], isAppendOnly: true,
+            key: [], eventTimes: [], arrival: [columns.count])
+        return (.selecting(.leaf(leaf), Array(columns.indices)), Scope(columns: columns))
     }
 
     /// `change` may adjust the bound query before it is planned.
@@ -62,7 +76,7 @@ extension ExpressionBinder {
 
 extension ColumnSchema {
     /// The value if a statement gives none.
-    var writtenDefault: Expression? { drawnDefault ?? defaultValue }
+    var writtenDefault: Expression? { sequence == nil ? drawnDefault ?? defaultValue : nil }
 }
 
 extension ExpressionSyntax {
@@ -96,6 +110,13 @@ extension QuerySyntax {
         let select: SelectSyntax = SelectSyntax(
             isDistinct: false, items: items, from: from, condition: condition, groupBy: [])
         self.init(with: target?.with ?? [], recursive: target?.recursive, body: .select(select), orderBy: [])
+    }
+
+    /// All rows that the session gives under this id.
+    init(given id: RelationID, _ columns: [ColumnSchema]) {
+        self.init(
+            items: columns.enumerated().map { (ExpressionSyntax(.input($0)), $1.name) },
+            from: [.rows(id, columns.map(QueryBinder.scopeColumn))])
     }
 
     /// With the tables of a write's WITH before its own.

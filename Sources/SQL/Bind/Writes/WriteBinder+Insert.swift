@@ -27,9 +27,11 @@ extension WriteBinder {
         }
         var plan: WritePlan = WritePlan(verb: .insert, targets: [target], rewrite: rewrite)
         if let conflict: ConflictSyntax = syntax.conflict {
-            let arbiters: [UniqueKey] = try Self.arbiters(conflict, target.relation)
+            let arbiters: [TableKey] = try Self.arbiters(conflict, target.relation, as: syntax.target.tableName)
             if !arbiters.isEmpty { plan.conflict = try self.conflict(conflict, syntax.target, target) }
-            if arbiters.contains(where: { $0.columns != target.relation.key }) { plan.arbiters = arbiters }
+            if arbiters.contains(where: { $0.values.map(\.columnIndex) != target.relation.key }) {
+                plan.arbiters = arbiters
+            }
         }
         plan.returning = try returning(syntax.target, target)
         return plan
@@ -66,9 +68,9 @@ extension WriteBinder {
         for (index, value) in zip(named, values) { rewrite.row[index] = value }
         let given: Set<Int> = Set(named.prefix(values.count))
         rewrite.assigned = given.sorted()
-        rewrite.numbered = columns.indices.filter { !given.contains($0) && columns[$0].identity != nil }
+        rewrite.numbered = columns.indices.filter { !given.contains($0) && columns[$0].isNumbered }
         let defaulted: [Int] = columns.indices.filter {
-            columns[$0].writtenDefault != nil || columns[$0].identity != nil
+            columns[$0].writtenDefault != nil || columns[$0].isNumbered
         }
         rewrite.written = named + defaulted.filter { !named.contains($0) }
         return rewrite
@@ -99,7 +101,7 @@ extension WriteBinder {
         var rewrite: WritePlan.Rewrite = Self.rewrite(
             named, columns.enumerated().map { .column($0, type: $1.type) }, target)
         var given: [Int] = []
-        for (place, column) in columns.enumerated() where column.identity != nil {
+        for (place, column) in columns.enumerated() where column.isNumbered {
             if rows.contains(where: { $0[place].isDefault }) { rewrite.numbered.append(named[place]) }
             if rows.contains(where: { !$0[place].isDefault }) { given.append(named[place]) }
         }
@@ -163,29 +165,31 @@ extension WriteBinder {
     }
 
     /// The keys that the clause means. Empty if the table has none, so that nothing can conflict.
-    private static func arbiters(_ syntax: ConflictSyntax, _ relation: Relation) throws(Failure) -> [UniqueKey] {
-        var columns: Set<Int>?
+    private static func arbiters(_ syntax: ConflictSyntax, _ relation: Relation, as alias: String) throws(Failure)
+        -> [TableKey]
+    {
+        let keys: [TableKey] = relation.uniqueKeys.filter { $0.deferral?.hasSuffix("DEFERRED") != true }
+        var (parts, known): ([Expression], [Expression]) = ([], [])
         if let name: String = syntax.constraint {
             guard let constraint: Constraint = relation.allConstraints.first(where: { $0.name == name }) else {
                 throw Failure(
                     .undefinedObject, "constraint \"\(name)\" for table \"\(relation.localName)\" does not exist")
             }
-            columns = Set(constraint.columns)
+            parts = TableKey(constraint, constraint.columns, of: relation).expressions
         }
-        for name in syntax.columns {
-            let index: Int? = relation.columns.firstIndex { $0.name == name }
-            // An expression has no name, and matches no key.
-            guard index != nil || name.isEmpty else {
-                throw Failure(.undefinedColumn, "column \"\(name)\" does not exist", at: syntax.location)
-            }
-            columns = (columns ?? []).union([index ?? -1])
+        for part in syntax.parts { parts.append(try relation.value(inKey: part, as: alias)) }
+        if let predicate: ExpressionSyntax = syntax.predicate {
+            known = try relation.value(inKey: predicate, as: alias).conjuncts
         }
-        guard let columns else { return relation.uniqueKeys }
-        guard let key: UniqueKey = relation.uniqueKeys.first(where: { Set($0.columns) == columns }) else {
+        if parts.isEmpty { return keys }
+        let fitting: [TableKey] = keys.filter {
+            Set($0.expressions) == Set(parts) && $0.predicate?.condition.conjuncts.allSatisfy(known.contains) != false
+        }
+        guard let key: TableKey = fitting.first else {
             throw Failure(
                 .invalidColumnReference,
                 "there is no unique or exclusion constraint matching the ON CONFLICT specification",
-                hint: "Name the columns of the primary key, or of a UNIQUE constraint or index that is enforced.")
+                hint: "Name the columns of the primary key, or of a UNIQUE constraint or index with its WHERE.")
         }
         return [key]
     }
@@ -196,18 +200,19 @@ extension WriteBinder {
         let relation: Relation = target.relation
         guard !syntax.assignments.isEmpty else { return .nothing }
         try catalog.check(.read, relation.id, at: table.name.location)
-        guard !target.schema.primaryKey.isEmpty else {
-            throw .unsupported(
-                "UPDATE of table \"\(target.schema.name)\", which has no primary key,", at: table.name.location,
-                hint: "ON CONFLICT DO UPDATE needs a PRIMARY KEY. A plain UPDATE works without one.")
-        }
         try checkChangeable(target, by: .update, at: table.name.location)
         let binder: QueryBinder = QueryBinder(catalog: catalog, mode: .adHoc)
-        binder.give(relation.scopeColumns(as: table.tableName) + relation.scopeColumns(as: "excluded"))
-        let first: [ExpressionSyntax] = [ExpressionSyntax(.star(qualifier: table.tableName)), .place]
-        let (update, _): (WritePlan.Rewrite, Scope) = try rewrite(target, syntax.assignments, beside: first, binder) {
+        // Without a key, the partition and the offset of the old row come last.
+        let record: [ColumnSchema] = relation.key.isEmpty ? Array(TableSchema.metadataColumns.prefix(2)) : []
+        binder.give(
+            relation.scopeColumns(as: table.tableName) + record.map(QueryBinder.scopeColumn)
+                + relation.scopeColumns(as: "excluded"))
+        var first: [ExpressionSyntax] = [ExpressionSyntax(.star(qualifier: table.tableName)), .place]
+        first += record.indices.map { ExpressionSyntax(.input(relation.columns.count + $0)) }
+        var (update, _): (WritePlan.Rewrite, Scope) = try rewrite(target, syntax.assignments, beside: first, binder) {
             QuerySyntax(items: $0, from: [.given], where: syntax.condition, within: table)
         }
+        update.carried = update.carried.dropLast(record.count)
         return .update(update)
     }
 }

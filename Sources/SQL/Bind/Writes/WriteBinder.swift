@@ -6,7 +6,8 @@ struct WriteBinder {
 
     var catalog: Catalog { statement.catalog }
 
-    func bind(_ syntax: WriteSyntax) throws(Failure) -> BoundStatement {
+    /// Binds a statement that has no writes in its WITH.
+    func bindAlone(_ syntax: WriteSyntax) throws(Failure) -> BoundStatement {
         switch syntax {
         case .insert(let insert): return .write(try self.insert(insert))
         case .copy(let name, let columns): return .write(try copy(into: name, columns))
@@ -14,8 +15,10 @@ struct WriteBinder {
         case .delete(let target): return .write(try change(.delete, target, []))
         case .create(let table, let columns, let query, let hasData):
             return try create(table, columns, as: query, hasData: hasData)
-        case .truncate(let names, let restartsNumbers):
-            return .write(try truncate(names, restartsNumbers: restartsNumbers))
+        case .merge(let merge): return .write(try self.merge(merge))
+        case .query(let query): return .write(try select(query))
+        case .truncate(let names, let restartsNumbers, let cascades):
+            return .write(try truncate(try withReferrers(names, cascades: cascades), restartsNumbers: restartsNumbers))
         }
     }
 
@@ -28,7 +31,7 @@ struct WriteBinder {
             source = insert.source.map { $0.within(insert.target) }
         case .update(let target, _): (verb, source) = ("Update", try found(by: target))
         case .delete(let target): (verb, source) = ("Delete", try found(by: target))
-        case .copy, .create, .truncate: return nil
+        case .copy, .create, .truncate, .merge, .query: return nil
         }
         guard case .write(let plan) = try bind(syntax) else { return nil }
         let head: String = "\(verb) on \(plan.targets[0].relation.name)"
@@ -38,7 +41,8 @@ struct WriteBinder {
 
     /// The query for the rows that an UPDATE or DELETE changes.
     private func found(
-        by syntax: TargetSyntax, items: [(expression: ExpressionSyntax, alias: String?)]? = nil
+        by syntax: TargetSyntax, items: [(expression: ExpressionSyntax, alias: String?)]? = nil,
+        from rows: FromSyntax? = nil
     ) throws(Failure) -> QuerySyntax {
         let relation: Relation = try statement.relation(syntax.name)
         // A table of WITH does not hide the one that is changed.
@@ -46,7 +50,7 @@ struct WriteBinder {
             qualifier: relation.schemaName, name: relation.localName, location: syntax.name.location)
         return QuerySyntax(
             items: items ?? [(ExpressionSyntax(.star(qualifier: syntax.tableName)), nil)],
-            from: [.relation(name, AliasSyntax(name: syntax.tableName, columns: []))] + syntax.clauses.from,
+            from: [rows ?? .relation(name, AliasSyntax(name: syntax.tableName, columns: []))] + syntax.clauses.from,
             where: syntax.clauses.condition, within: syntax)
     }
 
@@ -101,7 +105,9 @@ struct WriteBinder {
         if case .upsert(_, _?)? = catalog.node(relation.node)?.kind { keepsNewest = true }
         return WriteTarget(
             relation: relation, schema: schema, checks: checks.sorted { $0.name < $1.name }, tables: [schema] + others,
-            keepsNewest: keepsNewest)
+            keepsNewest: keepsNewest, uniques: relation.uniqueKeys.filter { !$0.coversKey },
+            references: (relation.constraints ?? []).compactMap { ForeignKey($0, of: relation, catalog) },
+            referrers: catalog.foreignKeys(to: relation.id), rules: catalog.rules(of: relation.id))
     }
 
     /// Checks that rows of the table can be replaced or removed.
@@ -127,8 +133,9 @@ struct WriteBinder {
 
     // MARK: UPDATE and DELETE
 
-    private func change(
-        _ verb: WritePlan.Verb, _ syntax: TargetSyntax, _ assignments: [AssignmentSyntax]
+    /// `rows` stand in the place of the table, and have its columns.
+    func change(
+        _ verb: WritePlan.Verb, _ syntax: TargetSyntax, _ assignments: [AssignmentSyntax], from rows: FromSyntax? = nil
     ) throws(Failure) -> WritePlan {
         let target: WriteTarget = try target(syntax.name, for: verb)
         try checkChangeable(target, by: verb, at: syntax.name.location)
@@ -143,7 +150,7 @@ struct WriteBinder {
         let place: [ExpressionSyntax] = names.map { ExpressionSyntax(.column(qualifier: syntax.tableName, name: $0)) }
         var (rewrite, scope): (WritePlan.Rewrite, Scope) = try rewrite(
             target, assignments, beside: [all] + place, QueryBinder(catalog: catalog, mode: .adHoc)
-        ) { items throws(Failure) in try found(by: syntax, items: items) }
+        ) { items throws(Failure) in try found(by: syntax, items: items, from: rows) }
         rewrite.carried = rewrite.carried.dropLast(place.count)
         rewrite.readsOffset = readsOffset
         let carried: [Scope.Column] =
@@ -172,7 +179,7 @@ struct WriteBinder {
                     .generatedAlways, "column \"\(assignment.column)\" can only be updated to DEFAULT",
                     detail: Self.alwaysDetail(assignment.column))
             }
-            if columns[index].identity != nil, assignment.value.isDefault { rewrite.numbered.append(index) }
+            if columns[index].isNumbered, assignment.value.isDefault { rewrite.numbered.append(index) }
             assigned.append(index)
             let value: ExpressionSyntax = ExpressionSyntax(.assigned(assignment.value, columns[index]))
             items.append(ExpressionSyntax(.ofOneRow(value, clause: "UPDATE"), at: assignment.value.location))
@@ -209,6 +216,27 @@ struct WriteBinder {
 
     // MARK: TRUNCATE
 
+    /// The tables, and with CASCADE all that refer to them.
+    private func withReferrers(_ names: [NameSyntax], cascades: Bool) throws(Failure) -> [NameSyntax] {
+        var all: [NameSyntax] = names
+        var open: [RelationID] = names.compactMap { catalog[$0]?.id }
+        var seen: Set<RelationID> = Set(open)
+        while let id: RelationID = open.popLast() {
+            for table in catalog.foreignKeys(to: id).map(\.child.table) where seen.insert(table.id).inserted {
+                guard cascades else {
+                    throw Failure(
+                        .featureNotSupported, "cannot truncate a table referenced in a foreign key constraint",
+                        hint:
+                            "Truncate table \"\(catalog.name(of: table.id))\" at the same time, or use TRUNCATE ... CASCADE."
+                    )
+                }
+                all.append(NameSyntax(table))
+                open.append(table.id)
+            }
+        }
+        return all
+    }
+
     /// Plans rely on a table without a key never losing a row. So an empty one takes its place.
     private func truncate(_ names: [NameSyntax], restartsNumbers: Bool) throws(Failure) -> WritePlan {
         var plan: WritePlan = WritePlan(verb: .truncate, targets: [], restartsNumbers: restartsNumbers)
@@ -227,7 +255,7 @@ struct WriteBinder {
                         || other.constraints?.contains { $0.target == id } == true)
             }
             // Then it is an amendment.
-            guard user == nil, catalog.numbersIDs else {
+            guard user == nil, catalog.numbersIDs, !target.relation.isTemporary else {
                 plan.targets.append(target)
                 continue
             }
@@ -269,6 +297,7 @@ struct WriteBinder {
                 throw Failure(.internalError, "\(text) creates no table")
             }
             (own.name, own.ifNotExists) = (table.name, table.ifNotExists)
+            (own.onCommit, own.formerTopic) = (table.onCommit, table.formerTopic)
             var emptying: Catalog = catalog
             emptying.emptiesNewTables = true
             created = try StatementBinder(catalog: emptying, connectors: statement.connectors, text: text).create(own)

@@ -7,6 +7,14 @@ package struct WritePlan: Sendable {
         case create = "CREATE TABLE AS"
     }
 
+    /// A statement that answers otherwise than its verb.
+    package enum Form: Sendable {
+        /// They have no targets, and write only in their steps. A query's rows are those of ``WritePlan/returning``.
+        case merge, query
+        /// It copies a table into a new one.
+        case alter
+    }
+
     package struct Query: Sendable {
         package var plan: QueryPlan
         /// What it scans, but for ``WritePlan/given``.
@@ -53,7 +61,7 @@ package struct WritePlan: Sendable {
     /// nil without ON CONFLICT.
     package var conflict: Conflict?
     /// The keys in which ON CONFLICT looks for a row. Empty if that is only the primary key.
-    package var arbiters: [UniqueKey] = []
+    package var arbiters: [TableKey] = []
     /// It is given the written rows, what is carried, and the place of each.
     package var returning: Query?
     /// What it first does to the catalog: CREATE TABLE AS, or TRUNCATE of tables without a key.
@@ -61,6 +69,19 @@ package struct WritePlan: Sendable {
     package var restartsNumbers: Bool = false
     /// For COPY, the columns that its rows must have.
     package var input: [ColumnSchema] = []
+
+    /// What runs before it. All parts of a statement see the tables as they were at its beginning.
+    package var steps: [WritePlan] = []
+    package var form: Form?
+
+    /// What later parts scan for the rows of a step.
+    package static func rows(ofStep place: Int) -> RelationID { RelationID("_dataprism.step\(place)") }
+
+    package var queries: [Query] {
+        var all: [Query?] = [rewrite?.query, returning]
+        if case .update(let update) = conflict { all.append(update.query) }
+        return all.compactMap { $0 } + steps.flatMap(\.queries)
+    }
 
     /// The columns of RETURNING.
     package var columns: [ColumnSchema]? { returning?.plan.columns }
@@ -77,6 +98,7 @@ package struct WritePlan: Sendable {
         var plan: WritePlan = self
         (plan.rewrite, plan.returning) = (rewrite.map(mapped), returning.map(mapped))
         if case .update(let update) = conflict { plan.conflict = .update(mapped(update)) }
+        plan.steps = steps.map { $0.mapping(expressions: expressions, plans: plans) }
         return plan
     }
 }
@@ -93,9 +115,12 @@ package struct WriteTarget: Sendable {
     package let keepsNewest: Bool
 
     /// Its unique keys, but for those that follow from the primary key.
-    package var uniques: [UniqueKey] {
-        relation.uniqueKeys.filter { relation.key.isEmpty || !Set($0.columns).isSuperset(of: relation.key) }
-    }
+    package var uniques: [TableKey] = []
+    /// Its own foreign keys, and those that refer to it.
+    package var references: [ForeignKey] = []
+    package var referrers: [ForeignKey] = []
+    /// See ``Catalog/rules(of:)``.
+    package var rules: Set<String> = []
 
     /// Its rows, or the first ones.
     package func rows(_ catalog: Catalog, limit: Int32? = nil) throws(SQLError) -> WritePlan.Query {
@@ -130,9 +155,10 @@ package struct WriteTarget: Sendable {
 }
 
 extension WriteTarget {
-    /// A table of which only numbers are drawn.
+    /// A table or a sequence of which only numbers are drawn.
     package init(numbering relation: Relation) {
-        guard var schema: TableSchema = relation.schema else { preconditionFailure("\(relation.name) is no table") }
+        var schema: TableSchema =
+            relation.schema ?? TableSchema(name: "", topic: "", columns: relation.columns, format: .json, connector: "")
         (schema.name, schema.id) = (relation.name, relation.id)
         self.init(relation: relation, schema: schema, checks: [], tables: [schema], keepsNewest: false)
     }

@@ -29,7 +29,7 @@ struct Catalogue: Sendable {
         let (catalog, objects): (Catalog, CatalogueObjects) = (context.catalog, .of(context.catalog))
         (self.context, self.objects, self.policy) = (context, objects, policy)
         let named: [String] = context.schemasInPath
-        path = named.contains("pg_catalog") ? named : ["pg_catalog"] + named
+        path = catalog.withTemporarySchema(named.contains("pg_catalog") ? named : ["pg_catalog"] + named)
         var names: Set<String> = Set(policy.access.roleNames)
         if let rights: Rights = context.rights, !rights.mayDoAll {
             let shown: [Relation] = catalog.shown

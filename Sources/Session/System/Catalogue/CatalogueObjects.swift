@@ -94,7 +94,11 @@ final class CatalogueObjects: Sendable {
 
     /// Tools send many queries in a row, so the objects of the last catalog are kept.
     static func of(_ catalog: Catalog) -> CatalogueObjects {
-        if let kept: CatalogueObjects = newest.withLock({ $0 }), kept.catalog == catalog { return kept }
+        if let kept: CatalogueObjects = newest.withLock({ $0 }), kept.catalog == catalog,
+            kept.catalog.searchPath.isEmpty == catalog.searchPath.isEmpty
+        {
+            return kept
+        }
         let made: CatalogueObjects = CatalogueObjects(catalog)
         newest.withLock { $0 = made }
         return made
@@ -102,14 +106,16 @@ final class CatalogueObjects: Sendable {
 
     private init(_ given: Catalog) {
         var catalog: Catalog = given
-        (catalog.refusal, catalog.searchPath) = (nil, [Namespace.standard])
+        (catalog.refusal, catalog.searchPath) = (nil, given.searchPath.isEmpty ? [] : [Namespace.standard])
         var maker: Maker = Maker()
         for namespace in catalog.namespaces.values.sorted(by: { $0.number < $1.number }) {
             let oid: Int = namespace.number == 0 ? 2200 : maker.oid(namespace.id, Relation.firstOID + namespace.number)
             maker.schemas[namespace.name] = Schema(
                 oid: oid, name: namespace.name, owner: namespace.owner, comment: namespace.comment)
         }
-        for relation in catalog.ordered where relation.kind != .sink && relation.function == nil { maker.add(relation) }
+        for relation in catalog.ordered where relation.kind != .sink && relation.function == nil {
+            maker.add(relation, catalog)
+        }
         self.catalog = catalog
         schemas = maker.schemas.values.sorted { $0.oid < $1.oid }
         (classes, rules, byID, byName) = (maker.classes, maker.rules, maker.byID, maker.byName)
@@ -161,23 +167,32 @@ extension CatalogueObjects {
             }
         }
 
-        mutating func add(_ relation: Relation) {
+        mutating func add(_ relation: Relation, _ catalog: Catalog) {
             guard let schema: Schema = schemas[relation.schemaName] else { return }
             let id: String = relation.id.rawValue
             let own: Int = oid(id, relation.numberedOID.map { Int($0) })
+            guard !relation.isSequence else {
+                let made: Class = Class(own, relation.localName, schema, .sequence, [], relation)
+                byID[relation.id] = made
+                return append(made)
+            }
             let varchars: Set<String> = relation.varcharColumns
             var columns: [Attribute] = []
             for (place, var column) in relation.columns.enumerated() {
                 if varchars.contains(column.name) { column.alias = PostgresType[named: "varchar"]?.oid }
                 columns.append(Attribute(column))
                 var text: String? = column.defaultText
+                if let sequence: Relation = column.sequence.flatMap({ catalog[$0] }) {
+                    text = "nextval(\(SQLText.literal(catalog.typed(sequence)))::regclass)"
+                }
                 if column.identity != nil {
                     let name: String = "\(relation.localName)_\(column.name)_seq"
                     append(
                         Class(
                             oid("\(id) sequence \(place)"), name, schema, .sequence, [], relation, partner: own,
                             column: place))
-                    let written: String = SQLText.literal(SQLText.typed(name, in: schema.name))
+                    let prefix: Substring = catalog.typed(relation).dropLast(SQLText.typed(relation.localName).count)
+                    let written: String = SQLText.literal(String(prefix) + SQLText.typed(name))
                     text = column.identity?.kind == .serial ? "nextval(\(written)::regclass)" : nil
                 }
                 if let text { columns[place].standard = (oid("\(id) default \(place)"), text) }

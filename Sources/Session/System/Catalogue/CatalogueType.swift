@@ -24,11 +24,12 @@ final class CatalogueType: Sendable {
 
     var title: String { scalar.title + (isArray ? "[]" : "") }
     var length: Int { isArray ? -1 : Int(scalar.length) }
-    var isByValue: Bool { (1...8).contains(length) }
+    var isByValue: Bool { [1, 2, 4, 8].contains(length) }
     var isRange: Bool { !isArray && scalar.type.bound != nil }
     var storage: String { length > 0 || !isArray && scalar.isVector ? "p" : name == "numeric" ? "m" : "x" }
 
     var alignment: String {
+        if name == "tid" { return "s" }
         if !isArray, [1, 2, 64].contains(length) || name == "uuid" { return length == 2 ? "s" : "c" }
         let isWide: Bool =
             scalar.length == 8 || ["interval", "int8range", "tsrange", "tstzrange"].contains(scalar.name)
@@ -51,6 +52,7 @@ final class CatalogueType: Sendable {
 
     var category: String {
         if isArray || scalar.isVector { return "A" }
+        if name == "tid" || name == "xid" { return "U" }
         if name == "void" || name == "char" { return name == "void" ? "P" : "Z" }
         switch scalar.type {
         case .boolean: return "B"
@@ -65,7 +67,8 @@ final class CatalogueType: Sendable {
     /// The name of one of its functions `in`, `out`, `recv` and `send`. Drivers recognise arrays and ranges by them.
     func function(_ ending: String) -> String {
         if isArray || isRange { return (isArray ? "array_" : "range_") + ending }
-        let isJoined: Bool = ["B", "N", "S", "Z", "A"].contains(category) && name != "numeric" || name == "bytea"
+        let isJoined: Bool =
+            ["B", "N", "S", "Z", "A"].contains(category) && name != "numeric" || ["bytea", "tid", "xid"].contains(name)
         return name + (isJoined ? "" : "_") + ending
     }
 

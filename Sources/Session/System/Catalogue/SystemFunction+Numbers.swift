@@ -2,7 +2,7 @@ internal import Coordination
 internal import Dataflow
 internal import SQL
 
-/// The functions of sequences. Only serial and identity columns have one.
+/// The functions of sequences.
 extension SystemFunction {
     static let ofNumbers: [SystemFunction] = [
         numbering("nextval(any) int8", needs: .insert) { (session, table, column, _) async throws(SessionError) in
@@ -24,6 +24,12 @@ extension SystemFunction {
             }
         },
     ]
+
+    /// What a query of a sequence calls.
+    static let peeking: SystemFunction = numbering("\(SystemSignature.nextNumber)(any) int8", needs: nil) {
+        (session, table, column, _) async throws(SessionError) in
+        try await session.peekNumber(of: column, in: table)
+    }
 
     /// One whose first argument names a sequence.
     private static func numbering(

@@ -7,6 +7,11 @@ internal import SQL
 /// client may not see is not there.
 extension SystemFunction {
     static let casts: [SystemFunction] = [
+        SystemFunction(signature: signature("\(SystemSignature.catalogVersion)() int8")) {
+            (context: SystemContext) async throws(SessionError) -> Body in
+            let version: Int64 = await context.coordinator.catalog().1
+            return { (_: [Datum]) throws(RowFailure) -> any Cell in version + 4 }
+        },
         reading("\(SystemSignature.toOID)(any, text) oid") { (seen, given) throws(RowFailure) in
             try each(given[0], .bigint) { (name) throws(RowFailure) in try seen.oid(of: name, as: given[1].string) }
         },
@@ -50,6 +55,7 @@ extension SystemFunction {
             let known: String? = PostgresType.title(oid: oid, typmod: given[1].isNull ? nil : given[1].whole)
             return known ?? (oid == 0 ? "-" : oid == CatalogueRoutine.anyOID ? "\"any\"" : "???")
         },
+        reading("pg_my_temp_schema() oid") { seen, _ in seen.find(Temporary.schema, as: "regnamespace") ?? 0 },
         plain("pg_get_expr(text, oid, bool?) text") { _, given in given[0] },
         reading("pg_get_viewdef(any, any?) text") { (seen, given) throws(RowFailure) in
             try seen.relation(given[0]).map(seen.query)
@@ -66,7 +72,9 @@ extension SystemFunction {
         reading("pg_get_constraintdef(oid, bool?) text") { seen, given in
             seen.objects.rulesByOID[given[0].whole].flatMap { rule -> String? in
                 guard seen.shows(rule), let table: Relation = rule.table.relation else { return nil }
-                if let check: String = rule.constraint.check, given.last?.isTrue != true { return "CHECK ((\(check)))" }
+                if let check: String = rule.constraint.check, given.last?.isTrue != true {
+                    return "CHECK ((\(check)))" + (rule.constraint.isNotValid == true ? " NOT VALID" : "")
+                }
                 return rule.constraint.definition(of: table, in: seen.objects.catalog)
             }
         },
@@ -152,7 +160,6 @@ extension SystemFunction {
             constant("pg_tablespace_location(oid) text", .text("")),
             constant("pg_relation_is_publishable(any) bool", .boolean(false)),
             constant("pg_partition_ancestors(any) regclass[]", .array([], .bigint)),
-            constant("pg_my_temp_schema() oid", .bigint(0)),
             constant("pg_is_other_temp_schema(oid) bool", .boolean(false)),
         ]
 
@@ -267,6 +274,9 @@ extension Catalogue {
         guard let table: Class = try relation(given) else { return nil }
         guard let found: CatalogueObjects.Attribute = table.columns.first(where: { $0.column.name == column }) else {
             throw RowFailure(.undefinedColumn, "column \"\(column)\" of relation \"\(table.name)\" does not exist")
+        }
+        if let own: Class = self[id: found.column.sequence], own.relation?.isOwnedSequence == true {
+            return name(of: own, isQualified: true)
         }
         guard found.column.identity != nil else { return nil }
         return find("\(table.name)_\(column)_seq", in: table.schema.name).map { name(of: $0, isQualified: true) }

@@ -112,6 +112,12 @@ extension SystemTable {
             safe_wal_size int8, two_phase bool
             """),
         catalogued("pg_rules", "schemaname, tablename, rulename, definition text"),
+        catalogued(
+            "pg_seclabels",
+            "objoid oid, classoid oid, objsubid int4, objtype text, objnamespace oid, objname text, provider text, label text"
+        ),
+        catalogued(
+            "pg_transform", oid: 3576, "oid oid, trftype oid, trflang oid, trffromsql regproc, trftosql regproc"),
         catalogued("pg_seclabel", oid: 3596, "objoid oid, classoid oid, objsubid int4, provider text, label text"),
         catalogued(
             "pg_shdepend", oid: 1214,

@@ -12,7 +12,7 @@ extension SystemTable {
             """
             oid oid, relname, relnamespace oid, reltype oid=0, reloftype oid=0, relowner oid, relam oid, relfilenode oid=0,
             reltablespace oid=0, relpages int4, reltuples float4, relallvisible int4=0, reltoastrelid oid=0,
-            relhasindex bool, relisshared bool=f, relpersistence char=p, relkind char, relnatts int2, relchecks int2,
+            relhasindex bool, relisshared bool=f, relpersistence char, relkind char, relnatts int2, relchecks int2,
             relhasrules bool, relhastriggers bool, relhassubclass bool=f, relrowsecurity bool,
             relforcerowsecurity bool=f, relispopulated bool=t, relreplident char, relispartition bool=f, relrewrite oid=0,
             relfrozenxid int8=0, relminmxid int8=0, relacl text[], reloptions text[]=, relpartbound text=
@@ -38,7 +38,7 @@ extension SystemTable {
         catalogued(
             "pg_constraint", oid: constraintOID,
             """
-            oid oid, conname, connamespace oid, contype char, condeferrable bool, condeferred bool, convalidated bool=t,
+            oid oid, conname, connamespace oid, contype char, condeferrable bool, condeferred bool, convalidated bool,
             conrelid oid, contypid oid=0, conindid oid, conparentid oid=0, confrelid oid, confupdtype char,
             confdeltype char, confmatchtype char, conislocal bool=t, coninhcount int4=0, connoinherit bool, conkey int2[],
             confkey int2[], conpfeqop oid[]=, conppeqop oid[]=, conffeqop oid[]=, confdelsetcols int2[]=,
@@ -157,12 +157,16 @@ extension SystemTable {
             let method: Int = own.index.map { accessMethods[$0.method] ?? 403 } ?? (isStored ? 2 : 0)
             let granted: [String: [Right]]? = own.hasRows ? own.relation.flatMap { grants[$0.id.rawValue] } : nil
             let list: [String]? = granted.map { seen.accessList($0, owner: own.relation?.owner) }
-            let (pages, rows): (Int, Int) = (((size?.bytes ?? 0) + 8191) / 8192, size?.rows ?? (own.hasRows ? -1 : 0))
+            // Tools read what has pages by ranges of `ctid`, which only tables have.
+            let bytes: Int = own.kind == .table ? size?.bytes ?? 0 : 0
+            let (pages, rows): (Int, Int) = ((bytes + 8191) / 8192, size?.rows ?? (own.hasRows ? -1 : 0))
+            let persistence: String = own.relation?.isTemporary == true ? "t" : "p"
             let isSecured: Bool = seen.security(of: own)?.isEnabled == true
             let (checkCount, identity): (Int, String) = (checks[own.oid] ?? 0, isStored ? "d" : "n")
             return [
                 own.oid, own.name, own.schema.oid, Catalogue.oid(ofRole: own.relation?.owner), method, pages, rows,
-                own.hasIndex, own.kind.rawValue, own.columns.count, checkCount, own.isView, linked.contains(own.oid),
+                own.hasIndex, persistence, own.kind.rawValue, own.columns.count, checkCount, own.isView,
+                linked.contains(own.oid),
                 isSecured, identity, list,
             ]
         }
@@ -230,9 +234,11 @@ extension SystemTable {
                 referenced[rule.oid]?.index ?? rule.index, seen[id: constraint.target]?.oid ?? 0
             )
             let isOwn: Bool = rule.kind != .check
+            let isValid: Bool = constraint.isNotValid != true
             return [
                 rule.oid, constraint.name, rule.table.schema.oid, kinds[rule.kind], constraint.isDeferrable,
-                constraint.isDeferred, rule.table.oid, index, target, onUpdate, onDelete, match, isOwn, own, others,
+                constraint.isDeferred, isValid, rule.table.oid, index, target, onUpdate, onDelete, match, isOwn, own,
+                others,
                 constraint.check,
             ]
         }
@@ -261,12 +267,26 @@ extension SystemTable {
         for own in seen.classes {
             guard let relation: Relation = own.relation else { continue }
             switch own.kind {
+            case .sequence where relation.isSequence: rows.append([classOID, own.oid, 2615, own.schema.oid, 0, "n"])
             case .sequence:
                 let kind: String = relation.columns[own.column].identity?.kind == .serial ? "a" : "i"
                 let number: Int = own.column + 1
                 rows.append([classOID, own.oid, classOID, own.partner, number, kind])
             case .index: rows.append([classOID, own.oid, classOID, own.partner, 0, "a"])
-            case .table: rows.append([classOID, own.oid, 2615, own.schema.oid, 0, "n"])
+            case .table:
+                rows.append([classOID, own.oid, 2615, own.schema.oid, 0, "n"])
+                for (number, attribute) in zip(1..., own.columns) {
+                    let serial: Catalogue.Class? =
+                        attribute.column.identity == nil
+                        ? nil : seen.find("\(own.name)_\(attribute.column.name)_seq", in: own.schema.name)
+                    guard let sequence: Catalogue.Class = seen[id: attribute.column.sequence] ?? serial,
+                        let oid: Int = attribute.standard?.oid
+                    else { continue }
+                    rows.append([2604, oid, classOID, sequence.oid, 0, "n"])
+                    if sequence.relation?.isOwnedSequence == true {
+                        rows.append([classOID, sequence.oid, classOID, own.oid, number, "a"])
+                    }
+                }
             case .view, .materializedView:
                 rows.append([classOID, own.oid, 2615, own.schema.oid, 0, "n"])
                 rows.append([2618, own.partner, classOID, own.oid, 0, "i"])
@@ -276,6 +296,7 @@ extension SystemTable {
             }
         }
         for rule in seen.rules { rows.append([constraintOID, rule.oid, classOID, rule.table.oid, 0, "a"]) }
+        for (oid, key) in seen.referencedKeys { rows.append([constraintOID, oid, classOID, key.index, 0, "n"]) }
         return rows
     }
 

@@ -21,7 +21,7 @@ extension SystemTable {
             """
         ) {
             $0.classes.filter(\.hasRows).map {
-                [$0.schema.name, $0.name, $0.isView ? "VIEW" : "BASE TABLE", $0.isWritable]
+                [$0.schema.name, $0.name, $0.tableType, $0.isWritable]
             }
         },
         standard(
@@ -205,7 +205,7 @@ extension SystemTable {
     private static func tableConstraints(_ seen: Catalogue) -> [[any Cell]] {
         seen.rules.map { rule in
             let (schema, isKey): (String, Bool) = (rule.table.schema.name, rule.constraint.kind == .primaryKey)
-            let isEnforced: Bool = isKey || rule.kind == .check
+            let isEnforced: Bool = rule.constraint.isChecked
             let areNullsDistinct: Bool? = rule.kind == .unique ? !isKey : nil
             return [
                 schema, rule.constraint.name, schema, rule.table.name, rule.kind.rawValue, rule.constraint.isDeferrable,
@@ -300,4 +300,10 @@ extension SystemTable {
 
 extension CatalogueObjects.Class {
     fileprivate var isWritable: Bool { kind == .table && relation != nil }
+}
+
+extension CatalogueObjects.Class {
+    fileprivate var tableType: String {
+        relation?.isTemporary == true ? "LOCAL TEMPORARY" : isView ? "VIEW" : "BASE TABLE"
+    }
 }

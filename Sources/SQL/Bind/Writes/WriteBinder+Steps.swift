@@ -1,0 +1,99 @@
+internal import Dataflow
+
+/// Statements of several steps: MERGE, and those with writes in their WITH.
+extension WriteBinder {
+    /// Each write in WITH becomes a step, and its table stands for the rows that the step returns.
+    func bind(_ syntax: WriteSyntax) throws(Failure) -> BoundStatement {
+        var steps: [WritePlan] = []
+        let rest: WriteSyntax = try syntax.changingTables { tables, recursive throws(Failure) in
+            var known: [CommonTableSyntax] = []
+            for var table in tables {
+                if let write: WriteSyntax = table.write.take() {
+                    if case .merge = write { throw .unsupported("MERGE in WITH", at: table.location) }
+                    let step: WritePlan = try plan(
+                        try write.changingTables { [known, recursive] own, isRecursive in
+                            own = known + own
+                            isRecursive = isRecursive ?? recursive
+                        })
+                    table.query = QuerySyntax(given: WritePlan.rows(ofStep: steps.count), step.columns ?? [])
+                    steps.append(step)
+                    if step.returning == nil { continue }
+                }
+                known.append(table)
+            }
+            tables = known
+        }
+        guard !steps.isEmpty else { return try bindAlone(rest) }
+        var last: WritePlan = try plan(rest)
+        last.steps = steps
+        return .write(last)
+    }
+
+    func plan(_ syntax: WriteSyntax) throws(Failure) -> WritePlan {
+        guard case .write(let plan) = try bindAlone(syntax) else { throw .unsupported("this statement here", at: nil) }
+        return plan
+    }
+
+    func select(_ query: QuerySyntax) throws(Failure) -> WritePlan {
+        WritePlan(
+            verb: .insert, targets: [], returning: try QueryBinder(catalog: catalog, mode: .adHoc).query(query).query,
+            form: .query)
+    }
+
+    /// The first step joins the source with the table. Each clause is then a write of its share of these rows.
+    func merge(_ syntax: MergeSyntax) throws(Failure) -> WritePlan {
+        let table: TargetSyntax = syntax.target
+        let relation: Relation = try target(table.name, for: .update).relation
+        try catalog.check(.read, relation.id, at: table.name.location)
+        let own: FromSyntax = .relation(
+            NameSyntax(relation, at: table.name.location), AliasSyntax(name: table.tableName, columns: []))
+        let from: [FromSyntax] = [.join(syntax.source, own, .left, .on(syntax.condition), nil)]
+        var columns: [Scope.Column] = try QueryBinder(catalog: catalog, mode: .adHoc).bind(
+            QuerySyntax(items: [], from: from, within: table), isTop: true
+        ).scope.columns
+        var plan: WritePlan = WritePlan(verb: .insert, targets: [], form: .merge)
+        plan.steps = [
+            try select(
+                QuerySyntax(
+                    items: columns.indices.map { (ExpressionSyntax(.input($0)), nil) }, from: from, within: table))
+        ]
+        let offset: Int = columns.lastIndex { $0.anchor != nil } ?? 0
+        for isMatched in [true, false] {
+            for place in columns.indices where !isMatched && columns[place].table == table.tableName {
+                columns[place] = Scope.Column(name: "", type: columns[place].type, isNullable: true, isHidden: true)
+            }
+            let rows: FromSyntax = .rows(WritePlan.rows(ofStep: 0), columns)
+            var taken: [ExpressionSyntax] = [
+                ExpressionSyntax(.isNull(ExpressionSyntax(.input(offset)), negated: !isMatched))
+            ]
+            for clause in syntax.clauses where clause.isMatched == isMatched {
+                let condition: ExpressionSyntax = clause.condition ?? ExpressionSyntax(.boolean(true))
+                var part: TargetSyntax = table
+                part.clauses.condition = ExpressionSyntax(
+                    .branches(operand: nil, taken.map { ($0, ExpressionSyntax(.boolean(false))) }, otherwise: condition)
+                )
+                taken.append(condition)
+                switch clause.action {
+                case .nothing: break
+                case .delete: plan.steps.append(try change(.delete, part, [], from: rows))
+                case .update(let assignments): plan.steps.append(try change(.update, part, assignments, from: rows))
+                case .insert(var syntax, let values):
+                    if values.contains(where: \.isDefault) {
+                        if syntax.columns.isEmpty {
+                            syntax.columns = relation.columns.prefix(values.count).map { ($0.name, -1) }
+                        }
+                        for place in values.indices.reversed()
+                        where values[place].isDefault && place < syntax.columns.count {
+                            syntax.columns.remove(at: place)
+                        }
+                    }
+                    syntax.source = QuerySyntax(
+                        items: values.filter { !$0.isDefault }.map { ($0, nil) }, from: [rows],
+                        where: part.clauses.condition)
+                    plan.steps.append(try insert(syntax))
+                }
+            }
+        }
+        return plan
+    }
+}

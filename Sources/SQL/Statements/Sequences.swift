@@ -1,0 +1,192 @@
+package import Dataflow
+
+/// A sequence is kept as a view without a query. Its one column is numbered as an identity column is.
+extension Relation {
+    package var isSequence: Bool { kind == .view && function == nil && columns.first?.identity != nil }
+
+    /// Whether it goes with the table whose default uses it.
+    package var isOwnedSequence: Bool { isSequence && statement.hasSuffix(Self.ownedMark) }
+
+    package static let ownedMark: String = " -- owned by its column"
+
+    package var sequenceStatement: String {
+        "CREATE SEQUENCE \(SQLText.typed(self)) AS \(columns[0].typeName) START WITH \(columns[0].identity?.start ?? 1) INCREMENT BY \(columns[0].identity?.step ?? 1)"
+    }
+}
+
+extension ColumnSchema {
+    /// The sequence in `DEFAULT nextval(…)`.
+    package var sequence: RelationID? {
+        guard let drawnDefault, drawnDefault.callsSystem,
+            case .text(let id)? = drawnDefault.children.first?.literalValue
+        else { return nil }
+        return RelationID(id)
+    }
+
+    var isNumbered: Bool { identity != nil || sequence != nil }
+}
+
+extension Catalog {
+    /// The sequences that go with a table.
+    package func ownedSequences(of table: Relation) -> [Relation] {
+        table.columns.compactMap(\.sequence).compactMap { self[$0] }.filter(\.isOwnedSequence)
+    }
+
+    func tables(using sequence: RelationID) -> [Relation] {
+        ordered.filter { $0.standby == nil && $0.columns.contains { $0.sequence == sequence } }
+    }
+
+    /// What a column stores for `DEFAULT nextval('name')`. nil for other defaults.
+    func sequenceDefault(_ syntax: ExpressionSyntax, of type: DataType) throws(Failure) -> Expression? {
+        guard case .call(let call) = syntax.kind, call.name == "nextval", call.arguments.count == 1,
+            [.smallint, .integer, .bigint].contains(type)
+        else { return nil }
+        var operand: ExpressionSyntax = call.arguments[0]
+        while case .cast(let inner, _) = operand.kind { operand = inner }
+        guard case .string(let text) = operand.kind, let parts: [String] = SQLText.parts(of: text) else { return nil }
+        let name: NameSyntax = try NameSyntax(parts: parts, location: operand.location)
+        // A table's next version has another search path, and the sequence may have another name.
+        let known: [RelationID] = replaced.flatMap { self[$0] }?.columns.compactMap(\.sequence) ?? []
+        var found: RelationID? = known.first {
+            $0.label == name.text || name.qualifier == nil && self[$0]?.localName == name.name
+        }
+        if found == nil, let sequence: Relation = self[name], sequence.isSequence {
+            try check(.write, sequence.id, at: name.location)
+            found = sequence.id
+        }
+        guard let found else {
+            throw Failure(.undefinedTable, "sequence \"\(name.text)\" does not exist", at: name.location)
+        }
+        return .system("nextval", [.literal(.text(found.rawValue), type: .text)], type: type)
+    }
+
+    /// A sequence, or the column whose sequence has this name.
+    package func numberedColumn(_ name: NameSyntax) -> (relation: Relation, column: Int)? {
+        if let own: Relation = self[name] { return own.isSequence ? (own, 0) : nil }
+        for end in name.name.indices where name.name[end] == "_" && name.name.hasSuffix("_seq") {
+            guard let table: Relation = relation(String(name.name[..<end]), in: name.qualifier),
+                let place: Int = table.columns.firstIndex(where: {
+                    $0.identity != nil && "_\($0.name)_seq" == name.name[end...]
+                })
+            else { continue }
+            return (table, place)
+        }
+        return nil
+    }
+}
+
+extension QueryBinder {
+    /// The one row of a sequence. nil if none has this name.
+    func sequenceRow(_ name: NameSyntax) throws(Failure) -> (plan: Plan, columns: [Scope.Column])? {
+        guard viewDepth == 0, let (relation, column) = catalog.numberedColumn(name),
+            let identity: ColumnSchema.Identity = relation.columns[column].identity
+        else { return nil }
+        try catalog.check(.read, relation.id, at: name.location)
+        guard mode == .adHoc else { throw .unsupported("a view over a sequence", at: name.location) }
+        readsSystem = true
+        let text: String = "\(SQLText.typed(relation.schemaName)).\(SQLText.typed(name.name))"
+        let next: Expression = .system(SystemSignature.nextNumber, [.literal(.text(text), type: .text)], type: .bigint)
+        let isCalled: String = "a - \(identity.step) >= \(identity.start)"
+        let values: [Expression] = [
+            try .formula("CASE WHEN \(isCalled) THEN a - \(identity.step) ELSE a END", next),
+            .literal(.bigint(0), type: .bigint), try .formula(isCalled, next),
+        ]
+        return (
+            .project(.values([[]], types: []), values),
+            zip(["last_value", "log_cnt", "is_called"], values).map {
+                Scope.Column(name: $0, type: $1.type, isNullable: false)
+            }
+        )
+    }
+}
+
+package struct CreateSequence: OwnStatement {
+    package static let form: String =
+        "CREATE SEQUENCE [IF NOT EXISTS] name [AS type] [START WITH n] [INCREMENT BY n] [OWNED BY column]"
+
+    private let ifNotExists: Bool
+    private let name: NameSyntax
+    private var column: ColumnSchema = ColumnSchema(name: "last_value", type: .bigint)
+    private var isOwned: Bool = false
+
+    package init(_ parser: inout StatementParser) throws(Failure) {
+        ifNotExists = parser.take("IF NOT EXISTS")
+        name = try parser.name()
+        var identity: ColumnSchema.Identity = ColumnSchema.Identity(.serial)
+        var start: Int64?
+        while !parser.isAtEnd {
+            let location: Int = parser.location
+            if parser.take("AS") {
+                column.type = try TypeNames.resolve(
+                    TypeSyntax(name: try parser.identifier(allowsKeywords: true), modifiers: [], location: location)
+                ).type
+            } else if parser.take("START WITH") || parser.take("START") {
+                start = try parser.integer(in: 0...Int64.max)
+            } else if parser.take("INCREMENT BY") || parser.take("INCREMENT") {
+                identity.step = try parser.integer(in: 1...Int64.max)
+            } else if parser.take("MINVALUE") {
+                identity.start = try parser.integer(in: 0...Int64.max)
+            } else if parser.take("CACHE") {
+                _ = try parser.integer(in: 1...Int64.max)
+            } else if parser.take("OWNED BY") {
+                isOwned = try parser.sequenceOwner()
+            } else if !["NO MINVALUE", "NO MAXVALUE", "NO CYCLE", "MAXVALUE \(Int64.max)"].contains(where: {
+                parser.take($0)
+            }) {
+                throw .unsupported("this option of a sequence", at: location, hint: Self.form)
+            }
+        }
+        guard [.smallint, .integer, .bigint].contains(column.type) else {
+            throw Failure(.invalidParameterValue, "sequence type must be smallint, integer, or bigint")
+        }
+        identity.start = start ?? identity.start
+        column.identity = identity
+    }
+
+    package func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        let name: NameSyntax = try binder.catalog.placed(name)
+        return try binder.create(name, ifNotExists: ifNotExists) { () throws(Failure) in
+            var sequence: Relation = Relation(
+                id: binder.catalog.newID(for: name.text), name: name.text, kind: .view, columns: [column], node: nil,
+                dependencies: [], statement: "")
+            sequence.schemaName = name.qualifier ?? Namespace.standard
+            sequence.statement = sequence.sequenceStatement + (isOwned ? Relation.ownedMark : "")
+            return (
+                Deployment(relation: sequence, graph: Graph()),
+                Lowering(mode: .maintained, owner: sequence.id, catalog: binder.catalog)
+            )
+        }
+    }
+}
+
+package struct DropSequence: OwnStatement {
+    package static let form: String = "DROP SEQUENCE [IF EXISTS] name, …"
+
+    private var drop: DropSyntax
+
+    package init(_ parser: inout StatementParser) throws(Failure) {
+        drop = DropSyntax(kind: .sequence, names: [], ifExists: parser.take("IF EXISTS"), cascade: false)
+        repeat { drop.names.append(try parser.name()) } while parser.take(",")
+        _ = parser.take("RESTRICT") || parser.take("CASCADE")
+    }
+
+    package func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        for name in drop.names {
+            guard let user: Relation = binder.catalog[name].flatMap({ binder.catalog.tables(using: $0.id).first })
+            else { continue }
+            throw Failure(
+                .dependentObjectsStillExist, "cannot drop sequence \(name.text) because other objects depend on it",
+                hint: "Drop the default in table \(binder.catalog.name(of: user.id)) first.")
+        }
+        return try binder.drop(drop)
+    }
+}
+
+extension StatementParser {
+    /// Reads what follows OWNED BY. Returns false for NONE.
+    package mutating func sequenceOwner() throws(Failure) -> Bool {
+        if take("NONE") { return false }
+        repeat { _ = try identifier(allowsKeywords: true) } while take(".")
+        return true
+    }
+}

@@ -1,0 +1,79 @@
+internal import Coordination
+internal import Dataflow
+internal import SQL
+
+/// Has the connection notified whenever a view has changed. It is a subscription that sends only its tokens.
+struct Listen: OwnStatement {
+    static let form: String = "LISTEN name"
+
+    private let name: NameSyntax
+
+    init(_ parser: inout StatementParser) throws(Failure) { name = try parser.name() }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        let view: Relation = try binder.relation(name, "materialized view or table with a key") {
+            $0.hasShards && !$0.isTemporary
+        }
+        var action: Action = Action(
+            name: "LISTEN", needs: [.readSome(view.id, column: nil)], isReadOnly: true,
+            body: { _ in StatementResult(.session("LISTEN")) })
+        action.onSession = { (session) async throws(SessionError) in try await session.listen(to: view, as: name.text) }
+        return .action(action)
+    }
+}
+
+/// It ends when it is released.
+final class Listening: Sendable {
+    fileprivate static let countMax: Int = 100
+
+    private let task: Task<Void, Never>
+
+    fileprivate init(_ subscription: Subscription, _ channel: String, _ connection: OpenSession) {
+        task = Task {
+            do throws(SessionError) {
+                while !Task.isCancelled {
+                    guard let changes: ViewChanges = try subscription.take() else {
+                        await subscription.subscriber.wait()
+                        continue
+                    }
+                    if changes.rows.contains(where: { $0.count > 0 }) {
+                        connection.ask(.notification(channel: channel, payload: changes.token))
+                    }
+                }
+            } catch {
+                connection.ask(.notice("LISTEN \(channel) has ended: \(error.message)"))
+                connection.ask(.notification(channel: channel, payload: ""))
+            }
+        }
+    }
+
+    deinit { task.cancel() }
+}
+
+extension SQLSession {
+    fileprivate func listen(to view: Relation, as channel: String) async throws(SessionError) {
+        guard let connection else {
+            throw SessionError(
+                .statement, .featureNotSupported, "LISTEN is not supported here",
+                hint: "It needs PostgreSQL's protocol. Over HTTP, subscribe to the view.")
+        }
+        guard channels[channel] != nil || channels.count < Listening.countMax else {
+            throw SessionError(
+                .statement, .programLimitExceeded, "the session listens to \(Listening.countMax) views already",
+                hint: "UNLISTEN some.")
+        }
+        var options: Subscription.Options = Subscription.Options()
+        options.start = .nothing
+        let subscription: Subscription = try await Subscription(to: view, options, for: platform.caller)
+        if channels.updateValue(Listening(subscription, channel, connection), forKey: channel) == nil {
+            transaction?.endings.append { session, isCommitted in if !isCommitted { session.channels[channel] = nil } }
+        }
+    }
+
+    /// nil stands for all.
+    func unlisten(_ channel: String?) {
+        let ended: [String: Listening] = channels.filter { channel == nil || $0.key == channel }
+        for name in ended.keys { channels[name] = nil }
+        transaction?.endings.append { session, isCommitted in if !isCommitted { session.channels.merge(ended) { $1 } } }
+    }
+}

@@ -1,0 +1,40 @@
+internal import Coordination
+internal import Dataflow
+internal import SQL
+
+/// What `pg_dump` sees. PostgreSQL's catalogue has no place for some of ours.
+extension SQLSession {
+    var isDump: Bool { settings.applicationName == "pg_dump" }
+
+    /// Names what the dump will lack. nil for other clients, and if it is whole.
+    package func dumpWarning() async throws(SessionError) -> String? {
+        guard isDump else { return nil }
+        let rights: Rights? = try await platform.caller.rights()
+        let all: [Relation] = await platform.catalogForQueries().limited(to: rights).shown.filter { $0.standby == nil }
+        let policy: Policy? = platform.coordinator.lastPolicy
+        var lacking: [String] =
+            all.filter(\.isBeyondDumps).map { "\($0.statementName.lowercased()) \($0.name)" }
+            + all.filter(\.hasOptions).map { "the options of \($0.name)" }
+        lacking += all.filter { policy?.access.rowSecurity?[$0.id.rawValue]?.policies.isEmpty == false }.map {
+            "the policies of \($0.name)"
+        }
+        guard !lacking.isEmpty else { return nil }
+        let more: String = lacking.count > 100 ? " and \(lacking.count - 100) more" : ""
+        return
+            "the dump lacks \(lacking.prefix(100).joined(separator: ", "))\(more). SHOW CREATE gives their statements, and dataprism backup saves everything"
+    }
+}
+
+extension Relation {
+    fileprivate var isBeyondDumps: Bool { kind == .sink || expectation != nil || alert != nil }
+}
+
+extension Catalog {
+    /// Without versions that do not serve, and without what PostgreSQL has no statement for.
+    var dumped: Catalog {
+        var catalog: Catalog = self
+        catalog.remove(Set(ordered.filter { $0.standby != nil || $0.isBeyondDumps }.map(\.id)))
+        for name in namespaces.keys where isForStandby(schema: name) { catalog.apply(.dropSchema(name)) }
+        return catalog
+    }
+}

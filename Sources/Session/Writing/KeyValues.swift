@@ -1,0 +1,56 @@
+internal import Dataflow
+internal import SQL
+
+/// The values that one write has met in a key.
+final class KeyValues {
+    enum Mark { case absent, present, written }
+
+    let key: TableKey
+    private let parts: [CompiledExpression]
+    private let table: KeyTable
+    /// By the value's slot.
+    var marks: [Mark] = []
+    /// The values that are checked at the statement's end, each once.
+    private(set) var noted: [Delta] = []
+    private var notedBytes: Int = 0
+
+    init(_ key: TableKey) throws(SessionError) {
+        self.key = key
+        parts = try key.values.map(RowRules.compile)
+        table = KeyTable(encoder: KeyEncoder(types: key.values.map(\.type), equality: .sql))
+    }
+
+    var byteCount: Int { table.byteCount + marks.count + notedBytes }
+
+    /// The key's values for rows that begin with the table's columns.
+    func values(of rows: Delta) throws(SessionError) -> Delta {
+        Delta(
+            columns: try parts.map { part throws(SessionError) in try RowRules.evaluate(part, rows) }, count: rows.count
+        )
+    }
+
+    /// -1 for values with a NULL, which equal no others.
+    func slots(of values: Delta) -> [Int32] {
+        var slots: [Int32] = Array(repeating: 0, count: values.count)
+        table.findOrInsert(table.encoder.encode(values.columns, count: values.count), &slots)
+        marks.append(contentsOf: repeatElement(Mark.absent, count: Int(table.slotEnd) - marks.count))
+        for column in values.columns where column.validity != nil {
+            for row in slots.indices where column.isNull(row) { slots[row] = -1 }
+        }
+        return slots
+    }
+
+    /// Keeps the values of `rows`, unless their partners in `others` have the same. With `keepsBoth`, those of the partners follow.
+    func note(_ rows: Delta, beside others: Delta?, keepsBoth: Bool = false) throws(SessionError) {
+        var values: Delta = try values(of: rows)
+        var slots: [Int32] = slots(of: values)
+        if let others {
+            let partners: Delta = try self.values(of: others)
+            for (row, slot) in self.slots(of: partners).enumerated() where slots[row] == slot { slots[row] = -1 }
+            if keepsBoth { values.columns += partners.columns }
+        }
+        let new: Delta = values.kept { slots[$0] >= 0 && exchange(&marks[Int(slots[$0])], with: .written) == .absent }
+        if new.count > 0 { noted.append(new) }
+        notedBytes += new.byteCount
+    }
+}

@@ -1,0 +1,35 @@
+internal import Dataflow
+internal import SQL
+
+/// What the writes of one statement share.
+final class RunningStatement {
+    let open: Transaction
+    /// Its place among the transaction's statements that write, from 1.
+    let number: Int32
+    /// For a statement of several steps: the transaction's own rows when it began.
+    var before: [RelationID: OwnRows]?
+    /// The rows that its steps have returned, with their places.
+    var given: [RelationID: [Delta]] = [:]
+    /// Whether it is an error to meet a row that it has changed.
+    var isMerge: Bool = false
+    /// The offsets of the rows that it has changed in tables without a key, by partition.
+    var amended: [RelationID: [Int: Set<Int64>]] = [:]
+    /// The values that have left tables which foreign keys refer to.
+    var removals: [(key: ForeignKey, action: String?, values: [Delta])] = []
+    var checks: [KeyCheck] = []
+
+    init(in open: Transaction) {
+        open.writeCount = open.writeCount % (OwnTable.Mark.written - 1) + 1
+        (self.open, number) = (open, open.writeCount)
+    }
+
+    var givenBytes: Int { given.values.joined().reduce(0) { $0 + $1.byteCount } }
+
+    /// `kept` are those of the `found` rows that it has not changed yet.
+    func checkRepeats(_ found: Delta, _ kept: Delta) throws(SessionError) {
+        guard isMerge, kept.count < found.count else { return }
+        throw SessionError(
+            .statement, .cardinalityViolation, "MERGE command cannot affect row a second time",
+            hint: "Ensure that not more than one source row matches any one target row.")
+    }
+}

@@ -1,0 +1,185 @@
+internal import Actors
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import SQL
+
+/// Values for which a unique or a foreign key must hold, at the end of their statement or of its transaction.
+struct KeyCheck {
+    /// Of the table that has the constraint. That table may get a new version before the check.
+    let topic: String
+    let name: String
+    let deferral: String?
+    /// Whether the values have left the table that a foreign key refers to.
+    let areRemoved: Bool
+    let values: [Delta]
+
+    init(_ key: TableKey, _ values: [Delta], areRemoved: Bool = false, mayWait: Bool = true) {
+        (topic, name, deferral) = (key.table.schema?.topic ?? "", key.name, mayWait ? key.deferral : nil)
+        self.areRemoved = areRemoved
+        self.values = values.map { Delta(columns: Array($0.columns.prefix(key.parts.count)), count: $0.count) }
+    }
+}
+
+/// Unique and foreign keys. Whoever changes either side of a foreign key has the turn of the table that refers.
+extension SQLSession {
+    /// Does the actions of foreign keys, which may cause more, and then checks all keys.
+    func enforceKeys(after statement: RunningStatement, in open: Transaction) async throws(SessionError) {
+        while let (key, action, values) = statement.removals.popLast() {
+            try await takeTurn(toCheck: key.child.table, in: open)
+            let check: KeyCheck = KeyCheck(key.child, values, areRemoved: true, mayWait: action == nil)
+            if action != "CASCADE", action != "SET NULL" { statement.checks.append(check) }
+            guard let action, action != "RESTRICT",
+                try await first(key.child.first(of: check.values, inRows: 1), check.values) != nil
+            else { continue }
+            let plan: WritePlan = try await plan(own: key.child.applying(action, to: values), given: values)
+            let caused: RunningStatement = RunningStatement(in: open)
+            caused.given[WritePlan.given] = values.withPlaces
+            _ = try await write(part: plan, of: caused)
+            statement.removals += caused.removals
+            statement.checks += caused.checks
+        }
+        try await run(statement.checks, in: open)
+    }
+
+    /// SET CONSTRAINTS. No names stand for all.
+    func setConstraints(_ names: [String], areDeferred: Bool) async throws(SessionError) {
+        guard let open: Transaction = transaction else { return }
+        if names.isEmpty { open.work.deferrals = [nil: areDeferred] }
+        for name in names { open.work.deferrals[name] = areDeferred }
+        open.work.deferredBytes = 0
+        try await run(exchange(&open.work.deferred, with: []), in: open)
+    }
+
+    private func run(_ checks: [KeyCheck], in open: Transaction) async throws(SessionError) {
+        for check in checks {
+            guard let deferral: String = check.deferral,
+                open.work.deferrals[check.name] ?? open.work.deferrals[nil] ?? deferral.hasSuffix("DEFERRED")
+            else {
+                try await run(check, in: open)
+                continue
+            }
+            open.work.deferred.append(check)
+            for values in check.values { open.work.deferredBytes += values.byteCount }
+        }
+    }
+
+    private func run(_ check: KeyCheck, in open: Transaction) async throws(SessionError) {
+        let catalog: Catalog = await catalogForRows()
+        for table in catalog.relations(with: .topic(check.topic)) where table.standby == nil {
+            if let constraint: Constraint = table.constraints?.first(where: { $0.name == check.name }),
+                let key: ForeignKey = ForeignKey(constraint, of: table, catalog)
+            {
+                try await run(check, of: key, in: open)
+            } else if let key: TableKey = table.uniqueKeys.first(where: { $0.name == check.name }),
+                let twice: Delta = try await first(key.first(of: check.values, inRows: 2), check.values)
+            {
+                throw key.duplicate(twice.columns, 0)
+            }
+        }
+    }
+
+    private func run(_ check: KeyCheck, of key: ForeignKey, in open: Transaction) async throws(SessionError) {
+        try await readNewest(of: key.parent.table, in: open)
+        let missing: [Delta] = try await rows(own: key.parent.missing(check.values), given: check.values).collected()
+        guard !missing.isEmpty, let orphan: Delta = try await first(key.child.first(of: missing, inRows: 1), missing)
+        else { return }
+        let (child, parent): (String, String) = (key.child.table.localName, key.parent.table.localName)
+        let violates: String = "violates foreign key constraint \"\(check.name)\""
+        guard check.areRemoved else {
+            throw key.child.violation(
+                .foreignKeyViolation, "insert or update on table \"\(child)\" \(violates)",
+                "\(key.child.text(orphan.columns, 0)) is not present in table \"\(parent)\".")
+        }
+        throw key.child.violation(
+            .foreignKeyViolation, "update or delete on table \"\(parent)\" \(violates) on table \"\(child)\"",
+            "\(key.parent.text(orphan.columns, 0)) is still referenced from table \"\(child)\".")
+    }
+
+    /// Only pushed tables are written by statements.
+    private func takeTurn(toCheck table: Relation, in open: Transaction) async throws(SessionError) {
+        if let schema: TableSchema = table.schema, isPushed(schema) { try await takeTurn(on: schema, in: open) }
+    }
+
+    /// Later reads see all that is committed to the table now, although others may go on writing to it.
+    private func readNewest(of table: Relation, in open: Transaction) async throws(SessionError) {
+        guard let schema: TableSchema = table.schema, isPushed(schema), !isPrivate(table.id, in: open),
+            open.turn?.frontier(of: schema.topic) == nil
+        else { return }
+        let end: Frontier
+        do throws(CoordinationError) { end = try await platform.coordinator.end(of: schema) } catch {
+            throw SessionError(error)
+        }
+        let lasting: Frontier = await platform.coordinator.lasting(end, isOneAppend: false)
+        seen = seen.merging(lasting)
+        try await requireUnchanged(table: table.id, upTo: end)
+    }
+
+    /// Fails if rows break a constraint or a unique index that these operations have added.
+    func validate(_ operations: [CatalogOperation], in open: Transaction) async throws(SessionError) {
+        // A release checks its rows itself.
+        guard operations.deployments.isEmpty else { return }
+        let catalog: Catalog = await catalogForRows()
+        for operation in operations {
+            let (id, name): (RelationID, String)
+            switch operation {
+            case .addConstraint(let table, let constraint): (id, name) = (table, constraint.name)
+            case .index(let table, _, let index?): (id, name) = (table, index.name)
+            default: continue
+            }
+            guard let table: Relation = catalog[id], table.schema != nil,
+                let check: ReleaseDraft.Check = table.check(of: name, catalog)
+            else { continue }
+            let parent: Relation? = table.constraints?.first { $0.name == name }?.target.flatMap { catalog[$0] }
+            for case let read? in [parent, table] { try await takeTurn(toCheck: read, in: open) }
+            guard let found: Delta = try await first(check.query, []) else { continue }
+            var error: SessionError = SessionError(.statement, check.code, check.message)
+            error.detail = "Failing row contains (\(WriteTarget.text(found.columns, 0)))."
+            (error.schema, error.table, error.constraint) = (table.schemaName, table.localName, name)
+            throw error
+        }
+    }
+
+    // MARK: The session's own statements
+
+    private func plan(own text: String, given: [Delta]) async throws(SessionError) -> WritePlan {
+        let catalog: Catalog = await catalogForRows()
+        let types: [DataType] = given.first?.columns.map(\.type) ?? []
+        let connectors: [ConnectorDescription] = platform.coordinator.connectors.descriptions
+        return try await compile(bytes: text.utf8.count) { () throws(SQLError) in
+            try SQLCompiler.bind(own: text, given: types, catalog, connectors)
+        }
+    }
+
+    func rows(own text: String, given: [Delta]) async throws(SessionError) -> Rows {
+        guard let query: WritePlan.Query = try await plan(own: text, given: given).returning else {
+            preconditionFailure("\(text) is no query")
+        }
+        return try await rows(of: query, given: given.withPlaces)
+    }
+
+    private func first(_ text: String, _ given: [Delta]) async throws(SessionError) -> Delta? {
+        try await rows(own: text, given: given).collected().first
+    }
+}
+
+extension Rows {
+    /// All batches that have rows.
+    func collected() async throws(SessionError) -> [Delta] {
+        var batches: [Delta] = []
+        while let batch: Delta = try await pull() { if batch.count > 0 { batches.append(batch) } }
+        return batches
+    }
+}
+
+extension [Delta] {
+    /// With a last column that numbers the rows.
+    var withPlaces: [Delta] {
+        var next: Int64 = 0
+        return map { rows in
+            defer { next += Int64(rows.count) }
+            return Delta(
+                columns: rows.columns + [Column.bigints([Int64](next..<next + Int64(rows.count)))], count: rows.count)
+        }
+    }
+}

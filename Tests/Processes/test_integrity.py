@@ -1,0 +1,288 @@
+"""Constraints, temporary relations and statements of several steps. PostgreSQL itself says what they must answer."""
+
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+
+import psycopg
+import pytest
+from beside_postgres import beside
+from node import Refused
+from postgres_client import address, connect
+from psycopg import errors
+from real_postgres import PROGRAMS
+from support import PATIENCE_SECONDS
+
+ANSWERS = """
+CREATE TABLE a (n int, k int, v varchar(7), at timestamptz(2)); CREATE TABLE b (m int, k int)
+INSERT INTO a VALUES (5, 1, 'x', '2024-03-31 01:30+00'); INSERT INTO b VALUES (6, 1)
+SELECT a.*, b.*, *, to_json(a) FROM a JOIN b USING (k)
+SELECT b.* FROM a NATURAL RIGHT JOIN b
+SELECT j.* FROM (a FULL JOIN b USING (k)) j
+CREATE VIEW days AS SELECT v, at, at::date AS day, at > '2024-03-31' AS late, timestamptz '2024-01-01' AS fixed FROM a
+SET TimeZone = 'America/Lima'; TABLE days
+RESET TimeZone; SELECT format_type(atttypid, atttypmod) FROM pg_attribute WHERE attrelid = 'days'::regclass ORDER BY attnum
+CREATE TABLE j (id int PRIMARY KEY, b jsonb NOT NULL, t json, l jsonb[], at timestamptz DEFAULT now())
+INSERT INTO j VALUES (1, 'null', 'null', ARRAY['null', NULL]::jsonb[]), (2, '"null"', NULL, NULL) RETURNING b, t, l
+UPDATE j SET id = id + 2
+SELECT b, t, l, jsonb_typeof(b), b -> 'x' FROM j ORDER BY id
+BEGIN; INSERT INTO j VALUES (9, '1'); SELECT pg_sleep(0.02)
+SELECT id, statement_timestamp() > now() FROM j WHERE at = now()
+COMMIT
+INSERT INTO j VALUES (9, '2'), (10, '2') ON CONFLICT (id) DO UPDATE SET b = '3' RETURNING id, xmax = 0
+SELECT count(DISTINCT ctid), count(xmin), min(tableoid::regclass::text) FROM j WHERE ctid BETWEEN '(0,0)' AND '(4294967295,0)'::tid
+SELECT count(n.xmin) FROM pg_namespace n WHERE nspname = 'public' AND age(xmin) >= 0
+SELECT ctid FROM a, b
+INSERT INTO b VALUES (6, 1), (6, 1), (7, 1); DELETE FROM b x USING b y WHERE x.m = y.m AND x.ctid > y.ctid
+SELECT m FROM b WHERE ctid::text::tid = ctid ORDER BY 1
+CREATE TABLE many AS SELECT generate_series(1, 1000) AS n
+SELECT (SELECT count(*) FROM many TABLESAMPLE SYSTEM (100) REPEATABLE (1)), (SELECT count(*) FROM many TABLESAMPLE BERNOULLI (0))
+SELECT count(m.n) BETWEEN 100 AND 500 FROM many m TABLESAMPLE BERNOULLI (30)
+SELECT count(*) BETWEEN 100 AND 500, sum(n) = (SELECT sum(n) FROM many TABLESAMPLE BERNOULLI (30) REPEATABLE (7)) FROM many TABLESAMPLE BERNOULLI (30) REPEATABLE (7)
+"""
+
+OWN_ROWS = """
+CREATE TABLE t (id int {key}, n int); INSERT INTO t VALUES (1, 1), (2, 2), (3, NULL), (4, 4)
+BEGIN; DELETE FROM t WHERE id = 1; SELECT count(*) FROM t
+INSERT INTO t VALUES (5, 5), (6, 6); UPDATE t SET n = n * 10; UPDATE t SET n = n + 1 WHERE id < 6; DELETE FROM t WHERE id IN (4, 6)
+SAVEPOINT s; TRUNCATE t; INSERT INTO t VALUES (7, 7); TABLE t
+ROLLBACK TO s; SELECT * FROM t ORDER BY id
+WITH RECURSIVE r AS (SELECT 1 AS id UNION SELECT t.id FROM r, t WHERE t.id = r.id + 1) SELECT count(*) FROM r
+COMMIT; SELECT * FROM t ORDER BY id
+BEGIN; ALTER TABLE t ADD label text; UPDATE t SET label = n; SELECT * FROM t ORDER BY id
+ALTER TABLE t ALTER label SET NOT NULL
+ROLLBACK
+BEGIN; ALTER TABLE t ADD label text; UPDATE t SET label = id; DELETE FROM t WHERE id = 2; INSERT INTO t VALUES (8, 8, 'h')
+ALTER TABLE t ALTER label SET NOT NULL; SELECT * FROM t ORDER BY id
+COMMIT
+SELECT * FROM t ORDER BY id
+CREATE TABLE s (id int, n int); INSERT INTO s VALUES (3, 30), (5, NULL), (9, 90), (10, NULL)
+MERGE INTO t USING s ON s.id = t.id WHEN NOT MATCHED AND n > 0 THEN INSERT VALUES (id, DEFAULT, n) WHEN MATCHED AND s.n IS NULL THEN DELETE WHEN MATCHED THEN UPDATE SET n = s.n + (SELECT count(*) FROM t)
+MERGE INTO t USING (VALUES (3), (3)) v (id) ON v.id = t.id WHEN MATCHED THEN UPDATE SET n = 0
+WITH w AS (SELECT 3 AS id UNION ALL SELECT 11) MERGE INTO t x USING w ON w.id = x.id WHEN MATCHED THEN DO NOTHING WHEN NOT MATCHED THEN INSERT (label, id) VALUES ('w', w.id)
+SELECT * FROM t ORDER BY id
+WITH gone AS (DELETE FROM t WHERE id > 8 RETURNING id, n) INSERT INTO s SELECT * FROM gone ORDER BY id RETURNING *
+WITH u AS (UPDATE t SET n = -1 RETURNING n), i AS (INSERT INTO t VALUES (20, 20, 'i')) SELECT (SELECT sum(n) FROM u), sum(n) FROM t
+SELECT * FROM (WITH d AS (DELETE FROM t RETURNING id) TABLE d) x
+SELECT * FROM t ORDER BY id
+DROP TABLE t, s
+"""
+
+UNIQUE = """
+CREATE TABLE u (id int PRIMARY KEY, mail text, live bool, n int); INSERT INTO u VALUES (1, 'A', true, 1), (2, 'a', false, 1)
+CREATE UNIQUE INDEX ON u (lower(mail))
+CREATE UNIQUE INDEX ON u ((random()))
+ALTER TABLE u ADD UNIQUE (n)
+ALTER TABLE u ADD CHECK (live)
+ALTER TABLE u ADD x int DEFAULT 1 UNIQUE
+ALTER TABLE u ADD x int DEFAULT 1 CHECK (x > 1)
+ALTER TABLE u ADD CONSTRAINT late CHECK (id > 1) NOT VALID
+ALTER TABLE u VALIDATE CONSTRAINT late
+ALTER TABLE u DROP CONSTRAINT late; CREATE UNIQUE INDEX one ON u (lower(mail) DESC) WHERE live
+INSERT INTO u VALUES (3, 'a', true)
+INSERT INTO u VALUES (3, 'a', false)
+UPDATE u SET live = true WHERE id = 2
+INSERT INTO u VALUES (4, 'a', true) ON CONFLICT (lower(mail)) DO NOTHING
+INSERT INTO u VALUES (4, 'a', true) ON CONFLICT (lower(mail)) WHERE live DO UPDATE SET n = 7 RETURNING *
+ALTER TABLE u RENAME mail TO address
+INSERT INTO u VALUES (5, 'a', true)
+CREATE UNIQUE INDEX nulls ON u (n) NULLS NOT DISTINCT
+INSERT INTO u VALUES (5)
+CREATE TABLE d (n int UNIQUE DEFERRABLE INITIALLY DEFERRED, m int UNIQUE); INSERT INTO d VALUES (1, 1), (2, 2)
+BEGIN; UPDATE d SET n = 2 WHERE m = 1; UPDATE d SET n = 1 WHERE m = 2; COMMIT
+BEGIN; INSERT INTO d VALUES (1)
+COMMIT
+UPDATE d SET m = 1
+INSERT INTO d VALUES (5, 1), (6, 6) ON CONFLICT (m) DO UPDATE SET n = excluded.n RETURNING *
+SELECT * FROM d ORDER BY m
+"""
+
+FOREIGN = """
+CREATE TABLE p (id bigint PRIMARY KEY, up int REFERENCES p ON DELETE CASCADE ON UPDATE CASCADE, code text UNIQUE)
+CREATE TABLE c (id int PRIMARY KEY, p int DEFAULT 9 REFERENCES p ON DELETE SET DEFAULT ON UPDATE SET NULL, code text REFERENCES p (code) DEFERRABLE)
+CREATE TABLE l (c int); INSERT INTO l VALUES (1), (2), (NULL)
+INSERT INTO p VALUES (3, 2, 'c'), (2, 1, 'b'), (1, NULL, 'a'), (9, 9, 'z'), (5000000000, NULL, 'big')
+INSERT INTO c VALUES (1, 7)
+ALTER TABLE l ADD FOREIGN KEY (c) REFERENCES c
+INSERT INTO c VALUES (1, 3, NULL), (2, 2, 'z')
+ALTER TABLE l ADD FOREIGN KEY (c) REFERENCES c ON DELETE CASCADE ON UPDATE RESTRICT
+UPDATE c SET id = 4 WHERE id = 1
+UPDATE c SET code = 'none'
+UPDATE p SET code = 'y' WHERE id = 9
+UPDATE p SET id = 20 WHERE id = 2; SELECT * FROM p ORDER BY id
+DELETE FROM p WHERE id IN (1, 5000000000)
+SELECT *, (SELECT count(*) FROM p) FROM c ORDER BY id
+DELETE FROM p
+BEGIN; SET CONSTRAINTS ALL DEFERRED; INSERT INTO c VALUES (3, NULL, 'new'); SAVEPOINT s
+SET CONSTRAINTS c_code_fkey IMMEDIATE
+ROLLBACK TO s; INSERT INTO p VALUES (4, NULL, 'new'); COMMIT
+WITH first AS (INSERT INTO c VALUES (5, 5)) INSERT INTO p VALUES (5)
+DELETE FROM c WHERE id = 1
+SELECT * FROM l ORDER BY 1
+ALTER TABLE c ADD more int
+INSERT INTO l VALUES (1)
+INSERT INTO c VALUES (6, 6)
+TRUNCATE p
+TRUNCATE p CASCADE
+SELECT (SELECT count(*) FROM c), count(*) FROM l
+"""
+
+TEMPORARY = """
+CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (100); PREPARE find AS SELECT id FROM t WHERE id = 100
+CREATE TEMP TABLE t (id serial PRIMARY KEY, name text UNIQUE)
+EXECUTE find
+INSERT INTO t (name) VALUES ('a'), ('b')
+BEGIN; DELETE FROM t; DROP TABLE t; CREATE TEMP TABLE t (x int); ROLLBACK
+INSERT INTO t (name) VALUES ('c') RETURNING id
+INSERT INTO t VALUES (1)
+UPDATE t SET name = name || '!'
+CREATE VIEW v AS SELECT id FROM t UNION ALL TABLE public.t
+SELECT * FROM v ORDER BY 1
+CREATE MATERIALIZED VIEW m AS TABLE t
+SELECT relname, relpersistence FROM pg_class WHERE relnamespace = pg_my_temp_schema() AND relkind IN ('r', 'v') ORDER BY 1
+DROP TABLE public.t
+DROP TABLE public.t CASCADE
+TABLE v
+ALTER TABLE t ADD n int DEFAULT 4, DROP name
+INSERT INTO t DEFAULT VALUES; ALTER TABLE t RENAME TO r; SELECT * FROM pg_temp.r ORDER BY 1
+BEGIN; CREATE TEMP TABLE once ON COMMIT DROP AS TABLE r; CREATE TABLE kept AS TABLE once; CREATE TEMP TABLE e (LIKE r) ON COMMIT DELETE ROWS
+INSERT INTO e TABLE r; COMMIT
+TABLE once
+SELECT count(*), (SELECT count(*) FROM e) FROM kept
+SELECT generate_series(1, 5000) AS id, 0 AS n INTO TEMP big
+ALTER TABLE big ADD PRIMARY KEY (id); CREATE INDEX ON big (n); ANALYZE big
+BEGIN READ ONLY; UPDATE big SET n = n + 1; UPDATE big SET n = n + 1; UPDATE big SET n = n + 1; COMMIT
+SELECT count(*), sum(n) FROM big
+DISCARD TEMP
+TABLE r
+"""
+
+
+def test_answers_and_constraints(db, postgres):
+    with beside(db, postgres) as both:
+        both.run(ANSWERS + UNIQUE + FOREIGN)
+        both.ask("detail", lambda connection: connection.exec_(b"INSERT INTO l VALUES (2)").error_message)
+    with pytest.raises(errors.ForeignKeyViolation), db.cursor().copy("COPY l FROM STDIN") as copy:
+        copy.write("2\n")
+    db.execute("CREATE TABLE loose (a int REFERENCES p NOT ENFORCED, enforced int REFERENCES p ENFORCED)")
+    db.execute("ALTER TABLE loose ADD b int")
+    db.execute("INSERT INTO loose VALUES (1)")
+    with pytest.raises(errors.ForeignKeyViolation):
+        db.execute("INSERT INTO loose VALUES (1, 1)")
+
+
+def test_a_transaction_sees_its_own_changes(db, postgres):
+    with beside(db, postgres) as both:
+        for key in ("PRIMARY KEY", ""):
+            both.run(OWN_ROWS.format(key=key))
+            both.run(OWN_ROWS.format(key=key).replace("CREATE TABLE", "CREATE TEMP TABLE"))
+
+
+def test_temporary_relations(bare, postgres):
+    with connect(bare.start()) as db, connect(bare) as other:
+        with beside(db, postgres) as both:
+            both.run(TEMPORARY)
+        version = "SELECT xmin FROM pg_namespace LIMIT 1"
+        before = other.execute(version).fetchall()
+        db.execute("CREATE TEMP TABLE mine AS SELECT 1 AS n")
+        assert other.execute(version).fetchall() == before
+        with pytest.raises(errors.UndefinedTable):
+            other.execute("TABLE mine")
+        # COMMIT binds the statements again, because another change has come first.
+        with db.transaction():
+            db.execute("ALTER TABLE kept RENAME TO former; CREATE TABLE kept AS TABLE mine; DROP TABLE mine")
+            other.execute("CREATE TABLE first (n int)")
+        assert other.execute("TABLE kept").fetchall() == [(1,)]
+    assert bare.sql("CREATE TABLE h (n int); CREATE TEMP TABLE w (n int); INSERT INTO w VALUES (2); TABLE w") == [{"n": 2}]
+    with pytest.raises(Refused, match="does not exist"):
+        bare.sql("TABLE w")
+
+
+def test_writers_at_once_leave_no_orphan(bare):
+    def run(db, text):
+        for n in range(20):
+            try:
+                db.execute(text, [n])
+            except errors.ForeignKeyViolation:
+                continue
+
+    with connect(bare.start()) as one, connect(bare) as two:
+        one.execute("CREATE TABLE p (id int PRIMARY KEY); CREATE TABLE c (p int REFERENCES p); INSERT INTO p SELECT generate_series(0, 19)")
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(run, [one, two], ["INSERT INTO c VALUES (%s)", "DELETE FROM p WHERE id = %s"]))
+        assert sorted(one.execute("TABLE c")) == sorted(one.execute("TABLE p"))
+        one.execute("CREATE TABLE l (n int)")
+        one.execute("BEGIN; INSERT INTO l VALUES (0)")
+        two.execute("ALTER TABLE l ADD CHECK (n > 0)")
+        with pytest.raises(errors.SerializationFailure):
+            one.execute("COMMIT")
+
+
+SEQUENCES = """
+CREATE SEQUENCE s START 10 INCREMENT BY 5; SELECT last_value, is_called FROM s
+BEGIN; CREATE SEQUENCE own AS integer; CREATE TABLE a (id int DEFAULT nextval('s'), n bigint DEFAULT nextval('own')); INSERT INTO a DEFAULT VALUES; COMMIT
+ALTER SEQUENCE own OWNED BY a.n
+INSERT INTO a VALUES (DEFAULT, 7), (1, DEFAULT) RETURNING *
+SELECT last_value, is_called, currval('s'), pg_get_serial_sequence('a', 'n') FROM s
+ALTER SEQUENCE s RESTART WITH 100; ALTER SEQUENCE s RENAME TO shared
+ALTER TABLE a ADD more int
+TRUNCATE a RESTART IDENTITY
+INSERT INTO a DEFAULT VALUES RETURNING *
+DROP SEQUENCE shared
+DROP TABLE a; SELECT relname FROM pg_class WHERE relkind = 'S'
+DROP SEQUENCE shared
+"""
+
+LIBRARY = """
+CREATE SCHEMA desk;
+CREATE TABLE books (id serial PRIMARY KEY, title varchar(20) NOT NULL UNIQUE, facts jsonb DEFAULT '{}');
+CREATE TABLE desk.loans (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, book int REFERENCES books ON DELETE CASCADE, days int CHECK (days > 0));
+CREATE UNIQUE INDEX titles ON books (lower(title));
+COMMENT ON TABLE books IS 'on the shelf';
+INSERT INTO books (title, facts) VALUES ('Emma', 'null'), ('Kim', NULL), ('Gone', DEFAULT);
+INSERT INTO desk.loans (book, days) VALUES (1, 7), (2, 14), (3, 1);
+DELETE FROM books WHERE id = 3;
+CREATE FUNCTION weeks(days int) RETURNS int LANGUAGE sql IMMUTABLE AS 'SELECT days / 7';
+CREATE VIEW lent AS SELECT title, days FROM books JOIN desk.loans ON book = books.id;
+CREATE MATERIALIZED VIEW total AS SELECT sum(days) AS days FROM lent;
+"""
+
+RESTORED = """
+SELECT weeks(days::int), obj_description('books'::regclass) FROM total
+INSERT INTO books (title) VALUES ('New') RETURNING *
+INSERT INTO desk.loans (book) VALUES (4) RETURNING *
+INSERT INTO books (title) VALUES ('KIM')
+INSERT INTO books VALUES (1, 'Twice')
+DELETE FROM books WHERE id = 1 RETURNING *
+SELECT id FROM desk.loans ORDER BY 1
+"""
+
+
+def test_sequences_and_notifications(db, postgres):
+    with beside(db, postgres) as both:
+        both.run(SEQUENCES)
+    db.execute("CREATE TABLE t (id int PRIMARY KEY); CREATE MATERIALIZED VIEW big AS SELECT id FROM t WHERE id > 9")
+    db.execute("LISTEN big; LISTEN t; UNLISTEN t")
+    db.execute("INSERT INTO t VALUES (10)")
+    heard, = db.notifies(timeout=PATIENCE_SECONDS, stop_after=1)
+    assert heard.channel == "big" and heard.payload
+
+
+@pytest.mark.parametrize("dumped", ["ours", "theirs"])
+def test_both_restore_a_dump(bare, db, postgres, dumped):
+    def run(program, *words, text=None):
+        done = subprocess.run([PROGRAMS / program, *words], input=text, capture_output=True, text=True, timeout=10 * PATIENCE_SECONDS, check=False)
+        assert done.returncode == 0, done.stderr
+        return done
+
+    source = address(bare) if dumped == "ours" else postgres
+    with psycopg.connect(source, autocommit=True) as first:
+        first.execute(LIBRARY)
+        if dumped == "ours":
+            first.execute("CREATE SINK away FROM total WITH (connector = 'blackhole')")
+        dump = run("pg_dump", "--no-owner", source)
+        assert ("lacks sink away" in dump.stderr) == (dumped == "ours")
+        first.execute("DROP SCHEMA desk CASCADE; DROP TABLE books CASCADE; DROP FUNCTION weeks")
+    for target in (postgres, address(bare)):
+        run("psql", "-Xq", "-v", "ON_ERROR_STOP=1", target, text=dump.stdout)
+    with beside(db, postgres) as both:
+        both.run(RESTORED)
