@@ -174,7 +174,7 @@ extension TreeReader {
                     hint: "There are SYSTEM (percent) and BERNOULLI (percent).")
             }
             return .sample(
-                try source(sample.relation), percent: try expression(sample.args[0]),
+                try source(sample.relation), percent: try expression(Self.list(sample.args, sample.n_args)[0]),
                 seed: try optional(sample.repeatable))
         default: throw .unsupported("\(Self.description(node)) in FROM", at: nil)
         }

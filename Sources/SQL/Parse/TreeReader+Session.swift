@@ -87,7 +87,8 @@ extension StatementParser {
             guard case .cast(_, let type) = cast.kind else {
                 throw Failure(.syntaxError, "this is no type", at: cast.location)
             }
-            types.append(ColumnSchema(name: "", type: try TypeNames.resolve(type).type))
+            let isOID: Bool = type.name == "oid" && !type.isArray
+            types.append(ColumnSchema(name: "", type: isOID ? .bigint : try TypeNames.resolve(type).type))
         } while take(",")
         rest = after
         try expect(")")

@@ -231,7 +231,7 @@ struct AlteredTable {
             !known.contains($0.name) || !changed.isDisjoint(with: $0.columns)
         }
         let keys: [TableKey] = version.uniqueKeys.filter { !changed.isDisjoint(with: $0.columns) }
-        let rows: String = "(SELECT \(list.joined(separator: ", ")) FROM \(SQLText.typed(table)))"
+        let rows: String = "(SELECT \(list.joined(separator: ", ")) FROM \(SQLText.qualified(table)))"
         return Set(constraints.map(\.name) + keys.map(\.name)).sorted().compactMap {
             version.check(of: $0, binder.catalog, rows: rows)
         }
@@ -244,7 +244,8 @@ struct AlteredTable {
             guard case .createTable(var syntax) = try StatementParser.stored(text) else {
                 throw Failure(.syntaxError, "that is no definition of a column")
             }
-            syntax.name = try catalog.placed(syntax.name)
+            syntax.name = NameSyntax(table)
+            catalog.searchPath = [Namespace.standard] + catalog.searchPath
             let made: Relation = try TableBinder.bind(syntax, text, catalog: catalog, binder.connectors).0.relation
             guard let schema: TableSchema = made.schema, schema.columns.count == columns.count else {
                 throw Failure(.syntaxError, "that is no definition of a column")
@@ -263,7 +264,7 @@ struct AlteredTable {
         -> Expression?
     {
         let (from, nulls): (String, String) = (
-            "FROM \(SQLText.typed(table))", "\(subject(new.name)) contains null values"
+            "FROM \(SQLText.qualified(table))", "\(subject(new.name)) contains null values"
         )
         guard let origin: Int = columns[place].origin else {
             if new.identity != nil || new.drawnDefault != nil {

@@ -197,6 +197,15 @@ struct Definition {
                 edits[place] = ((parts.count - 2) * 2 + 1, SQLText.typed(name.name))
             }
         }
+        for called in relation.dependencies.compactMap({ catalog[$0] }) where catalog.searchPath.isEmpty {
+            guard let name: String = called.function?.name else { continue }
+            for place in tokens.indices.dropFirst().dropLast()
+            where tokens[place].identifier(in: text) == name && tokens[place + 1].isSymbol("(")
+                && !tokens[place - 1].isSymbol(".")
+            {
+                edits[place] = (1, "\(SQLText.typed(called.schemaName)).\(SQLText.typed(name))")
+            }
+        }
         var depth: Int = 0
         let opening: Int? = tokens.firstIndex { token in
             depth += token.isSymbol("(") ? 1 : token.isSymbol(")") ? -1 : 0

@@ -86,6 +86,11 @@ extension SQLText {
         return typed(head.name, in: relation.schemaName) + head.signature.drop { $0 != "(" }
     }
 
+    /// A name that finds the relation with any search path.
+    static func qualified(_ relation: Relation) -> String {
+        "\(typed(relation.schemaName)).\(typed(relation.localName))"
+    }
+
     /// A text in single quotes.
     package static func literal(_ text: String) -> String {
         let quote: UInt8 = UInt8(ascii: "'")

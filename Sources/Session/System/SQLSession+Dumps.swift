@@ -4,11 +4,9 @@ internal import SQL
 
 /// What `pg_dump` sees. PostgreSQL's catalogue has no place for some of ours.
 extension SQLSession {
-    var isDump: Bool { settings.applicationName == "pg_dump" }
-
     /// Names what the dump will lack. nil for other clients, and if it is whole.
     package func dumpWarning() async throws(SessionError) -> String? {
-        guard isDump else { return nil }
+        guard settings.isDump else { return nil }
         let rights: Rights? = try await platform.caller.rights()
         let all: [Relation] = await platform.catalogForQueries().limited(to: rights).shown.filter { $0.standby == nil }
         let policy: Policy? = platform.coordinator.lastPolicy
@@ -37,4 +35,8 @@ extension Catalog {
         for name in namespaces.keys where isForStandby(schema: name) { catalog.apply(.dropSchema(name)) }
         return catalog
     }
+}
+
+extension SessionSettings {
+    var isDump: Bool { applicationName == "pg_dump" }
 }

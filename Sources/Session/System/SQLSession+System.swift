@@ -14,7 +14,7 @@ extension SQLSession {
         let committed: Catalog = await platform.catalogForQueries()
         var catalog: Catalog = withTemporary(transaction?.work.catalog ?? committed).limited(to: rights).with(
             SystemTable.objects)
-        if isDump { catalog = catalog.dumped }
+        if settings.isDump { catalog = catalog.dumped }
         // The node's own schema has the name of the usual user, but is not that user's.
         catalog.searchPath = settings.searchPath.compactMap { name in
             name != "$user" ? name : catalog.namespaces[settings.user]?.name

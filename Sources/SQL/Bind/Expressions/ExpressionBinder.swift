@@ -203,7 +203,8 @@ final class ExpressionBinder {
     }
 
     private func typed(_ syntax: ExpressionSyntax) throws(Failure) -> Expression {
-        if let plain = try withRowIDs(syntax) ?? withoutWholeRows(syntax) { return try bind(plain).expression }
+        if let cast: ExpressionSyntax = withRowIDs(syntax) { return try typed(cast) }
+        if let plain = try withoutWholeRows(syntax) { return try bind(plain).expression }
         if let fields = try RowValues.rewritten(syntax) {
             return try Repeats.counting { () throws(Failure) in try typed(fields) }
         }
@@ -255,7 +256,14 @@ final class ExpressionBinder {
             return .coalesce(unified, type: type)
         case .extreme(let isGreatest, let operands): return try extreme(isGreatest, operands, location)
         case .array(let elements): return try array(elements, element: nil, location)
-        case .element(let base, let subscripts): return try element(base, subscripts, location)
+        case .element(let base, let subscripts):
+            // The characters of a `name` count from 0.
+            if case .column = base.kind, case .index(let place)? = subscripts.first,
+                label(of: base).alias?.name == "name", case let name = try value(base), name.type == .text
+            {
+                return try .formula("substr(a, b + 1, 1)", name, try value(place))
+            }
+            return try element(base, subscripts, location)
         case .arrayQuantified(let symbol, let left, let right, let isAll):
             return try quantified(symbol, left, right, isAll: isAll, location)
         case .subquery(let query): return try scalarSubquery(query, location)

@@ -28,36 +28,36 @@ extension TableKey {
 
     /// The rows that have the values. Without a primary key, their partitions and offsets follow.
     package func rows(having values: [Delta]) -> String {
-        "SELECT \(SQLText.typed(table.localName)).*\(table.key.isEmpty ? ", _partition, _offset" : "") FROM \(Self.given), \(SQLText.typed(table)) WHERE \(matching(values))"
+        "SELECT \(SQLText.typed(table.localName)).*\(table.key.isEmpty ? ", _partition, _offset" : "") FROM \(Self.given), \(SQLText.qualified(table)) WHERE \(matching(values))"
     }
 
     /// A value that at least `count` rows have.
     package func first(of values: [Delta], inRows count: Int) -> String {
-        "SELECT \(givenColumns) FROM \(Self.given), \(SQLText.typed(table)) WHERE \(matching(values)) GROUP BY \(givenColumns) HAVING count(*) >= \(count) LIMIT 1"
+        "SELECT \(givenColumns) FROM \(Self.given), \(SQLText.qualified(table)) WHERE \(matching(values)) GROUP BY \(givenColumns) HAVING count(*) >= \(count) LIMIT 1"
     }
 
     /// The values that no row has.
     package func missing(_ values: [Delta]) -> String {
-        "SELECT \(givenColumns) FROM \(Self.given) WHERE NOT EXISTS (SELECT FROM \(SQLText.typed(table)) WHERE \(matching(values)))"
+        "SELECT \(givenColumns) FROM \(Self.given) WHERE NOT EXISTS (SELECT FROM \(SQLText.qualified(table)) WHERE \(matching(values)))"
     }
 
     /// Does the action of a foreign key to the rows that have the values. After an update, the new values follow the old ones.
     package func applying(_ action: String, to values: [Delta]) -> String {
         let rest: String = "\(Self.given) WHERE \(matching(values))"
         if action == "CASCADE", values[0].columns.count == parts.count {
-            return "DELETE FROM \(SQLText.typed(table)) USING \(rest)"
+            return "DELETE FROM \(SQLText.qualified(table)) USING \(rest)"
         }
         let list: [String] = parts.enumerated().map { place, part in
             "\(part) = \(action == "CASCADE" ? Self.column(parts.count + place) : String(action.dropFirst(4)))"
         }
-        return "UPDATE \(SQLText.typed(table)) SET \(list.joined(separator: ", ")) FROM \(rest)"
+        return "UPDATE \(SQLText.qualified(table)) SET \(list.joined(separator: ", ")) FROM \(rest)"
     }
 }
 
 extension Relation {
     /// Looks for a row that breaks the constraint or index with this name. `rows` is SQL for the rows, if not the table's own.
     package func check(of name: String, _ catalog: Catalog, rows: String? = nil) -> ReleaseDraft.Check? {
-        let source: String = rows ?? SQLText.typed(self)
+        let source: String = rows ?? SQLText.qualified(self)
         let from: String = "FROM \(source) AS \(SQLText.typed(localName))"
         if let key: TableKey = uniqueKeys.first(where: { $0.name == name && !$0.coversKey }) {
             let tests: [String] =
@@ -75,7 +75,7 @@ extension Relation {
                 "check constraint \"\(name)\" of relation \"\(localName)\" is violated by some row")
         }
         guard let key: ForeignKey = ForeignKey(constraint, of: self, catalog) else { return nil }
-        let parent: String = constraint.target == id ? source : SQLText.typed(key.parent.table)
+        let parent: String = constraint.target == id ? source : SQLText.qualified(key.parent.table)
         let pairs: String = zip(key.parent.parts, key.child.parts).map { "p.\($0) = c.\($1)" }.joined(
             separator: " AND ")
         let present: String = key.child.parts.map { "\($0) IS NOT NULL" }.joined(separator: " AND ")
@@ -96,7 +96,6 @@ extension SQLCompiler {
             name: TableKey.given, columns: [], query: QuerySyntax(given: WritePlan.given, columns), location: -1)
         var open: Catalog = catalog
         open.refusal = nil
-        open.searchPath = [Namespace.standard]
         let binder: WriteBinder = WriteBinder(
             statement: StatementBinder(catalog: open, connectors: connectors, text: text))
         do throws(Failure) {

@@ -46,7 +46,13 @@ struct Catalogue: Sendable {
 
     func shows(_ found: Class) -> Bool { hidden.isEmpty || found.relation.map { !hidden.contains($0.id) } ?? true }
 
-    var classes: [Class] { hidden.isEmpty ? objects.classes : objects.classes.filter(shows) }
+    /// `pg_dump` would take the node's own schema for a user's.
+    func lists(_ schema: CatalogueObjects.Schema) -> Bool { !context.settings.isDump || schema.name != Self.database }
+
+    var classes: [Class] {
+        hidden.isEmpty && !context.settings.isDump
+            ? objects.classes : objects.classes.filter { shows($0) && lists($0.schema) }
+    }
 
     /// A foreign key is left out if its target is hidden.
     var rules: [CatalogueObjects.Rule] { objects.rules.filter(shows) }

@@ -120,7 +120,7 @@ extension SystemTable {
     static let (classOID, constraintOID): (Int, Int) = (1259, 2606)
 
     private static func namespaces(_ seen: Catalogue) -> [[any Cell]] {
-        seen.objects.schemas.map { [$0.oid, $0.name, Catalogue.oid(ofRole: $0.owner)] }
+        seen.objects.schemas.filter(seen.lists).map { [$0.oid, $0.name, Catalogue.oid(ofRole: $0.owner)] }
     }
 
     /// Like a view's query, they are for the owner and for operators.
