@@ -17,6 +17,7 @@ from . import (
     rounds,
     sharing,
     shop,
+    site,
     subscribers,
     switches,
     tpch,
@@ -25,7 +26,7 @@ from . import (
 from .common import Session
 from .job import Job
 
-OVER_FILES = {"shop": shop, "flat": flat, "tpch": tpch, "others": others}
+OVER_FILES = {"shop": shop, "site": site, "flat": flat, "tpch": tpch, "others": others}
 SERVED = {"cases": cases, "pushes": pushes, "views": views, "sharing": sharing, "postgres": clients, "subscribers": subscribers, "switches": switches, "buses": buses, "apis": apis,
           "databases": databases, "processors": processors, "functions": functions}
 GROUPS = [*OVER_FILES, *SERVED]

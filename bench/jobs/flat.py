@@ -11,7 +11,7 @@ from .rounds import DUCKDB, FLINK, Race, races
 
 RECORDS = 10_000_000
 RUNS = 3
-GOALS = [("files", FLINK, 7, 12), ("log", FLINK, 4, 8), ("files", DUCKDB, None, None)]
+GOALS = [("files", FLINK, 7, 12), ("log", FLINK, 5, 8), ("files", DUCKDB, None, None)]
 
 DUCKDB_JOB = [duckdb_json("events", {"user": "BIGINT", "item": "BIGINT", "amount": "DOUBLE", "ts": "BIGINT"}), """
 SELECT epoch_ms(ts // 10000 * 10000), item, count(*), sum(amount) FROM events WHERE amount > 10 GROUP BY ALL"""]

@@ -8,7 +8,7 @@ from .rounds import DUCKDB, FLINK, races
 
 RECORDS = 1_000_000
 RUNS = 3
-GOALS = [("files", FLINK, 4, 10), ("files", DUCKDB, 1, 2), ("log", FLINK, 2.5, 5)]
+GOALS = [("files", FLINK, 5, 10), ("files", DUCKDB, 1, 2), ("log", FLINK, 3, 5)]
 
 COLUMNS = """
     order_id text, created_at timestamptz, status text, currency text, amount numeric(12,2), url text, gift boolean,

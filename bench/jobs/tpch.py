@@ -75,5 +75,5 @@ def bench(session: Session, chosen: list[Job]) -> None:
           header[:len(lines[0])], lines)
     if session.has_peers:
         session.judge(f"TPC-H: geometric means of {len(chosen)} queries", [
-            Goal("tpch, CPU to DuckDB", statistics.geometric_mean(cpus), 2.5, 1, is_cost=True),
-            Goal("tpch, memory to DuckDB", statistics.geometric_mean(memories), 2, 1, is_cost=True)])
+            Goal("tpch, CPU to DuckDB", statistics.geometric_mean(cpus), 1.6, 1, is_cost=True),
+            Goal("tpch, memory to DuckDB", statistics.geometric_mean(memories), 1.4, 1, is_cost=True)])
