@@ -1,5 +1,6 @@
 // RE2 behind a C interface, with a cache of compiled patterns for each thread.
 #include "CRE2.h"
+#include "chain.h"
 
 #include <re2/re2.h>
 
@@ -16,12 +17,16 @@ struct dp_regex {
     // Those who have got it and not released it. It may leave the cache before.
     mutable int users = 0;
     mutable bool is_cached = true;
+    mutable uint64_t searches = 0;
+    mutable std::unique_ptr<Chain> chain;
+    mutable std::vector<re2::StringPiece> groups;
     dp_regex(const re2::StringPiece &pattern, const RE2::Options &options) : re(pattern, options) {}
 };
 
 namespace {
 
-constexpr int kGroupsMax = 100;
+// Making a chain costs about as much as so many searches.
+constexpr uint64_t kSearchesBeforeChain = 1000;
 
 // The patterns of one thread, the last one used first.
 struct Cache {
@@ -87,8 +92,13 @@ void dp_regex_release(const dp_regex *regex) {
 int dp_regex_groups(const dp_regex *regex) { return regex->re.NumberOfCapturingGroups(); }
 
 int dp_regex_match(const dp_regex *regex, const char *text, size_t length, size_t from, int32_t *spans, int count) {
-    re2::StringPiece groups[kGroupsMax + 1];
-    if (count > kGroupsMax + 1) count = kGroupsMax + 1;
+    if (++regex->searches == kSearchesBeforeChain) regex->chain = Chain::of(regex->re);
+    if (regex->chain) {
+        Chain::Outcome outcome = regex->chain->match(reinterpret_cast<const uint8_t *>(text), length, from, spans, count);
+        if (outcome != Chain::declined) return outcome == Chain::found;
+    }
+    regex->groups.resize(size_t(count));
+    re2::StringPiece *groups = regex->groups.data();
     // An empty text has no address.
     const char *base = text ? text : "";
     if (!regex->re.Match(re2::StringPiece(base, length), from, length, RE2::UNANCHORED, groups, count)) return 0;

@@ -360,8 +360,8 @@ enum TextFunctions {
         }
         guard wanted > 0 else { return nil }
         var start = 0
-        if delimiter.count == 1 {
-            // Fields are mostly so short that a call for each would cost more than a look at its bytes.
+        if delimiter.count == 1, wanted > 2 {
+            // Where there are many fields, they are mostly so short that a call for each would cost more than a look at its bytes.
             let mark = delimiter[0]
             for position in 0..<text.count where text[position] == mark {
                 if wanted == 1 { return start..<position }

@@ -13,12 +13,27 @@ enum UnicodeCase {
     static func append(_ text: TextKernels.Bytes, isUpper: Bool, to out: inout TextWriter) {
         let target = out.reserve(text.count)
         let first: UInt8 = isUpper ? 0x61 : 0x41
-        var nonASCII: UInt8 = 0
-        for (index, byte) in text.enumerated() {
-            nonASCII |= byte
-            target[index] = byte &- first < 26 ? byte ^ 0x20 : byte
+        guard let source: UnsafeRawPointer = UnsafeRawPointer(text.baseAddress) else { return }
+        let ones: UInt64 = 0x0101_0101_0101_0101
+        var seen: UInt64 = 0
+        var position: Int = 0
+        while text.count >= 8, position < text.count {
+            // Eight bytes at a time. The last word overlaps the one before.
+            position = min(position, text.count &- 8)
+            let word: UInt64 = source.loadUnaligned(fromByteOffset: position, as: UInt64.self)
+            // The top bit of an ASCII byte is set from the first letter on, and still after 26 less if it is no letter.
+            let raised: UInt64 = word &+ ones &* UInt64(0x80 - first)
+            let letters: UInt64 = raised & ~(raised &- ones &* 26) & (ones << 7)
+            UnsafeMutableRawPointer(target).storeBytes(
+                of: word ^ (letters >> 2), toByteOffset: position, as: UInt64.self)
+            seen |= word
+            position &+= 8
         }
-        if nonASCII < 0x80 { return out.advance(text.count) }
+        for index in position..<text.count {
+            seen |= UInt64(text[index])
+            target[index] = text[index] &- first < 26 ? text[index] ^ 0x20 : text[index]
+        }
+        if seen & (ones << 7) == 0 { return out.advance(text.count) }
         for scalar in String(decoding: text, as: UTF8.self).unicodeScalars {
             out.append(isUpper ? simpleUpper(scalar) : simpleLower(scalar))
         }

@@ -31,17 +31,9 @@ struct RegexCache {
 }
 
 /// One compiled regular expression, of the thread that made it.
-struct Regex {
+final class Regex {
     /// The thread's cache may forget it meanwhile.
-    private final class Compiled {
-        let pointer: OpaquePointer
-
-        init(_ pointer: OpaquePointer) { self.pointer = pointer }
-
-        deinit { dp_regex_release(pointer) }
-    }
-
-    private let compiled: Compiled
+    private let compiled: OpaquePointer
     /// Groups of the pattern, without the whole match.
     let groupCount: Int
     /// The flags include `g`.
@@ -50,7 +42,10 @@ struct Regex {
     private let groups: RegexGroups?
 
     /// Byte offsets of a match and its groups; nil for a group that took no part.
-    typealias Spans = [Range<Int>?]
+    /// They are valid until the next search.
+    typealias Spans = UnsafeMutableBufferPointer<Range<Int>?>
+
+    private let spans: Spans
 
     fileprivate init(_ pattern: TextKernels.Bytes, _ options: RegexTranslator.Options) throws(RowFailure) {
         let (text, found, isNonGreedy) = try RegexTranslator.translate(pattern, options)
@@ -66,12 +61,19 @@ struct Regex {
             }
         }
         guard let pointer else { throw RegexTranslator.invalid(Self.reason(error)) }
-        compiled = Compiled(pointer)
+        compiled = pointer
         groupCount = Int(dp_regex_groups(pointer))
         isGlobal = found.isGlobal
         groups =
             isNonGreedy && !options.isSimilar
             ? nil : RegexGroups(text, pointer, options: bits | Int32(DP_REGEX_LONGEST), groupCount: groupCount)
+        spans = .allocate(capacity: groupCount + 1)
+        spans.initialize(repeating: nil)
+    }
+
+    deinit {
+        dp_regex_release(compiled)
+        spans.deallocate()
     }
 
     /// PostgreSQL's message for an RE2 error code.
@@ -94,9 +96,9 @@ struct Regex {
     private func match(
         _ text: TextKernels.Bytes, from start: Int, _ spans: UnsafeMutablePointer<Int32>?, _ count: Int
     ) -> Bool {
-        withExtendedLifetime(compiled) {
+        withExtendedLifetime(self) {
             text.withMemoryRebound(to: CChar.self) {
-                dp_regex_match(compiled.pointer, $0.baseAddress, $0.count, start, spans, Int32(count)) != 0
+                dp_regex_match(compiled, $0.baseAddress, $0.count, start, spans, Int32(count)) != 0
             }
         }
     }
@@ -104,11 +106,15 @@ struct Regex {
     /// The first match at or behind `start`, with its groups.
     func firstMatch(in text: TextKernels.Bytes, from start: Int) -> Spans? {
         let count = groupCount + 1
-        return withUnsafeTemporaryAllocation(of: Int32.self, capacity: 2 * count) { spans in
-            guard match(text, from: start, spans.baseAddress, count) else { return nil }
-            let whole = Int(spans[0])..<Int(spans[1])
-            if let found = withExtendedLifetime(compiled, { groups?.spans(of: whole, in: text) }) { return found }
-            return (0..<count).map { spans[2 * $0] < 0 ? nil : Int(spans[2 * $0])..<Int(spans[2 * $0 + 1]) }
+        return withUnsafeTemporaryAllocation(of: Int32.self, capacity: 2 * count) { edges in
+            guard match(text, from: start, edges.baseAddress, count) else { return nil }
+            for group in 0..<count {
+                spans[group] = edges[2 * group] < 0 ? nil : Int(edges[2 * group])..<Int(edges[2 * group + 1])
+            }
+            if count > 1, let found: RegexGroups.Spans = groups?.spans(of: Int(edges[0])..<Int(edges[1]), in: text) {
+                _ = spans.update(fromContentsOf: found)
+            }
+            return spans
         }
     }
 
@@ -123,6 +129,7 @@ struct Regex {
 
     /// Visits the matches from `start` on until `body` returns false. After an empty match the search moves on by one
     /// character.
+    @inline(__always)
     func forEachMatch(
         in text: TextKernels.Bytes, from start: Int,
         _ body: (_ whole: Range<Int>, _ spans: Spans) throws(RowFailure) -> Bool

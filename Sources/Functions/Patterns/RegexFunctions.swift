@@ -192,18 +192,16 @@ enum RegexFunctions {
         let (text, replacement) = (row.text(0), row.text(2))
         var written = 0
         var count = 0
-        var target = out
         try regex.forEachMatch(in: text, from: from) { (whole, spans) throws(RowFailure) in
             count += 1
             if number > 0, count != number { return true }
-            target.append(text[written..<whole.lowerBound])
-            substitute(replacement, text, spans, &target)
+            out.append(text[written..<whole.lowerBound])
+            substitute(replacement, text, spans, &out)
             written = whole.upperBound
-            if target.rowByteCount > TextKernels.bytesMax { throw .textTooLong }
+            if out.rowByteCount > TextKernels.bytesMax { throw .textTooLong }
             return number == 0
         }
-        target.append(text[written...])
-        out = target
+        out.append(text[written...])
     }
 
     private static func substitute(

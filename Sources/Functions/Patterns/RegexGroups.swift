@@ -6,6 +6,8 @@ internal import CRE2
 /// counts; of a repeated group, its last repetition. RE2 says how far a part can reach. Neighbouring parts without
 /// groups are joined into one.
 struct RegexGroups {
+    typealias Spans = [Range<Int>?]
+
     private enum Kind {
         /// It contains no groups.
         case plain
@@ -53,8 +55,8 @@ struct RegexGroups {
 
     /// The spans of the whole match and of the groups in it. nil if the parts do not match what the whole does: one of
     /// them is too complex for RE2 alone.
-    func spans(of whole: Range<Int>, in text: TextKernels.Bytes) -> Regex.Spans? {
-        var spans = Regex.Spans(repeating: nil, count: groupCount + 1)
+    func spans(of whole: Range<Int>, in text: TextKernels.Bytes) -> Spans? {
+        var spans = Spans(repeating: nil, count: groupCount + 1)
         var search = Search()
         guard fit(root, whole.lowerBound, whole.upperBound, text, &spans, &search) else { return nil }
         spans[0] = whole
@@ -89,7 +91,7 @@ struct RegexGroups {
 
     /// Finds the groups of a part that must match everything from `start` to `end`; false if it does not.
     private func fit(
-        _ part: Int, _ start: Int, _ end: Int, _ text: TextKernels.Bytes, _ spans: inout Regex.Spans,
+        _ part: Int, _ start: Int, _ end: Int, _ text: TextKernels.Bytes, _ spans: inout Spans,
         _ search: inout Search
     ) -> Bool {
         let place = Place(part: part, start: start, end: end)
@@ -142,7 +144,7 @@ struct RegexGroups {
     /// Like ``fit(_:_:_:_:_:_:)`` for a part that occurs once or more. Each repetition takes as much as the rest
     /// allows; the groups are those of the last one.
     private func fitRepeated(
-        _ inner: Int, _ most: Int, _ start: Int, _ end: Int, _ text: TextKernels.Bytes, _ spans: inout Regex.Spans,
+        _ inner: Int, _ most: Int, _ start: Int, _ end: Int, _ text: TextKernels.Bytes, _ spans: inout Spans,
         _ search: inout Search
     ) -> Bool {
         let before = spans

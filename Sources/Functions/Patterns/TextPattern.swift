@@ -14,8 +14,12 @@ struct TextPattern {
     private var foldsCase = false
     /// `_` stands for one byte, not one character.
     private let isOfBytes: Bool
-    /// The literal pieces; only the first and the last may be empty. nil if the pattern has other wildcards than `%`.
-    private var pieces: [[UInt8]]?
+    /// The literal pieces, one after the other, and where each ends. Only the first and the last may be empty. There are
+    /// none if the pattern has other wildcards than `%`.
+    private var literals: [UInt8] = []
+    private var ends: [Int] = []
+    /// Holds a text in lower case.
+    private var lowered = TextWriter(count: 1, expected: 0)
 
     init(isOfBytes: Bool = false) { self.isOfBytes = isOfBytes }
 
@@ -24,8 +28,12 @@ struct TextPattern {
         if let given, TextKernels.isEqual(pattern, given) { return }
         given = Array(pattern)
         self.foldsCase = foldsCase
-        symbols = foldsCase ? Self.withLowered(pattern) { Array($0) } : Array(pattern)
-        pieces = Self.pieces(symbols)
+        symbols = Array(folded(pattern))
+        (literals, ends) = ([], [])
+        for piece in Self.pieces(symbols) ?? [] {
+            literals += piece
+            ends.append(literals.count)
+        }
     }
 
     private static func pieces(_ symbols: [UInt8]) -> [[UInt8]]? {
@@ -51,24 +59,27 @@ struct TextPattern {
     }
 
     /// nil if the match reaches an escape character at the end of the pattern.
-    func matches(_ text: TextKernels.Bytes) -> Bool? {
-        foldsCase ? Self.withLowered(text) { matchesFolded($0) } : matchesFolded(text)
+    mutating func matches(_ given: TextKernels.Bytes) -> Bool? {
+        let text: Bytes = folded(given)
+        if ends.isEmpty { return symbols.withUnsafeBufferPointer { matches(text, $0) } }
+        return literals.withUnsafeBufferPointer { literals in
+            ends.withUnsafeBufferPointer { Self.matches(text, literals, ends: $0) }
+        }
     }
 
-    private func matchesFolded(_ text: TextKernels.Bytes) -> Bool? {
-        guard let pieces else { return symbols.withUnsafeBufferPointer { matches(text, $0) } }
-        let (first, last) = (pieces[0], pieces[pieces.count - 1])
-        if pieces.count == 1 { return text.elementsEqual(first) }
-        guard text.count >= first.count + last.count, text.starts(with: first),
-            text[(text.count - last.count)...].elementsEqual(last)
-        else { return false }
-        let middle = text[..<(text.count - last.count)]
-        var position = first.count
-        for piece in pieces[1..<(pieces.count - 1)] {
-            let found = piece.withUnsafeBufferPointer {
-                TextFunctions.find($0, in: Bytes(rebasing: middle), from: position)
-            }
-            guard let found else { return false }
+    private static func matches(_ text: Bytes, _ literals: Bytes, ends: UnsafeBufferPointer<Int>) -> Bool {
+        guard text.count >= literals.count else { return false }
+        guard let base: UnsafePointer<UInt8> = text.baseAddress, let pieces: UnsafePointer<UInt8> = literals.baseAddress
+        else { return text.isEmpty || ends.count > 1 }
+        guard memcmp(base, pieces, ends[0]) == 0 else { return false }
+        if ends.count == 1 { return text.count == literals.count }
+        let last: Range<Int> = ends[ends.count - 2]..<literals.count
+        let middle = Bytes(start: base, count: text.count - last.count)
+        guard memcmp(base + middle.count, pieces + last.lowerBound, last.count) == 0 else { return false }
+        var position: Int = ends[0]
+        for number in 1..<ends.count - 1 {
+            let piece = Bytes(rebasing: literals[ends[number - 1]..<ends[number]])
+            guard let found: Int = TextFunctions.find(piece, in: middle, from: position) else { return false }
             position = found + piece.count
         }
         return true
@@ -113,11 +124,11 @@ struct TextPattern {
         return p == pattern.count
     }
 
-    private static func withLowered<Result>(_ text: TextKernels.Bytes, _ body: (TextKernels.Bytes) -> Result) -> Result
-    {
-        var writer = TextWriter(count: 1, expected: text.count)
-        UnicodeCase.append(text, isUpper: false, to: &writer)
-        writer.endRow()
-        return Kernels.withBytes(writer.finish(), 0, body)
+    /// The text as it is compared. It is valid until the next call.
+    private mutating func folded(_ text: Bytes) -> Bytes {
+        guard foldsCase else { return text }
+        lowered.discardRow()
+        UnicodeCase.append(text, isUpper: false, to: &lowered)
+        return lowered.rowBytes.assumingMemoryBound(to: UInt8.self)
     }
 }
