@@ -13,6 +13,9 @@ package final class KafkaConsumer: Sendable {
     let settings: KafkaSettings
     /// Runs librdkafka's calls that wait for a broker.
     private let calls: LogThread<@Sendable () -> Void>
+    /// Further threads, for calls that may overtake others.
+    private let sideCalls: [LogThread<@Sendable () -> Void>]
+    private let nextSide = Atomic<Int>(0)
     private let bells = Mutex<(bells: [ObjectIdentifier: KafkaBell], isClosed: Bool)>(([:], false))
 
     /// How many calls may wait for that thread.
@@ -29,9 +32,10 @@ package final class KafkaConsumer: Sendable {
     ///     that late. A short wait costs more requests.
     ///   - seesOpen: whether undecided records count. Ends are then behind them.
     ///   - aheadBytes: how many bytes each cursor reads ahead.
+    ///   - sideThreads: how many calls may be under way beside those that keep their order.
     package init(
         _ settings: KafkaSettings, wait: Duration = .milliseconds(500), seesOpen: Bool = false,
-        aheadBytes: Int = KafkaConsumer.aheadBytes
+        aheadBytes: Int = KafkaConsumer.aheadBytes, sideThreads: Int = 0
     ) throws(LogError) {
         let configuration = try settings.configuration(
             defaults: [
@@ -48,14 +52,19 @@ package final class KafkaConsumer: Sendable {
             ])
         self.settings = settings
         client = try KafkaClient(RD_KAFKA_CONSUMER, configuration)
-        calls = LogThread(name: "kafka-calls", jobsMax: Self.callsMax) { jobs in for job in jobs { job() } }
+        calls = Self.callThread()
+        sideCalls = (0..<sideThreads).map { _ in KafkaConsumer.callThread() }
         let bells = WeakConsumer(self)
         startThread("kafka-bells") {
             while let consumer = bells.consumer, consumer.ringLate() { poll(nil, 0, Self.lateMilliseconds) }
         }
     }
 
-    deinit { calls.end() }
+    deinit { for thread in sideCalls + [calls] { thread.end() } }
+
+    private static func callThread() -> LogThread<@Sendable () -> Void> {
+        LogThread(name: "kafka-calls", jobsMax: callsMax) { jobs in for job in jobs { job() } }
+    }
 
     /// How late a waiting caller may notice that its time is over.
     private static let lateMilliseconds: Int32 = 20
@@ -116,14 +125,17 @@ package final class KafkaConsumer: Sendable {
     }
 
     /// Offsets in partitions. Their topics must exist.
-    package func offsets(_ partitions: [TopicPartition], at position: Position) async throws(LogError)
+    package func offsets(_ partitions: [TopicPartition], at position: Position, inOrder: Bool = true)
+        async throws(LogError)
         -> [TopicPartition: Int64]
     {
         guard !partitions.isEmpty else { return [:] }
         let deadline = ContinuousClock.now + Self.newTopicPatience
         while true {
             do throws(LogError) {
-                return try await call { () throws(LogError) in try self.findOffsets(partitions, at: position) }
+                return try await call(inOrder: inOrder) { () throws(LogError) in
+                    try self.findOffsets(partitions, at: position)
+                }
             } catch {
                 guard error.code.isOutage, .now < deadline else { throw error }
             }
@@ -235,16 +247,19 @@ package final class KafkaConsumer: Sendable {
             return state.bells.values.map { $0 }
         }
         for bell in bells { bell.ring() }
-        await calls.close()
+        for thread in sideCalls + [calls] { await thread.close() }
     }
 
     /// Runs work that may wait for a broker on the thread for that.
     func call<Value: Sendable>(
-        needsBroker: Bool = true, _ work: @escaping @Sendable () throws(LogError) -> Value
+        needsBroker: Bool = true, inOrder: Bool = true, _ work: @escaping @Sendable () throws(LogError) -> Value
     ) async throws(LogError) -> Value {
         let asked = ContinuousClock.now
+        let thread: LogThread<@Sendable () -> Void> =
+            inOrder || sideCalls.isEmpty
+            ? calls : sideCalls[nextSide.add(1, ordering: .relaxed).newValue % sideCalls.count]
         let result: Result<Value, LogError> = await withCheckedContinuation { continuation in
-            let isTaken = calls.submit {
+            let isTaken = thread.submit {
                 // The calls before this one waited in vain, and so would this one.
                 guard !needsBroker || ContinuousClock.now - asked < .milliseconds(Self.answerMilliseconds) else {
                     return continuation.resume(

@@ -80,7 +80,7 @@ package final class KafkaLog: EventLog {
         self.settings = writing
         self.prefix = prefix.isEmpty ? "" : prefix + "."
         self.options = options
-        asker = try KafkaConsumer(settings)
+        asker = try KafkaConsumer(settings, sideThreads: 3)
         readers = KafkaReaders(settings, aheadBytes: options.readAheadBytes)
         plain = KafkaPlainProducer(writing)
         tail = try KafkaTail(
@@ -317,13 +317,28 @@ package final class KafkaLog: EventLog {
         while true {
             for partition in partitions { try await check(partition) }
             let lives: [String: Int] = Dictionary(partitions.map { ($0.topic, life(of: $0.topic)) }) { $1 }
-            if let bounds: [TopicPartition: PartitionBounds] = try await bounds(partitions, in: lives) { return bounds }
+            async let asked: Result<[TopicPartition: Int64], LogError> = starts(of: partitions)
+            guard let ends: [TopicPartition: Int64] = try await wholeEnds(partitions, in: lives) else { continue }
+            let earliest: [TopicPartition: Int64] = try await asked.get()
+            return ends.reduce(into: [:]) {
+                $0[$1.key] = PartitionBounds(earliest: min(earliest[$1.key] ?? 0, $1.value), end: $1.value)
+            }
         }
     }
 
-    /// nil if one of the topics was deleted or made again meanwhile. The ends may then be those of the old one.
-    private func bounds(_ partitions: [TopicPartition], in lives: [String: Int]) async throws(LogError)
-        -> [TopicPartition: PartitionBounds]?
+    private func starts(of partitions: [TopicPartition]) async -> Result<[TopicPartition: Int64], LogError> {
+        do throws(LogError) {
+            return .success(
+                plainNames(try await asker.offsets(partitions.map { kafka($0) }, at: .earliest, inOrder: false)))
+        } catch {
+            return .failure(error)
+        }
+    }
+
+    /// Ends that cut no append. nil if one of the topics was deleted or made again meanwhile: they may then be those of
+    /// the old one.
+    private func wholeEnds(_ partitions: [TopicPartition], in lives: [String: Int]) async throws(LogError)
+        -> [TopicPartition: Int64]?
     {
         // For Dataprism's own topics, only one partition at a time matters.
         let isCut = partitions.contains { !$0.topic.hasPrefix(Self.ownPrefix) }
@@ -341,26 +356,27 @@ package final class KafkaLog: EventLog {
                 ends[partition] = reached
             }
         }
-        let earliest = plainNames(try await asker.offsets(partitions.map { kafka($0) }, at: .earliest))
-        if isCut {
+        // Known ends cut nothing. Only the notices tell an empty topic from one that was made again.
+        let mayCut: Bool = isCut && (ends != before || ends.values.allSatisfy { $0 == 0 })
+        if mayCut {
             // If these ends cover a part of an append, there is already a notice about the rest.
             let notices = kafka(TopicPartition(Self.noticeTopic, 0))
             let end = try await asker.offsets([notices], at: .end)[notices] ?? 0
             try await tail.reach(notices.topic, end)
             forgetCreated()
         }
-        let closed: [TopicPartition: Int64] = isCut ? tail.seen.withLock { [ends] in $0.ranges.closed(ends) } : ends
+        let closed: [TopicPartition: Int64] = mayCut ? tail.seen.withLock { [ends] in $0.ranges.closed(ends) } : ends
         return try known.withLock { [ends] known throws(LogError) in
             guard lives.allSatisfy({ known.lives[$0.key] == $0.value }) else { return nil }
-            var bounds: [TopicPartition: PartitionBounds] = [:]
+            var whole: [TopicPartition: Int64] = [:]
             for partition in partitions {
                 try check(partition, endsAt: ends[partition] ?? 0, before: before)
                 // A later call may have returned first.
                 let end = max(closed[partition] ?? 0, known.ends[partition] ?? 0)
                 known.ends[partition] = end
-                bounds[partition] = PartitionBounds(earliest: min(earliest[partition] ?? 0, end), end: end)
+                whole[partition] = end
             }
-            return bounds
+            return whole
         }
     }
 
@@ -368,11 +384,13 @@ package final class KafkaLog: EventLog {
     private func ends(
         of partitions: Set<TopicPartition>, and open: Set<TopicPartition>
     ) async throws(LogError) -> [TopicPartition: Int64] {
+        let tables = Set(partitions.union(open).map(\.topic)).filter { !$0.hasPrefix(Self.ownPrefix) }
         do throws(LogError) {
-            return plainNames(try await asker.offsets(partitions.union(open).map { kafka($0) }, at: .end))
+            // `AppendRanges` needs the ends of tables in the order in which they were found.
+            return plainNames(
+                try await asker.offsets(partitions.union(open).map { kafka($0) }, at: .end, inOrder: !tables.isEmpty))
         } catch {
             // Somebody may have deleted a table's topic. Nothing can cut an append there any more.
-            let tables = Set(partitions.union(open).map(\.topic)).filter { !$0.hasPrefix(Self.ownPrefix) }
             guard error.code == .storage, !tables.isEmpty else { throw error }
             let counts = try await asker.partitionCounts()
             let gone = tables.filter { counts[prefix + $0] == nil }
