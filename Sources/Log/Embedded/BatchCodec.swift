@@ -1,5 +1,6 @@
 internal import CXXHash
 internal import CZstd
+import Synchronization
 
 /// A batch of records as a blob.
 ///
@@ -217,5 +218,19 @@ enum BatchCodec {
             (distance, shift) = (0, 0)
         }
         return places
+    }
+}
+
+/// Owns a blob until its place is known, so that sealing does not copy it.
+final class UnsealedBlob: Sendable {
+    private let blob: Mutex<[UInt8]>
+
+    init(_ blob: [UInt8]) { self.blob = Mutex(blob) }
+
+    func sealed(at place: BatchCodec.Place) -> [UInt8] {
+        blob.withLock { blob in
+            BatchCodec.seal(&blob, place)
+            return blob
+        }
     }
 }

@@ -51,17 +51,25 @@ final class ChangeNotifier: Sendable {
         _ = write(stopWrite, &byte, 1)
     }
 
+    /// After so many commits that closely follow each other, those of a pause share one notice.
+    private static let (closeCommitsMin, pauseMilliseconds): (Int, Int32) = (16, 4)
+    private static let closeTime: Duration = .microseconds(700)
+
     private static func watch(_ inotify: Int32, _ stop: Int32, _ watchers: Watchers) {
+        var closeCommits: Int = 0
         withUnsafeTemporaryAllocation(byteCount: 4096, alignment: 8) { buffer in
             while true {
                 var polled = [
                     pollfd(fd: inotify, events: Int16(POLLIN), revents: 0),
                     pollfd(fd: stop, events: Int16(POLLIN), revents: 0),
                 ]
+                let began: ContinuousClock.Instant = .now
                 guard poll(&polled, 2, -1) > 0 else { continue }
                 if polled[1].revents != 0 { return }
                 _ = read(inotify, buffer.baseAddress, buffer.count)
                 watchers.yield()
+                closeCommits = .now - began < closeTime ? closeCommits + 1 : 0
+                if closeCommits >= closeCommitsMin { poll(nil, 0, pauseMilliseconds) }
             }
         }
     }

@@ -146,8 +146,7 @@ private final class GroupCommit {
         let connection = try SQLiteConnection(path: path, isReader: false)
         connection.setBusyTimeout(milliseconds: options.busyMilliseconds)
         try connection.execute("PRAGMA synchronous = \(options.synchronous == .full ? "FULL" : "OFF")")
-        // The size to which a log's file shrinks when it starts over.
-        try connection.execute("PRAGMA journal_size_limit = \(options.checkpointBytes)")
+        try connection.execute("PRAGMA journal_size_limit = \(options.keptBytes)")
         return connection
     }
 

@@ -109,6 +109,7 @@ final class DiskReserve: Sendable {
         guard let disk else { return }
         options.writeAheadBytes = min(options.writeAheadBytes, disk.size / 16)
         options.checkpointBytes = min(options.checkpointBytes, disk.size / 32)
+        options.keptBytes = min(options.keptBytes, disk.size / 32)
     }
 
     /// By how much the write-ahead log's file must grow for a commit of this size.

@@ -302,14 +302,14 @@ package final class EmbeddedLog: EventLog {
     func append(
         _ appends: [PartitionAppend], idempotency: Idempotency?, writer: String, epoch: Int64
     ) async throws(LogError) -> AppendResult {
-        var blobs: [(append: PartitionAppend, blob: [UInt8])] = []
+        var blobs: [(append: PartitionAppend, blob: UnsealedBlob)] = []
         var bytes = 0
         for append in appends {
             let packedBytes: Int? = append.packed?.blob.withUnsafeBytes { BatchCodec.contentBytes($0) }
             try BatchCodec.check(packedBytes ?? append.records.bytes.count + append.records.count * 8, append.partition)
             let blob = append.packed?.blob ?? BatchCodec.encode(append.records)
             bytes += blob.count
-            blobs.append((append, blob))
+            blobs.append((append, UnsealedBlob(blob)))
         }
         if let idempotency, idempotency.key.utf8.count > Self.keyBytesMax {
             throw LogError(

@@ -23,6 +23,8 @@ package struct EmbeddedLogOptions: Sendable {
     package var checkpointBytes = 16 << 20
     /// The write-ahead log must start over before a commit that would make it larger than this.
     package var writeAheadBytes = 40 << 20
+    /// The size to which its file shrinks then. Writing and syncing cost more while a file grows.
+    var keptBytes: Int = 42 << 20
     /// Whether checkpoints avoid SQLite's fault (see ``Checkpoint``). False is only for proving that tests notice.
     /// Never use it for data.
     package var areCheckpointsGuarded = true

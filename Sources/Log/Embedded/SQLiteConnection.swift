@@ -108,7 +108,7 @@ final class SQLiteConnection {
         let statement = try prepare(sql)
         defer {
             sqlite3_reset(statement)
-            sqlite3_clear_bindings(statement)
+            withExtendedLifetime(values) { _ = sqlite3_clear_bindings(statement) }
         }
         for (index, value) in values.enumerated() { bind(statement, Int32(index + 1), value) }
         errno = 0
@@ -140,8 +140,9 @@ final class SQLiteConnection {
         case .integer(let value): sqlite3_bind_int64(statement, index, value)
         case .text(let value): sqlite3_bind_text(statement, index, value, Int32(value.utf8.count), copy)
         case .blob(let bytes):
+            // SQLITE_STATIC: the caller keeps the array until it has cleared the bindings.
             bytes.withUnsafeBytes { buffer in
-                _ = sqlite3_bind_blob64(statement, index, buffer.baseAddress, UInt64(buffer.count), copy)
+                _ = sqlite3_bind_blob64(statement, index, buffer.baseAddress, UInt64(buffer.count), nil)
             }
         case .null: sqlite3_bind_null(statement, index)
         }

@@ -312,7 +312,7 @@ struct AppendTransaction {
     let now: Int64
 
     func run(
-        _ blobs: [(append: PartitionAppend, blob: [UInt8])], _ idempotency: Idempotency?, _ writer: String,
+        _ blobs: [(append: PartitionAppend, blob: UnsealedBlob)], _ idempotency: Idempotency?, _ writer: String,
         _ epoch: Int64
     ) throws(LogError) -> (result: AppendResult, places: [BatchCodec.Place]) {
         // A writer that was forgotten has no row.
@@ -348,7 +348,7 @@ struct AppendTransaction {
     }
 
     private func findTopics(
-        _ blobs: [(append: PartitionAppend, blob: [UInt8])], _ idempotency: Idempotency?
+        _ blobs: [(append: PartitionAppend, blob: UnsealedBlob)], _ idempotency: Idempotency?
     ) throws(LogError) -> [String: Schema.Topic] {
         var topics: [String: Schema.Topic] = [:]
         for (append, _) in blobs { topics[append.partition.topic] = try Schema.known(append.partition, connection) }
@@ -359,7 +359,7 @@ struct AppendTransaction {
     }
 
     /// Returns where the batch is. An append without records uses no offset and no row.
-    private func insert(_ append: PartitionAppend, _ blob: [UInt8], _ topic: Schema.Topic, _ time: Int64)
+    private func insert(_ append: PartitionAppend, _ blob: UnsealedBlob, _ topic: Schema.Topic, _ time: Int64)
         throws(LogError) -> BatchCodec.Place
     {
         let key: [SQLiteValue] = [.integer(topic.id), .integer(Int64(append.partition.partition))]
@@ -372,9 +372,7 @@ struct AppendTransaction {
             topic: topic.id, partition: Int64(append.partition.partition), firstOffset: first, count: count,
             appendTime: time)
         guard count > 0 else { return place }
-        var sealed = blob
-        BatchCodec.seal(&sealed, place)
-        try Schema.insert(place, sealed, connection)
+        try Schema.insert(place, blob.sealed(at: place), connection)
         let unneeded = min(append.neededFrom, first)
         if unneeded > earliest, try Schema.deleteFirst(key, below: unneeded, connection) > 0 {
             try connection.run("SELECT min(first) FROM batches WHERE topic = ? AND partition = ?", key) {
