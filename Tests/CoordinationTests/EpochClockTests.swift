@@ -30,6 +30,23 @@ import Testing
         #expect(second == [.begin(epoch: 6, frontier: Frontier([a: 30, b: 2]), limited: [])])
     }
 
+    /// `waiting` records are there at the end of each epoch.
+    @Test(arguments: [(0, false, 0), (3, false, 13), (3, true, 0), (100, false, 0)] as [(Int64, Bool, Int)])
+    func restsOnlyInATrickle(waiting: Int64, isForced: Bool, expected: Int) {
+        var limits = EpochClock.Limits(recordsMax: 100, bytesMax: 1_000_000, tick: 20_000)
+        limits.rest = 10_000
+        var clock = EpochClock(limits: limits, epoch: 0, frontier: Frontier())
+        var rests = 0
+        for now: Int64 in 0..<20 {
+            _ = clock.handle(.ends([a: clock.frontier[a] + 4], paced: [], isForced: false), now: now)
+            #expect(clock.isRunning)
+            _ = clock.handle(.finished(bytesRead: [:]), now: now)
+            let next = clock.handle(.ends([a: clock.frontier[a] + waiting], paced: [], isForced: isForced), now: now)
+            if case .rest? = next.first { rests += 1 }
+        }
+        #expect(rests == expected)
+    }
+
     @Test func takesAtMostTheLimits() {
         var clock = clock()
         let first = clock.handle(.ends([a: 1_000, b: 2], paced: [], isForced: false), now: 0)

@@ -125,6 +125,8 @@ extension EpochDriver {
         case news
         /// Until the log or the graph may have changed, but no longer than this.
         case until(Instant)
+        /// Until a reader waits for an epoch, but no longer than this.
+        case rest(Instant)
 
         /// The same, but until `end` at the latest.
         func ending(at end: Instant?) -> Wait {
@@ -133,6 +135,7 @@ extension EpochDriver {
             case .none: .none
             case .news: .until(end)
             case .until(let time): .until(min(time, end))
+            case .rest(let time): .rest(min(time, end))
             }
         }
     }

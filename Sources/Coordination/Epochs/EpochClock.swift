@@ -5,6 +5,9 @@ package import Log
 /// The next epoch begins when the last one is done and there is input. So a quiet node answers in milliseconds, and a
 /// busy one works in large, cheap steps. *Paced* partitions, those of rate-driven virtual topics, always have a little
 /// more input. If only they have input, an epoch begins once per tick. Without input, nothing happens.
+///
+/// An epoch costs several times as much as a small push. So in a *trickle*, when a few records are already waiting after
+/// one epoch after the other, the clock rests between them.
 package struct EpochClock: Sendable, Equatable {
     package struct Limits: Sendable, Equatable {
         /// The limit for one partition in one epoch.
@@ -12,6 +15,8 @@ package struct EpochClock: Sendable, Equatable {
         package var bytesMax: Int64
         /// The shortest time between two epochs that have only paced input, in microseconds.
         package var tick: Int64
+        /// The same for two epochs of a trickle.
+        package var rest: Int64 = 0
 
         package init(recordsMax: Int64, bytesMax: Int64, tick: Int64) {
             precondition(recordsMax > 0 && bytesMax > 0 && tick > 0)
@@ -34,6 +39,8 @@ package struct EpochClock: Sendable, Equatable {
         case begin(epoch: Epoch, frontier: Frontier, limited: Set<TopicPartition>)
         /// Ask again at this time (microseconds since 1970), unless something happens first.
         case wake(at: Int64)
+        /// Ask again at this time, or when a reader waits for the input. The epoch then begins.
+        case rest(until: Int64)
     }
 
     package let limits: Limits
@@ -50,6 +57,12 @@ package struct EpochClock: Sendable, Equatable {
     /// The average payload bytes of a record in each partition, in the last epoch that read any.
     private var recordBytes: [TopicPartition: Int64] = [:]
 
+    /// Rises when a few records wait at the end of an epoch, and falls otherwise.
+    private var trickle: Int = 0
+    private var hasJustFinished: Bool = false
+
+    private static let trickleMin: Int = 8
+
     package init(limits: Limits, epoch: Epoch, frontier: Frontier) {
         self.limits = limits
         self.epoch = epoch
@@ -61,7 +74,7 @@ package struct EpochClock: Sendable, Equatable {
         switch event {
         case .finished(let bytesRead):
             precondition(isRunning, "epoch \(epoch) finished twice")
-            isRunning = false
+            (isRunning, hasJustFinished) = (false, true)
             pace = Self.pace(pace, taken: taken.values.max() ?? 0, in: now - begun, most: limits.recordsMax)
             for (partition, bytes) in bytesRead {
                 guard let records = taken[partition], records > 0 else { continue }
@@ -77,7 +90,10 @@ package struct EpochClock: Sendable, Equatable {
         _ ends: [TopicPartition: Int64], paced: Set<TopicPartition>, isForced: Bool, now: Int64
     ) -> [Effect] {
         let open = ends.filter { $0.value > frontier[$0.key] }
+        let isTrickle: Bool =
+            exchange(&hasJustFinished, with: false) && noteWaiting(open.filter { !paced.contains($0.key) })
         if !isForced {
+            if isTrickle, (begun..<begun + limits.rest).contains(now) { return [.rest(until: begun + limits.rest)] }
             guard !open.isEmpty else { return [] }
             if open.keys.allSatisfy({ paced.contains($0) }), begun != .min, now < begun + limits.tick, now >= begun {
                 return [.wake(at: begun + limits.tick)]
@@ -98,6 +114,14 @@ package struct EpochClock: Sendable, Equatable {
         begun = now
         isRunning = true
         return [.begin(epoch: epoch, frontier: next, limited: limited)]
+    }
+
+    /// Takes the ends of the partitions that have input at the end of an epoch. Returns whether that is a trickle.
+    private mutating func noteWaiting(_ ends: [TopicPartition: Int64]) -> Bool {
+        let isFew: Bool =
+            !ends.isEmpty && ends.allSatisfy { $0.value - frontier[$0.key] < min(Self.recordsMin, recordsMax($0.key)) }
+        trickle = isFew ? min(trickle + 1, 2 * Self.trickleMin) : max(trickle - 1, 0)
+        return isFew && trickle >= Self.trickleMin
     }
 
     /// Moves the limits of the new epoch to where they cut no atomic append.

@@ -204,6 +204,7 @@ package struct EpochDriver: Sendable {
             phase = .fixing
             pass.effects.append(.fix(frontier, limited: limited))
         case .wake(let time): changeOrLook(&pass, wait: .until(Instant(microseconds: time)))
+        case .rest(let time): changeOrLook(&pass, wait: .rest(Instant(microseconds: time)))
         case nil: changeOrLook(&pass, wait: .news)
         }
     }

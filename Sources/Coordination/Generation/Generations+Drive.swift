@@ -50,7 +50,7 @@ extension Generations {
             case .begin(let other, let delay): return await begin(other, after: delay, part)
             case .open: return .opened(try await open(part))
             case .look(let wait):
-                try await sources.wait(wait)
+                try await sources.wait(wait, demand: served.gate.demand)
                 let (ends, paced) = try await sources.ends()
                 return .looked(EpochDriver.Look(ends: ends, paced: paced, pinned: served.pinned))
             case .fix(let frontier, let limited):
@@ -294,6 +294,7 @@ extension CoordinatorConfiguration {
         var settings = EpochDriver.Settings(
             limits: EpochClock.Limits(
                 recordsMax: epochRecordsMax, bytesMax: epochBytesMax, tick: Int64(virtualTick / .microseconds(1))))
+        settings.limits.rest = 10_000
         settings.beginLimit = Int64(beginLimit / .microseconds(1))
         settings.viewTime = Int64(viewTime / .microseconds(1))
         settings.snapshotInterval = snapshots?.interval.map { Int64($0 / .microseconds(1)) }

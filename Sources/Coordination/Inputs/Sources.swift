@@ -84,12 +84,13 @@ internal import Log
         try await outside.close(topics, group)
     }
 
-    /// Waits until there may be more to read.
-    func wait(_ wait: EpochDriver.Wait) async throws(CoordinationError) {
+    /// Waits until there may be more to read. `demand` rings when a reader waits for an epoch.
+    func wait(_ wait: EpochDriver.Wait, demand: Doorbell) async throws(CoordinationError) {
         let bell = generation.bell
         if generation.epochWriter != nil { try await outside.recordMemos() }
         switch wait {
         case .none: break
+        case .rest(let time): await demand.wait(atMost: .microseconds(max(1, time - context.now)))
         case .news:
             if let wait = outside.wait { await bell.wait(atMost: wait) } else { await bell.wait() }
         case .until(let time):

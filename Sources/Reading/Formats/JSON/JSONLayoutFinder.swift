@@ -46,6 +46,8 @@ package struct JSONLayoutFinder {
         guard let start = sample.firstIndex(of: 0x7B), let end = JSONCutter.documentEnd(sample, start, sample.count),
             object.read(UnsafeRawBufferPointer(rebasing: sample[start..<end]))
         else { return layout }
+        // Each push comes here, and most have just the columns.
+        if object.fields.elementsEqual(schema.columns, by: { $0.name.elementsEqual($1.name.utf8) }) { return layout }
         let aliases: [String: String] = schema.lineage?.fields.aliases ?? [:]
         let names = object.fields.map { String(decoding: $0.name, as: UTF8.self) }.map { aliases[$0] ?? $0 }
         let given = Set(names.map { $0.lowercased() })
