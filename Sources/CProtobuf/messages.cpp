@@ -116,6 +116,7 @@ class Printer {
   public:
     std::string out;
     size_t limit = 0;
+    bool is_exact = false, met_unknown = false;
 
     void object(const Message &message) {
         const Descriptor *type = message.GetDescriptor();
@@ -125,8 +126,13 @@ class Printer {
             const FieldDescriptor *field = type->field(place);
             // Names are identifiers.
             ((out += place ? ",\"" : "\"") += field->name()) += "\":";
-            const bool is_null = field->has_presence() && !reflection->HasField(message, field) && !field->has_default_value();
+            const bool is_null = field->has_presence() && !reflection->HasField(message, field) && !takes_default(message, field);
             is_null ? void(out += "null") : values(message, field);
+        }
+        if (const UnknownFieldSet &unknown = reflection->GetUnknownFields(message); is_exact && !unknown.empty()) {
+            met_unknown = true;
+            unknown.SerializeToString(&scratch);
+            json_text::bytes(out += type->field_count() ? ",\"_unknown_fields\":" : "\"_unknown_fields\":", scratch);
         }
         out += '}';
     }
@@ -134,6 +140,16 @@ class Printer {
   private:
     std::map<const Descriptor *, Meaning> meanings;
     std::string scratch;
+
+    // In proto2, a value that the enum lacks is among the unknown fields.
+    bool takes_default(const Message &message, const FieldDescriptor *field) const {
+        if (!is_exact || !field->has_default_value()) return field->has_default_value();
+        const UnknownFieldSet &unknown = message.GetReflection()->GetUnknownFields(message);
+        for (int place = 0; place < unknown.field_count(); place++) {
+            if (unknown.field(place).number() == field->number()) return false;
+        }
+        return !field->containing_oneof();
+    }
 
     void values(const Message &message, const FieldDescriptor *field) {
         if (!field->is_repeated()) return value(message, field, -1);
@@ -221,6 +237,8 @@ class Printer {
         case Meaning::set_field: {
             std::vector<const FieldDescriptor *> fields;
             reflection->ListFields(message, &fields);
+            // See UnpackedReader.plainMark.
+            if (is_exact && !fields.empty() && fields[0]->type() == FieldDescriptor::TYPE_STRING) out += ' ';
             return fields.empty() ? void(out += "null") : values(message, fields[0]);
         }
         }
@@ -326,6 +344,10 @@ const char *dp_proto_describe(dp_proto *schema) {
     }
     return schema->say(text + "]}");
 }
+
+void dp_proto_be_exact(dp_proto *schema) { schema->printer.is_exact = true; }
+
+int dp_proto_met_unknown(dp_proto *schema) { return schema->printer.met_unknown; }
 
 const char *dp_proto_decode(dp_proto *schema, const void *message, size_t size, size_t limit, const char **json, size_t *length) {
     try {

@@ -333,3 +333,75 @@ def test_a_source_that_is_behind_goes_on_after_a_restart(bare):
     asked(server, 5)
     found = ids(bare, "a")
     assert found == list(range(2, 2 + len(found)))
+
+
+def test_a_state_loses_only_rows_that_are_surely_gone(bare):
+    api = SimpleNamespace(ids=list(range(6)), spelling=int, broken=None, slips=False, seen=[])
+
+    def answer(request):
+        start = int(query(request).get("offset", 0))
+        if api.slips and start == 0:
+            api.seen.append(ids(bare, "t"))
+        if api.slips and start == 2 and api.ids[0] == 0:
+            del api.ids[0]
+        return 200, json.dumps(api.broken or {"rows": [{"id": api.spelling(number)} for number in api.ids[start:start + 2]], "errors": []})
+
+    server = Server(answer)
+    bare.start().sql(f"CREATE SOURCE t (id bigint PRIMARY KEY) WITH (connector = 'api', url = '{server.url}', {OFTEN}, mode = 'state', "
+                     "records = 'rows', paging = 'offset', more_field = 'more')")
+    has(bare, "t", range(6))
+    api.spelling, api.slips = str, True
+    has(bare, "t", range(1, 6))
+    asked(server, 12)
+    assert all(set(found) >= set(range(1, 6)) for found in api.seen)
+    for api.broken, words in (({"rows": [], "errors": ["asleep"]}, "asleep"), ({"rows": [], "more": True}, "no next page"),
+                              ({"rows": {"sorry": 1}, "more": False}, "no record with")):
+        fails(bare, "t", words)
+        assert ids(bare, "t") == api.ids
+
+
+def test_cursors_empty_pages_and_quotas(bare):
+    now, refused = int(time.time()), []
+    records = [{"id": 0, "at": f"{now - 900}.000100"}, {"id": 1, "at": now + 10**8}]
+    feed = [{"id": 1}]
+
+    def answer(request):
+        given = query(request)
+        if request.path.startswith("/times"):
+            return 200, json.dumps([record for record in records if float(record["at"]) > float(given.get("from", 0))])
+        if request.path.startswith("/feed"):
+            return 200, json.dumps([record for record in feed[::-1] if record["id"] > int(given.get("from", 0))][:3])
+        if (page := int(given.get("page", 1))) == 3 and not refused:
+            refused.append(page)
+            return 403, "later", {"X-RateLimit-Remaining": "0", "X-RateLimit-Reset": str(int(time.time()) + 1)}
+        return 200, json.dumps({"rows": [{"id": page}] * (page % 2), "more": page < 3})
+
+    server = Server(answer)
+    bare.start()
+    for name, more in {"times": f"{OFTEN}, cursor_field = 'at', cursor_parameter = 'from', overlap = '1 second'",
+                       "feed": f"{OFTEN}, cursor_field = 'id', cursor_parameter = 'from', page_size = 3",
+                       "pages": "records = 'rows', paging = 'page', more_field = 'more', interval = '1 day'"}.items():
+        bare.sql(f"CREATE SOURCE {name} (id bigint) WITH (connector = 'api', url = '{server.url}/{name}', {more})")
+    has(bare, "times", [0, 1])
+    has(bare, "feed", [1])
+    records.append({"id": 2, "at": f"{now - 900}.000200"})
+    feed.extend([{"id": number} for number in range(2, 9)])
+    has(bare, "times", [0, 1, 2])
+    fails(bare, "feed", "only its newest 3")
+    has(bare, "pages", [1, 3])
+    assert [request.path for request in server.requests].count("/pages") == 1
+
+
+def test_a_sinks_delays_start_over_while_it_makes_progress(bare):
+    """If they grew, these refusals would take four minutes."""
+    turns, taken = itertools.count(), set()
+
+    def answer(request):
+        if next(turns) % 2:
+            return 503, ""
+        taken.update(request.body.splitlines())
+        return 200, ""
+
+    bare.start().sql("CREATE TABLE t (id int); INSERT INTO t SELECT generate_series(1, 250)")
+    bare.sql(f"CREATE SINK s FROM t WITH (connector = 'http', url = '{Server(answer).url}', batch_rows = 10)")
+    until("all rows", lambda: len(taken) == 250)

@@ -1,9 +1,12 @@
 """AMQP, MQTT, NATS and Redis, with their real servers."""
 
+import gzip
 import json
 import re
+import zlib
 
 import conformance
+import pika
 import pytest
 from brokers import Mosquitto, Nats, Rabbit, Redis
 from node import Refused, free_port
@@ -318,3 +321,93 @@ def test_tls(bare, folder):
             bare.sql(f"CREATE CONNECTION {name}_{broker.connector} WITH ({options}, tls = 'true', ssl_ca_pem = 'file:{path}')")
             until(f"{result} for {broker.connector}",
                   lambda name=f"{name}_{broker.connector}", result=result: bare.sql(f"CHECK CONNECTOR {name}")[-1]["text"] == result)
+
+
+def release(node, folder, statement):
+    (folder / "release.sql").write_text(statement)
+    node.command("release", "apply", folder / "release.sql")
+
+
+def ids(node, table, count):
+    return [row["id"] for row in rows(node, f"SELECT id FROM {table} ORDER BY id", count)]
+
+
+def test_amqp_streams_compression_and_former_bindings(bare, folder):
+    rabbit = Rabbit(folder).start()
+
+    def send(*messages, anew=False):
+        with rabbit.connect() as connection:
+            channel = connection.channel()
+            channel.confirm_delivery()
+            if anew:
+                channel.queue_delete("s")
+                channel.queue_declare("s", durable=True, arguments={"x-queue-type": "stream"})
+            for body, encoding in messages:
+                channel.basic_publish("", "s", body, pika.BasicProperties(content_encoding=encoding))
+
+    send(("cut", "gzip"), (gzip.compress(record(0).encode()), "gzip"), (zlib.compress(record(1).encode()), "deflate"), anew=True)
+    bare.start().sql(f"CREATE SOURCE s (id int) WITH ({rabbit.options}, queue = 's', tasks = 2)")
+    assert ids(bare, "s", 2) == [0, 1] and "compressed" in json.dumps(bare.sql('SELECT * FROM "s.dead"'))
+    bare.kill()
+    send((record(2), "utf-8"))
+    assert ids(bare.start(), "s", 3) == [0, 1, 2]
+    bare.kill()
+    send(*((record(number), None) for number in range(3, 9)), anew=True)
+    bare.start()
+    until("the new stream to be noticed", lambda: "made anew" in status(bare, "s"))
+    bare.sql("ALTER SOURCE s RESET")
+    assert ids(bare, "s", 9) == list(range(9))
+    # Messages that were moved out of a stream still have its header.
+    rabbit.declare("moved")
+    rabbit.publish([("moved", record(number), "") for number in range(2)], headers={"x-stream-offset": 2**40})
+    bare.sql(f"CREATE SOURCE moved (id int) WITH ({rabbit.options}, queue = 'moved')")
+    assert ids(bare, "moved", 2) == [0, 1]
+    for key in ("old", "new"):
+        release(bare, folder, f"CREATE SOURCE bound (id int) WITH ({rabbit.options}, exchange = 'amq.topic', routing_key = '{key}')")
+        until("the binding", lambda key=key: rabbit.routes("amq.topic", key))
+        rows(bare, "TABLE bound", 1)
+    until("the former binding to go", lambda: not rabbit.routes("amq.topic", "old"))
+
+
+def test_mqtt_leaves_former_filters_and_retained_topics(bare, folder):
+    broker = Mosquitto(folder, "log_type all").start()
+    with pytest.raises(Refused, match="overlap"):
+        bare.start().sql(f"CREATE SOURCE s (id int) WITH ({broker.options}, topics = 'a/+, +/b/#')")
+    broker.publish([("old", record(0)), ("new", record(1))], retain=True)
+    for count, topics in enumerate(("old", "new, new/+"), 1):
+        release(bare, folder, f"CREATE SOURCE s (id int) WITH ({broker.options}, topics = '{topics}', version = '3.1.1')")
+        assert ids(bare, "s", count) == list(range(count))
+    until("the end of the subscription", lambda: "UNSUBACK" in (broker.folder / "broker.log").read_text())
+    broker.publish([("old", record(2)), ("new", record(3))])
+    assert ids(bare, "s", 3) == [0, 1, 3]
+    bare.sql("CREATE TABLE t (id int PRIMARY KEY, room text); INSERT INTO t VALUES (1, 'a'), (2, 'b')")
+    bare.sql(f"CREATE SINK out FROM t WITH ({broker.options}, topic = 'r/{{room}}', retain = 'true');"
+             f"CREATE SOURCE kept (place text PRIMARY KEY, id int) WITH ({broker.options}, topics = 'r/+', topic_column = 'place')")
+    rows(bare, "TABLE kept", 2)
+    bare.sql("UPDATE t SET room = CASE id WHEN 1 THEN 'b' ELSE 'c' END")
+    until("the moves", lambda: bare.sql("SELECT * FROM kept ORDER BY id") == [{"place": "r/b", "id": 1}, {"place": "r/c", "id": 2}])
+
+
+def test_nats_limits_and_subjects_without_a_stream(bare, folder):
+    broker = Nats(folder).start()
+    bare.start().sql("CREATE TABLE t (id int, v text); INSERT INTO t VALUES (1, 'a'), (2, 'a.b'), (3, 'a')")
+    bare.sql(f"CREATE SINK out FROM t WITH ({broker.options}, subject = 'e.{{v}}', on_error = 'skip')")
+    until("the missing stream", lambda: "no stream takes" in status(bare, "out"))
+    broker.do(lambda stream: stream.add_stream(name="E", subjects=["e.*"], max_msgs=3, max_msgs_per_subject=9))
+    for name, subject in (("whole", ">"), ("part", "e.a")):
+        bare.sql(f"CREATE SOURCE {name} (id int) WITH ({broker.options}, stream = 'E', subject = '{subject}')")
+        assert ids(bare, name, 2) == [1, 3]
+    assert ["e.a.b" in row["message"] for row in rows(bare, 'SELECT message FROM "out.dead"', 1)] == [True]
+    bare.kill()
+    broker.publish(("e.a", record(number)) for number in range(5))
+    bare.start()
+    until("the gaps", lambda: "deleted its messages 3 to 4" in status(bare, "whole") and "messages 3 to 4" in status(bare, "part"))
+
+
+def test_redis_keys_stay_apart_and_risks_are_named(bare, folder):
+    server = Redis(folder, "maxmemory 100mb\nmaxmemory-policy allkeys-lru").start()
+    bare.start().sql("CREATE TABLE t (a text, b text, PRIMARY KEY (a, b)); INSERT INTO t VALUES ('x/y', 'z'), ('x', 'y/z')")
+    for name, key, words in (("apart", "{a}/{b}", "evicts"), ("joined", "{a}{b}", "where {a} ends"), ("half", "{a}", "lacks {b}")):
+        bare.sql(f"CREATE SINK {name} FROM t WITH ({server.options}, key = '{name}:{key}')")
+        until(words, lambda name=name, words=words: words in str(bare.sql(f"SELECT notes FROM dataprism.tasks WHERE name = '{name}'")))
+    until("both keys", lambda: sorted(server.client().keys("apart:*")) == ["apart:x/y/z", "apart:x\\/y/z"])

@@ -7,7 +7,7 @@ import gzip
 import os
 
 import pytest
-from node import binary
+from node import Refused, binary
 from support import run, until
 
 pytestmark = pytest.mark.seconds(2)
@@ -142,3 +142,105 @@ def test_sink_deletes_unfinished_files_of_earlier_writers_only(node, folder):
     until("the end of the earlier writer's file", lambda: not earlier.exists())
     node.stop()
     assert later.exists()
+
+
+def has(node, table, wanted):
+    until(f"{wanted} in {table}", lambda: [tuple(row.values()) for row in node.sql(f"SELECT * FROM {table} ORDER BY 1")] == wanted)
+
+
+def says(node, table, words):
+    until(f"{table} to say: {words}", lambda: words in str(node.sql(f"SELECT error, notes FROM dataprism.tasks WHERE name = '{table}'")))
+
+
+def write(path, text, mode="w"):
+    path.parent.mkdir(parents=True, exist_ok=True)
+    with path.open(mode) as file:
+        file.write(text)
+
+
+def test_folders_at_any_depth_give_their_values(bare, folder):
+    for place, number in {"": 1, "town=K%C3%B6ln,%20Ost/": 2, "town=__HIVE_DEFAULT_PARTITION__/[x]/": 3, "town=x/_temporary/": 9}.items():
+        write(folder / f"lake/{place}p.csv", f"id\n{number}\n")
+        write(folder / f"lake/{place}p.json", f'{{"id": {number}}}\n\n')
+    write(folder / "lake/town=x/p.csv", "id,town\n4,own\n\n")
+    write(folder / "lake/town=x/p.json", '{"id": 4, "Town": "own"}\n')
+    (folder / "lake/circle").symlink_to(folder / "lake")
+    tables = [(form, storage) for form in ("csv", "json") for storage in ("stored", "virtual")]
+    bare.start().sql(";".join(f"CREATE TABLE {form}_{storage} (id int, town text) WITH (connector = 'file', path = '{folder}/lake/**/*.{form}', "
+                              f"storage = '{storage}')" for form, storage in tables))
+    bare.sql(f"CREATE SOURCE found WITH (connector = 'file', path = '{folder}/lake/town=K*/*.csv')")
+    has(bare, "found", [(2, "Köln, Ost")])
+    for is_restarted in (False, True):
+        if is_restarted:
+            bare.stop()
+            bare.start()
+        for form, storage in tables:
+            has(bare, f"{form}_{storage}", [(1, None), (2, "Köln, Ost"), (3, None), (4, "own")])
+
+
+def test_another_path_is_read_and_no_file_twice(bare, folder):
+    for number in (1, 2, 3):
+        write(folder / f"in/{number}.csv", f"id\n{number}\n")
+    bare.start()
+    for path, count in (("in/1.csv", 1), ("in/2.csv", 2), ("moved/*.csv", 3)):
+        if count == 3:
+            (folder / "in").rename(folder / "moved")
+        write(folder / "p.sql", "".join(f"CREATE TABLE t{number} (id int) WITH (connector = 'file', path = '{folder}/{path}', {more});"
+                                        for number, more in enumerate(["tasks = 1", "tasks = 2", "follow = true"])))
+        bare.command("release", "apply", folder / "p.sql")
+        for number in range(3):
+            has(bare, f"t{number}", [(row + 1,) for row in range(count)])
+
+
+@pytest.mark.seconds(10)
+def test_copies_wait_for_their_truncation_and_files_at_rest_are_closed(bare, folder):
+    for number in range(1100):
+        write(folder / f"many/{number:04}.json", f'{{"id": {number}}}\n')
+    write(folder / "a.log", '{"id": 1}\n')
+    bare.start().sql(f"CREATE TABLE t (id int) WITH (connector = 'file', path = '{folder}/a.log*', follow = true);"
+                     f"CREATE TABLE many (id int) WITH (connector = 'file', path = '{folder}/many/*', follow = true)")
+    has(bare, "t", [(1,)])
+    write(folder / "a.log.1", '{"id": 1}\n')
+    write(folder / "a.log", '{"id": 2}\n', "a")
+    says(bare, "t", "is a copy of")
+    has(bare, "t", [(1,), (2,)])
+    has(bare, "(SELECT count(*) FROM many) AS n", [(1100,)])
+    opened = [os.path.realpath(entry) for entry in os.scandir(f"/proc/{bare.process.pid}/fd")]
+    assert sum("/many/" in path for path in opened) <= 1024
+    write(folder / "many/0000.json", '{"id": -1}\n', "a")
+    has(bare, "(SELECT count(*), min(id) FROM many) AS n", [(1101, -1)])
+    bare.sql("DROP TABLE many")
+    bare.kill()
+    write(folder / "a.log", '{"id": 3}\n')
+    says(bare.start(), "t", "is a copy of")
+    has(bare, "t", [(1,), (2,), (3,)])
+
+
+def test_a_document_that_is_missing_or_unusable_keeps_its_rows(bare, folder):
+    write(path := folder / "parts.csv", numbered([1, 2]))
+    options = f"connector = 'file', path = '{path}', follow = true"
+    with pytest.raises(Refused, match="needs a primary key"):
+        bare.start().sql(f"CREATE TABLE t (id int) WITH ({options}, mode = 'document')")
+    bare.sql(f"CREATE TABLE t (id int PRIMARY KEY, name text) WITH ({options}, mode = 'document', settle_time = '0 s');"
+             f"CREATE TABLE log (id int PRIMARY KEY, name text) WITH ({options})")
+    for table in ("t", "log"):
+        has(bare, table, [(1, "part 1"), (2, "part 2")])
+    write(path, numbered([2]))
+    says(bare, "log", "mode = ")
+    has(bare, "t", [(2, "part 2")])
+    for text, words in (("", "the rows stay"), ("name,colour,size\na,b,c\n", "cannot be read"), ("<html>sorry</html>", "no record with")):
+        write(path, text)
+        says(bare, "t", words)
+        has(bare, "t", [(2, "part 2")])
+    write(path, numbered([]))
+    has(bare, "t", [])
+
+
+def test_rows_of_nulls_come_back_from_csv(bare, folder):
+    bare.start()
+    for name, columns, rest in (("one", "a int", ()), ("two", "a int, b text", (None,))):
+        (folder / name).mkdir()
+        bare.sql(f"CREATE TABLE {name} ({columns}); INSERT INTO {name} (a) VALUES (1), (NULL), (NULL)")
+        bare.sql(f"CREATE SINK {name}_out FROM {name} WITH (connector = 'file', path = '{folder / name}', format = 'csv', interval = '0 s');"
+                 f"CREATE TABLE {name}_back ({columns}) WITH (connector = 'file', path = '{folder / name}/*.csv', follow = true)")
+        has(bare, f"{name}_back", [(value, *rest) for value in (1, None, None)])

@@ -394,3 +394,31 @@ def test_protobuf_keeps_names_that_differ_only_in_case(bare, folder):
     schema = bare.sql("SELECT notes FROM dataprism.tasks WHERE name = 's'")[0]["notes"].split("its schema is: ")[1]
     bare.sql(f"CREATE SOURCE back ({columns}) WITH (connector = 'file', path = '{folder}/out/*.binpb', format = 'protobuf', schema = '{schema}')")
     assert rows_of(bare, "back", 1) == [{"Id": 1, "id": 2, "i_d": [3, 4]}]
+
+
+def test_branches_and_unknown_fields_are_kept(bare, folder):
+    kinds = [{"type": "record", "name": name, "fields": [{"name": "n", "type": "int"}]} for name in ("door.In", "door.Out")]
+    schema = {"type": "record", "name": "r", "fields": [{"name": "id", "type": "int"}, {"name": "v", "type": ["null", "string", "long", *kinds]}]}
+    with open(folder / "a.avro", "wb") as file:
+        fastavro.writer(file, schema, [{"id": number, "v": value} for number, value in enumerate(["7", 7, "null", ("door.Out", {"n": 1})])])
+    text = 'syntax = "proto2"; message M { enum E { A = 1; } oneof o { int32 a = 1 [default = 5]; int32 b = 2; } optional E e = 3 [default = A]; }'
+    bare.start().sql(f"""CREATE SOURCE a WITH (connector = 'file', path = '{folder}/a.avro');
+        CREATE TABLE pushed (v jsonb) WITH (format = 'avro', schema = '{json.dumps(schema)}');
+        CREATE TABLE p (a int, b int, e text, _unknown_fields bytea) WITH (format = 'protobuf', schema = '{text}')""")
+    assert [row["v"] for row in rows_of(bare, "a", 4)] == ["7", 7, "null", {"n": 1, "_type": "Out"}]
+    push(bare, "pushed", b"\0\2\x027")
+    assert rows_of(bare, "pushed", 1) == [{"v": "7"}]
+    assert "the schema lacks" in push(bare, "p", b"\x10\1\x18\2\x20\3")[1]["notes"][0]
+    assert rows_of(bare, "p", 1) == [{"a": None, "b": 1, "e": None, "_unknown_fields": b"\x18\2\x20\3"}]
+
+
+def test_older_avro_records_get_the_defaults_of_new_fields(bare, folder):
+    added = {"n": ("int", -1, -1), "note": ("string", "it's", "it's"), "day": (logical("int", "date"), 1, date(1970, 1, 2)), "raw": ("bytes", "ÿ", b"\xff"),
+             "tags": ({"type": "array", "items": "string"}, ['"'], ['"']), "more": ({"type": "map", "values": "int"}, {}, {}), "none": (["null", "int"], None, None)}
+    old = {"type": "record", "name": "r", "fields": [{"name": "id", "type": "int"}]}
+    new = old | {"fields": old["fields"] + [{"name": name, "type": kind, "default": value} for name, (kind, value, _) in added.items()]}
+    values = {name: field[2] for name, field in added.items()}
+    (folder / "a.avro").write_bytes(avro_file(new, [{"id": 1} | values]))
+    (folder / "b.avro").write_bytes(avro_file(old, [{"id": 2}]))
+    bare.start().sql(f"CREATE SOURCE t WITH (connector = 'file', path = '{folder}/*.avro')")
+    assert rows_of(bare, "t", 2) == [{"id": 1} | values, {"id": 2} | values]

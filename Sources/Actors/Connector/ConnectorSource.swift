@@ -32,6 +32,8 @@ package struct ConnectorError: Error, Sendable, Equatable, CustomStringConvertib
     package var refusal: SinkRefusal?
     /// The status with which an HTTP server has refused a request.
     package var status: UInt?
+    /// Whether a sink's target took a part of the batch before it failed. The delays between tries then start over.
+    package var followsProgress: Bool = false
     /// Whether another writer has taken the place of the task's.
     var isFenced: Bool = false
 
@@ -45,6 +47,12 @@ package struct ConnectorError: Error, Sendable, Equatable, CustomStringConvertib
     init(_ error: LogError) {
         self.init(error.description, isFinal: error.code == .fenced)
         isFenced = error.code == .fenced
+    }
+
+    package func after(progress: Bool) -> ConnectorError {
+        var error: ConnectorError = self
+        error.followsProgress = progress
+        return error
     }
 
     package var description: String { message }

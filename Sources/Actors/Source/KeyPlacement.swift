@@ -41,17 +41,23 @@ package final class KeyPlacement {
 
     /// The partition of each record.
     package func partitions(of records: RecordSet) -> [Int] {
-        var partitions = Array(repeating: 0, count: records.count)
-        guard partitionCount > 1, records.count > 0 else { return partitions }
-        if place(records, by: keyDecoder, in: &partitions) < records.count {
-            _ = place(records, by: tableDecoder, in: &partitions)
-        }
-        if let firstKeyDecoder { _ = place(records, by: firstKeyDecoder, in: &partitions) }
-        return partitions
+        guard partitionCount > 1 else { return Array(repeating: 0, count: records.count) }
+        return hashes(of: records).map { Int($0 % UInt64(partitionCount)) }
     }
 
-    /// Sets the partitions of the records that the decoder accepts. Returns their number.
-    private func place(_ records: RecordSet, by decoder: SourceDecoder, in partitions: inout [Int]) -> Int {
+    /// The hash of each record's key. 0 if that cannot be read.
+    package func hashes(of records: RecordSet) -> [UInt64] {
+        var hashes: [UInt64] = Array(repeating: 0, count: records.count)
+        guard records.count > 0 else { return hashes }
+        if hash(records, by: keyDecoder, in: &hashes) < records.count {
+            _ = hash(records, by: tableDecoder, in: &hashes)
+        }
+        if let firstKeyDecoder { _ = hash(records, by: firstKeyDecoder, in: &hashes) }
+        return hashes
+    }
+
+    /// Sets the hashes of the records that the decoder accepts. Returns their number.
+    private func hash(_ records: RecordSet, by decoder: SourceDecoder, in hashes: inout [UInt64]) -> Int {
         let batch = records.lengths.withUnsafeBytes { lengths in
             records.bytes.withUnsafeBytes { bytes -> SourceBatch? in
                 guard let lengthBase = lengths.baseAddress else { return nil }
@@ -68,7 +74,7 @@ package final class KeyPlacement {
         // The offset, which is the record's number, follows the partition.
         rows.columns[decoder.schema.columns.count + 1].withValues(as: Int64.self) { numbers in
             for row in 0..<rows.count {
-                partitions[Int(numbers[row])] = Int(encoded.hash(at: row) % UInt64(partitionCount))
+                hashes[Int(numbers[row])] = encoded.hash(at: row)
             }
         }
         return rows.count

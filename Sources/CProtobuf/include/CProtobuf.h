@@ -27,6 +27,10 @@ const char *dp_proto_choose_at(dp_proto *schema, const int32_t *places, size_t c
 
 // The chosen type as JSON: {"places": [...], "fields": [{"name", "number", "type", "repeated", "sql"}]}.
 const char *dp_proto_describe(dp_proto *schema);
+// From now on, objects keep the fields that the schema lacks, and members of a oneof that are not set are null.
+void dp_proto_be_exact(dp_proto *schema);
+// Whether a message since then had such fields.
+int dp_proto_met_unknown(dp_proto *schema);
 // Makes a JSON object of a message.
 const char *dp_proto_decode(dp_proto *schema, const void *message, size_t size, size_t limit, const char **json, size_t *length);
 

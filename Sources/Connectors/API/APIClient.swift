@@ -205,8 +205,9 @@ final class APIClient {
             status = response.status.code
             if (200...299).contains(status) || status == 304 { return (url, response) }
             let answer: Answer = try await whole(url, response)
-            let asked: Duration? = PostAnswer(status: 0, retryAfter: answer.headers.first(name: "Retry-After"))
-                .retryAfter
+            let asked: Duration? =
+                PostAnswer(status: 0, retryAfter: answer.headers.first(name: "Retry-After"))
+                .retryAfter ?? Self.untilReset(answer)
             if (300...399).contains(status), let place: String = answer.headers.first(name: "Location"),
                 let other: URL = URL(string: place, relativeTo: url)
             {
@@ -228,6 +229,21 @@ final class APIClient {
             }
         }
         throw ConnectorError("\(Self.shown(url)) still answers \(status) after \(Self.triesMax) requests")
+    }
+
+    /// How long it takes until a quota that is used up begins anew. APIs name the seconds, or a time since 1970.
+    private static func untilReset(_ answer: Answer) -> Duration? {
+        guard answer.status == 403 || answer.status == 429 else { return nil }
+        for name in ["X-RateLimit", "X-Rate-Limit", "RateLimit"]
+        where answer.headers.first(name: name + "-Remaining") == "0" {
+            guard var reset: Double = answer.headers.first(name: name + "-Reset").flatMap({ Double($0) }),
+                reset.isFinite
+            else { continue }
+            if reset > 1e12 { reset /= 1000 }
+            if reset > 1e9 { reset -= Double(WallClock.microseconds) / 1e6 }
+            return .seconds(Int(min(max(reset, 1), 3600).rounded(.up)))
+        }
+        return nil
     }
 
     private func pace() async throws(ConnectorError) {

@@ -36,6 +36,8 @@ struct APIConnector: ConnectorKind {
                 ConnectorOption("next_field", .text, "The path to the next page's cursor or link."),
                 ConnectorOption("more_field", .text, "The path to a value that is `false` in the last page."),
                 ConnectorOption(
+                    "error_field", .text, "The path to an [error in an answer](apis.md#incomplete-rounds), or `none`."),
+                ConnectorOption(
                     "page_size", .integer(1...Int64.max), "Without paging: how many records a full answer has."),
                 ConnectorOption("cursor_field", .text, "The path to a record's time or growing id."),
                 ConnectorOption(
@@ -111,7 +113,9 @@ struct APIConnector: ConnectorKind {
     @Sendable private static func check(_ table: TableSchema) throws(OptionProblem) {
         try BusPart.check(table)
         if table.formatName != "json",
-            let name: String = ["records", "next_field", "more_field"].first(where: { table.options[$0] != nil })
+            let name: String = ["records", "next_field", "more_field", "error_field"].first(where: {
+                table.options[$0] != nil
+            })
         {
             throw OptionProblem(
                 "option \"\(name)\" is a path in JSON, but the format is \(table.formatName)", option: name)

@@ -40,7 +40,9 @@ struct APIPages: Sendable {
             guard let value: UnsafeRawBufferPointer = path.find(in: body) else { return nil }
             if fields.read(array: value) { return fields.fields.map { Array($0.value) } }
             if fields.read(value) { return [Array(value)] }
-            guard path.text.isEmpty else { return value.elementsEqual("null".utf8) && !Self.hasError(body) ? [] : nil }
+            guard path.text.isEmpty else {
+                return value.elementsEqual("null".utf8) && error(in: answer) == nil ? [] : nil
+            }
             let lines: [[UInt8]] = value.split(whereSeparator: { $0 == 0x0A || $0 == 0x0D }).map { Array($0) }
             return !lines.isEmpty && lines.allSatisfy { $0.withUnsafeBytes { fields.read($0) } } ? lines : nil
         }
@@ -64,25 +66,40 @@ struct APIPages: Sendable {
         paging == "page" || paging == "offset" || options.text("next_field")?.contains("[-1]") == true
     }
 
-    /// Some APIs tell a failure only in the body. Their `null` must not count as a state without rows.
-    private static func hasError(_ body: UnsafeRawBufferPointer) -> Bool {
-        ["error", "errors"].contains { (name: String) in
-            var path: JSONPath = JSONPath(name)
-            guard let value: UnsafeRawBufferPointer = path.find(in: body) else { return false }
-            return !["null", "false", "0", "\"\"", "[]", "{}"].contains(String(decoding: value, as: UTF8.self))
+    /// Some APIs tell a failure only in the body, beside the records.
+    func error(in answer: APIClient.Answer) -> String? {
+        let (given, records): (String?, String?) = (options.text("error_field"), options.text("records"))
+        guard given != "none", given != nil || records != nil else { return nil }
+        let usual: [String] = ["error", "errors", "incomplete_results"].filter {
+            records?.trimmingPrefix("$.").hasPrefix($0) != true
         }
+        for name in given.map({ [$0] }) ?? usual {
+            guard let text: Substring = JSONPath.text(name, in: answer.body)?.prefix(200),
+                !["false", "0", "", "[]", "{}"].contains(String(text.filter { !$0.isWhitespace }))
+            else { continue }
+            return "\"\(name)\": \(text)"
+        }
+        return ["ok", "success"].first { given == nil && JSONPath.text($0, in: answer.body) == "false" }.map {
+            "\"\($0)\": false"
+        }
+    }
+
+    /// Whether the answer says that more pages follow. nil if it does not say.
+    func hasMore(_ answer: APIClient.Answer) -> Bool? {
+        options.text("more_field").flatMap { JSONPath.text($0, in: answer.body) }.flatMap { Bool($0) }
     }
 
     /// The page after one that was asked for and had so many records. nil after the last.
     func next(after url: URL, _ answer: APIClient.Answer, count: Int) -> URL? {
-        if let path: String = options.text("more_field"), JSONPath.text(path, in: answer.body) == "false" { return nil }
+        let more: Bool? = hasMore(answer)
+        if more == false { return nil }
         let named: String? = options.text("next_field").flatMap { JSONPath.text($0, in: answer.body) }
         switch paging {
         case "link":
             let link: String? = options.text("next_field") == nil ? Self.link(in: answer.headers) : named
             return link.flatMap { $0.isEmpty ? nil : URL(string: $0, relativeTo: answer.url)?.absoluteURL }
         case "cursor": return named.flatMap { $0.isEmpty ? nil : Self.setting(pageParameter, to: $0, in: url) }
-        case "page" where count > 0, "offset" where count > 0:
+        case "page" where count > 0 || more == true, "offset" where count > 0:
             let given: String? = URLComponents(string: url.absoluteString)?.queryItems?.first {
                 $0.name == pageParameter
             }?.value

@@ -10,7 +10,8 @@ internal import Reading
 /// Polls an API for one parameter. A *round* reads all pages, each in an append of its own.
 ///
 /// The split remembers each record that the next round may bring again, as a position. So a round can be repeated at
-/// any time. The cursor moves only when a round is complete, because pages need not be in order.
+/// any time. The cursor moves only when a round is complete, because pages need not be in order. A round with a
+/// *flaw* may have missed records: it adds those that it has, deletes nothing, and ends with an error.
 final class PolledSplit {
     private struct Place: Codable {
         /// The highest value of the cursor's field that has come.
@@ -43,9 +44,14 @@ final class PolledSplit {
     private var converted: RecordSet = RecordSet()
     private let prefix: String
     private var place: Place = Place()
-    /// By id: a hash of the record, and the value of the cursor's field.
+    /// By id: a hash of the record, and the value of the cursor's field. In a state, that is 1 if the last round lacked it.
     private var seen: [String: [Int64]] = [:]
     private var silentSince: Int64? = WallClock.microseconds
+
+    /// So many empty pages may follow each other.
+    private static let emptyPagesMax: Int = 10_000
+    /// A time zone explains a time that is up to so many microseconds ahead.
+    private static let day: Int64 = 86_400_000_000
 
     init(_ parameter: String, number: Int, _ table: FedTable, _ positions: [String: [UInt8]]) throws(ConnectorError) {
         (self.parameter, self.number, self.table, options) = (parameter, number, table, table.context.options)
@@ -75,13 +81,27 @@ final class PolledSplit {
             ?? polled + (options.text("interval").flatMap(OptionType.microseconds) ?? 0)
     }
 
+    /// The microseconds in one step of the cursor, if it is a time.
+    private var unit: Int64 {
+        place.isTime == true
+            ? 1 : ["milliseconds": 1000, "microseconds": 1][options.text("cursor_unit") ?? ""] ?? 1_000_000
+    }
+
+    /// Whether a value of the cursor is a time after the round's beginning. A number may also be an id, unless the options
+    /// say otherwise.
+    private func isAhead(_ value: Int64, by margin: Int64 = 0) -> Bool {
+        guard value > ((place.began ?? 0) + margin) / unit else { return false }
+        // Beyond the year 10000, it has another unit than seconds.
+        let isSeconds: Bool = Int64(options.text("overlap") ?? "0") == nil && value < 1 << 38
+        return place.isTime == true || table.schema.options["cursor_unit"] != nil || isSeconds
+    }
+
     /// Records from here on are asked for again.
     private func floor(_ cursor: Int64?) -> Int64? {
         let text: String = options.text("overlap") ?? "0"
-        let unit: Int64 = ["milliseconds": 1000, "microseconds": 1][options.text("cursor_unit") ?? ""] ?? 1_000_000
         let overlap: Int64 =
             Int64(text).map { min($0, 1 << 40) * (place.isTime == true ? 1_000_000 : 1) }
-            ?? (OptionType.microseconds(text) ?? 0) / (place.isTime == true ? 1 : unit)
+            ?? (OptionType.microseconds(text) ?? 0) / unit
         return cursor.map { max($0, -(1 << 61)) - overlap }
     }
 
@@ -133,6 +153,12 @@ final class PolledSplit {
         let (home, hasCursor): (URL, Bool) = (try pages.home(parameter), options.text("cursor_field") != nil)
         let (origin, partition): (Origin, Int) = (Origin(name: parameter), number % table.partitionCount)
         if place.next == nil { place.began = WallClock.microseconds }
+        if let cursor: Int64 = place.cursor, isAhead(cursor, by: Self.day) {
+            task.note("its cursor was in the future, so records may be missing: reset the source to get them")
+            place.cursor = WallClock.microseconds / unit
+        }
+        if let highest: Int64 = place.highest, isAhead(highest) { place.highest = place.cursor }
+        var (flaw, emptyPages): (String?, Int) = (nil, 0)
         let first: URL = firstPage(home)
         var url: URL = place.next ?? first
         var (visited, present, previous): (Set<URL>, Set<String>, [PageRecord]) = ([], [], [])
@@ -149,7 +175,12 @@ final class PolledSplit {
             let isSame: Bool = answer.status == 304
             let records: [PageRecord] = isSame ? [] : try records(in: answer)
             var batch: TaskBatch = TaskBatch()
-            for record in records { try add(record, &present, &batch) }
+            let orders: [Int64] = records.compactMap { add($0, &present, &batch) }
+            if let highest: Int64 = orders.max(), isAhead(highest, by: Self.day) {
+                task.note(
+                    "a record's \"\(options.text("cursor_field") ?? "")\" is in the future, so the cursor does not follow it"
+                )
+            }
             if place.next == nil { place.nextCursor = place.highest }
             let isNew: Bool = messages.count + converted.count > 0
             batch.add(
@@ -157,11 +188,23 @@ final class PolledSplit {
                 partition: partition)
             var next: URL? = isSame ? nil : pages.next(after: url, answer, count: records.count)
             let repeats: Bool = next.map(visited.contains) == true
-            if repeats, records.isEmpty { next = nil }
+            emptyPages = records.isEmpty ? emptyPages + 1 : 0
+            if repeats && records.isEmpty || emptyPages > Self.emptyPagesMax && pages.guessesNext { next = nil }
             let isFull: Bool = records.count >= options.text("page_size").flatMap { Int($0) } ?? .max
             let isByCursor: Bool = hasCursor && pages.paging == "none"
+            let isNewestFirst: Bool = orders.first ?? 0 > orders.last ?? 0
+            flaw = flaw ?? self.flaw(of: answer, records, isLast: next == nil && !isByCursor)
+            if isByCursor, isNewestFirst, isFull || pages.hasMore(answer) == true,
+                orders.min() ?? 0 > place.cursor ?? .min
+            {
+                let text: String =
+                    "gives only its newest \(records.count) records, so older ones may be missing: set paging"
+                if place.cursor == nil { task.note("\(APIClient.shown(url)) \(text)") } else { flaw = flaw ?? text }
+            }
             guard
-                records.isEmpty || !repeats && (next == nil || records != previous) && !(isByCursor && isFull && !isNew)
+                records.isEmpty
+                    || !repeats && (next == nil || records != previous)
+                        && !(isByCursor && isFull && !isNew && !isNewestFirst)
             else {
                 try await task.append(batch)
                 throw ConnectorError(
@@ -174,17 +217,18 @@ final class PolledSplit {
                 silentSince = nil
                 batch.mark(RecordMark.idle, origin, in: table, partition: partition)
             }
-            place.next = hasCursor ? next : nil
+            place.next = hasCursor && flaw == nil ? next : nil
             if !isSame {
                 place.tag =
-                    url == first && next == nil
+                    url == first && next == nil && flaw == nil
                     ? answer.headers.first(name: "ETag").map { [$0, url.absoluteString] } : nil
             }
-            if next == nil {
-                (place.polled, place.hasMore) = (place.began, isByCursor && isNew)
-                if !isSame { end(present, hasCursor: hasCursor, &batch) }
+            if next == nil, flaw == nil {
+                let hasDoubts: Bool = !isSame && end(present, hasCursor: hasCursor, isPaged: visited.count > 1, &batch)
+                (place.polled, place.hasMore) = (place.began, isByCursor && isNew || hasDoubts && place.hasMore != true)
             }
             try await store(&batch, task)
+            if next == nil, let flaw { throw ConnectorError("\(APIClient.shown(url)) \(flaw)") }
             guard let next else { return }
             (url, previous) = (next, records)
         }
@@ -195,41 +239,87 @@ final class PolledSplit {
         return pages.hasNoRecords(answer) ? [] : try files.records(answer)
     }
 
-    /// Forgets what cannot come again. In a whole state, those rows are gone.
-    private func end(_ present: Set<String>, hasCursor: Bool, _ batch: inout TaskBatch) {
-        // A time in the future must not take the cursor along.
-        place.cursor = place.nextCursor.map {
-            max(place.cursor ?? .min, place.isTime == true ? min($0, place.began ?? $0) : $0)
+    /// Why records may be missing in or behind a page.
+    private func flaw(of answer: APIClient.Answer, _ records: [PageRecord], isLast: Bool) -> String? {
+        let isState: Bool = options.text("mode") == "state"
+        if isState || records.isEmpty || options.text("cursor_field") != nil,
+            let error: String = pages.error(in: answer)
+        {
+            return "answers with \(error). If that is no error, set error_field"
         }
-        let floor: Int64 = floor(place.cursor) ?? .min
-        var deletions: RecordSet = RecordSet()
-        for id in seen.filter({ hasCursor ? $0.value[1] < floor : !present.contains($0.key) }).keys {
-            seen[id] = nil
-            batch.set(prefix + id, to: nil)
-            if id.hasPrefix("{") { deletions.append(key: (files?.mark ?? []) + id.utf8, value: nil) }
+        if isState, let first: PageRecord = records.first, records.allSatisfy({ key(of: object(of: $0)) == nil }) {
+            return
+                "has no record with the table's key: \(String(decoding: first.bytes.prefix(200).filter { $0 != 0 }, as: UTF8.self))"
         }
-        batch.add(deletions, to: table)
+        guard isLast, pages.hasMore(answer) == true else { return nil }
+        return "says that it has more records, but no next page is found. Check the options of paging"
     }
 
-    private func add(_ whole: PageRecord, _ present: inout Set<String>, _ batch: inout TaskBatch) throws(ConnectorError)
-    {
-        let record: [UInt8] = files == nil ? whole.bytes : Array(whole.bytes[(whole.start ?? 0)...])
-        var order: Int64 = 0
-        if record.first == 0 {
-            // The format has refused it, and says why.
-            order = place.highest ?? 0
-        } else if let field: String = options.text("cursor_field") {
-            let text: String = JSONPath.text(field, in: record) ?? ""
-            guard let value: Int64 = Int64(text) ?? Self.time(text) else {
-                let id: String = "?\(XXH3_64bits(record, record.count))"
-                guard seen.updateValue([0, place.highest ?? 0], forKey: id) == nil else { return }
-                batch.set(prefix + id, to: [0, place.highest ?? 0].withUnsafeBytes { Array($0) })
-                return batch.refuse(
-                    record, because: "its cursor \"\(field)\" is neither an integer nor a time", in: table)
-            }
-            guard value >= floor(place.cursor) ?? .min else { return }
-            (order, place.isTime, place.highest) = (value, Int64(text) == nil, max(place.highest ?? .min, value))
+    /// Forgets what cannot come again. In a whole state, those rows are gone. But a row may slip between two pages when
+    /// others come or go, so then two rounds must lack it. Returns whether a row waits for the second.
+    private func end(_ present: Set<String>, hasCursor: Bool, isPaged: Bool, _ batch: inout TaskBatch) -> Bool {
+        place.cursor = place.nextCursor.map { max(place.cursor ?? .min, $0) }
+        let floor: Int64 = floor(place.cursor) ?? .min
+        let missing: [String: [Int64]] = seen.filter { hasCursor ? $0.value[1] < floor : !present.contains($0.key) }
+        let gone: Set<String> = keys(missing.keys.filter { $0.hasPrefix("{") }, notAmong: present)
+        var deleted: [String] = []
+        for (id, known) in missing {
+            seen[id] = isPaged && gone.contains(id) && known[1] == 0 ? [known[0], 1] : nil
+            batch.set(prefix + id, to: seen[id]?.withUnsafeBytes { Array($0) })
+            if seen[id] == nil, gone.contains(id) { deleted.append(id) }
         }
+        batch.add(deletions(deleted), to: table)
+        return deleted.count < gone.count
+    }
+
+    private func deletions(_ keys: [String]) -> RecordSet {
+        var records: RecordSet = RecordSet()
+        for key in keys { records.append(key: (files?.mark ?? []) + key.utf8, value: nil) }
+        return records
+    }
+
+    /// Compares keys as the table does, for which `7` and `"7"` may be the same.
+    private func keys(_ keys: [String], notAmong present: Set<String>) -> Set<String> {
+        guard !keys.isEmpty, !table.schema.primaryKey.isEmpty else { return [] }
+        let placement: KeyPlacement = KeyPlacement(table.schema, partitionCount: table.partitionCount)
+        let kept: Set<UInt64> = Set(placement.hashes(of: deletions(Array(present))))
+        return Set(
+            zip(keys, placement.hashes(of: deletions(keys))).filter { $0.1 == 0 || !kept.contains($0.1) }.map(\.0))
+    }
+
+    private func object(of record: PageRecord) -> [UInt8] {
+        files == nil ? record.bytes : Array(record.bytes[(record.start ?? 0)...])
+    }
+
+    /// Adds a record unless it has come before. Returns the value of its cursor, if it has one.
+    private func add(_ whole: PageRecord, _ present: inout Set<String>, _ batch: inout TaskBatch) -> Int64? {
+        let record: [UInt8] = object(of: whole)
+        // With a zero byte, the format has refused it, and says why.
+        guard record.first != 0, let field: String = options.text("cursor_field") else {
+            add(whole, record, order: record.first == 0 ? place.highest ?? 0 : 0, &present, &batch)
+            return nil
+        }
+        let text: String = JSONPath.text(field, in: record) ?? ""
+        // A fraction does not count: the next round asks for the whole second again.
+        let number: Int64? = Int64(text) ?? Double(text).flatMap { Int64(exactly: $0.rounded(.down)) }
+        guard let value: Int64 = number ?? Self.time(text) else {
+            let id: String = "?\(XXH3_64bits(record, record.count))"
+            guard seen.updateValue([0, place.highest ?? 0], forKey: id) == nil else { return nil }
+            batch.set(prefix + id, to: [0, place.highest ?? 0].withUnsafeBytes { Array($0) })
+            batch.refuse(record, because: "its cursor \"\(field)\" is neither a number nor a time", in: table)
+            return nil
+        }
+        guard value >= floor(place.cursor) ?? .min else { return value }
+        place.isTime = number == nil
+        // A time in the future must not take the cursor along.
+        if !isAhead(value) { place.highest = max(place.highest ?? .min, value) }
+        add(whole, record, order: value, &present, &batch)
+        return value
+    }
+
+    private func add(
+        _ whole: PageRecord, _ record: [UInt8], order: Int64, _ present: inout Set<String>, _ batch: inout TaskBatch
+    ) {
         var hash: Int64 = Int64(bitPattern: XXH3_64bits(record, record.count)) ^ (whole.isDeletion ? 1 : 0)
         var id: String = "#\(hash)"
         if options.text("mode") == "state" {

@@ -69,7 +69,8 @@ struct BucketConnector: ConnectorKind {
         }
         findings.notes = [count == 1 ? "one object matches" : "\(count) objects match"]
         guard let table: TableSchema = probe.table, let newest else { return findings }
-        let files: TableFiles = TableFiles(table, format: probe.format, in: .all)
+        var files: TableFiles = TableFiles(table, format: probe.format, in: .all)
+        files.objectName = access.address + newest.name
         let file: ScratchFile = try await newest.fetch(bucket, access)
         defer { withExtendedLifetime(file) {} }
         do throws(ConnectorError) {

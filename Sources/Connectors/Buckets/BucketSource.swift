@@ -22,11 +22,14 @@ struct BucketObject: Comparable, Sendable {
         var timeless: String?
         do throws(SnapshotError) {
             let start: String = String(access.pattern.prefix { $0 != "*" && $0 != "?" })
+            // `**/` also stands for no folder.
+            let patterns: Set<String> = [access.pattern, access.pattern.replacing("**/", with: "")]
             var last: String?
             try await bucket.list(prefix: start, isDeep: true) { page in
                 for entry in page where entry.size > 0 {
                     guard !entry.name.split(separator: "/").contains(where: { $0.first == "." || $0.first == "_" }),
-                        access.pattern.isEmpty || fnmatch(access.pattern, entry.name, FNM_NOESCAPE) == 0
+                        access.pattern.isEmpty
+                            || patterns.contains(where: { fnmatch($0, entry.name, FNM_NOESCAPE) == 0 })
                     else { continue }
                     guard let time: Int64 = entry.time.flatMap(OptionType.time) else {
                         timeless = entry.name
@@ -144,7 +147,8 @@ struct BucketSource: SplitSource {
     ) async throws(ConnectorError) {
         let file: ScratchFile = try await object.fetch(bucket, access)
         defer { withExtendedLifetime(file) {} }
-        let files: TableFiles = TableFiles(table.schema, format: table.context.format, in: .all)
+        var files: TableFiles = TableFiles(table.schema, format: table.context.format, in: .all)
+        files.objectName = access.address + object.name
         let origin: Origin = Origin(id: object.id)
         var last: TaskBatch = TaskBatch()
         var cursor: FileCursor?

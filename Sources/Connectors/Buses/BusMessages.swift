@@ -13,6 +13,19 @@ struct BusMessage {
     /// Microseconds since 1970.
     var time: Int64?
     var sequence: Int64?
+    /// How the publisher says that it has compressed the body.
+    var encoding: BusEncoding?
+}
+
+enum BusEncoding: String {
+    case gzip, zstd, deflate
+
+    func inflate(_ body: UnsafeRawBufferPointer) throws(InflateError) -> [UInt8] {
+        let inflater: any Inflater = BodyEncoding(rawValue: rawValue)?.inflater ?? GzipInflater(isBare: true)
+        // As in HTTP, deflate has zlib's header of two bytes.
+        return try inflater.inflate(
+            Array(body.dropFirst(self == .deflate ? 2 : 0)), named: rawValue, bytesMax: SourceDecoder.recordBytesMax)
+    }
 }
 
 /// What a broker sends with a message's body. An option names the column for it.
@@ -95,6 +108,9 @@ final class BusMessages {
     private var lengths: [RecordSet.Lengths] = []
     private var headers: [UInt8] = []
     private let keepsHeaders: Bool
+    private let isText: Bool
+    /// Whether the table wants each body as it is.
+    private let isRaw: Bool
     private var idField: JSONPath?
     private let idHeader: [UInt8]?
     /// Of the next message.
@@ -115,6 +131,7 @@ final class BusMessages {
             messagesOf: schema, given: named.map(\.column), keyColumn: named.first { $0.part.isRoute }?.column.name)
         (reader, builder, parts) = (format.reader(input), RecordBuilder(input), named.map(\.part))
         schemas = reader as? SchemaReader
+        (isText, isRaw) = (format.description.isText, schema.formatName == "raw")
         idField = schema.options["id_field"].map(JSONPath.init)
         idHeader = schema.options["id_header"].map { Array($0.utf8) }
         keepsHeaders = parts.contains(.headers)
@@ -155,6 +172,23 @@ final class BusMessages {
 
     /// If the route is the table's key, a message without a body deletes the row.
     func add(_ message: BusMessage) {
+        // No text begins as gzip does.
+        let isGzip: Bool = isText && message.body.count > 2 && message.body[0] == 0x1F && message.body[1] == 0x8B
+        guard !isRaw, !message.body.isEmpty, let encoding: BusEncoding = isGzip ? .gzip : message.encoding else {
+            return add(plain: message)
+        }
+        do throws(InflateError) {
+            let body: [UInt8] = try encoding.inflate(message.body)
+            body.withUnsafeBytes {
+                add(plain: BusMessage(body: $0, route: message.route, time: message.time, sequence: message.sequence))
+            }
+        } catch {
+            (headers, id) = ([], nil)
+            refuse(message.body, because: "the compressed message \(error.message)")
+        }
+    }
+
+    private func add(plain message: BusMessage) {
         guard samples == nil else {
             count += 1
             return samples?.append(Array(message.body)) ?? ()
@@ -203,17 +237,22 @@ final class BusMessages {
 
     /// Adds a dead letter that tells of lost messages.
     func addGap(_ text: String) {
-        let start: Int = builder.bytes.count
-        let outcome: RecordBuilder.Outcome = builder.addRefusal(.init(start: nil, count: 0), because: text)
-        lengths.append(RecordSet.Lengths(outcome, bytes: builder.bytes.count - start))
-        count += 1
-        gaps.append(text)
+        refuse(.init(start: nil, count: 0), because: text)
+        notes.append(text)
     }
 
-    /// What ``addGap(_:)`` was told, for the source's status.
-    var gaps: [String] = []
+    private func refuse(_ body: UnsafeRawBufferPointer, because reason: String) {
+        let start: Int = builder.bytes.count
+        let outcome: RecordBuilder.Outcome = builder.addRefusal(body, because: reason)
+        lengths.append(RecordSet.Lengths(outcome, bytes: builder.bytes.count - start))
+        count += 1
+    }
+
+    /// For the source's status.
+    var notes: [String] = []
 
     func take() -> RecordSet {
+        if let note: String = schemas?.note, !notes.contains(note) { notes.append(note) }
         let records: RecordSet = RecordSet(bytes: exchange(&builder.bytes, with: []), lengths: lengths)
         builder.bytes.reserveCapacity(records.bytes.count)
         lengths.removeAll(keepingCapacity: true)

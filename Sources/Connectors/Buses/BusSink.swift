@@ -19,12 +19,17 @@ actor BusSink: SinkTarget {
     /// The batch that is on its way, and how many of its slices have arrived.
     private var begun: (epoch: Epoch, slices: Int) = (0, 0)
     private var kept: KeptText?
+    /// Whether the broker keeps each route's last message. A row is then known by its route, so that it leaves its old one.
+    private let retains: Bool
 
     /// About so many rows or bytes are on their way at once.
     private static let (rowsMax, bytesMax): (Int, Int) = (2048, 1 << 20)
 
     init(_ sink: SinkDefinition, _ format: RoutedFormat, _ access: BrokerAccess, _ connector: any BusConnector) {
-        (self.sink, self.format, self.access, self.connector) = (sink, format, access, connector)
+        retains = sink.options["retain"] == "true"
+        var keyed: SinkDefinition = sink
+        if retains, !format.route.columns.isEmpty { keyed.key = format.route.columns }
+        (self.sink, self.format, self.access, self.connector) = (keyed, format, access, connector)
     }
 
     deinit { heart?.cancel() }
@@ -83,9 +88,12 @@ actor BusSink: SinkTarget {
         let name: [UInt8] = Array("\(note.last ?? "")-".utf8)
         begun.slices = max(begun.slices, part?.slice ?? 0)
         if let range: Range<Int> = part?.rows { return try send(begun.slices, range, kept, name: name) }
+        let before: Int = begun.slices
         while begun.slices < count {
             guard !Task.isCancelled else { throw .cancelled }
-            try send(begun.slices, nil, kept, name: name)
+            do { try send(begun.slices, nil, kept, name: name) } catch {
+                throw error.after(progress: begun.slices > before)
+            }
             begun.slices += 1
         }
         self.kept = nil
@@ -100,10 +108,13 @@ actor BusSink: SinkTarget {
             error.refusal = kept.text.refusal(of: range, in: rows, slice: slice, isTooLarge: isTooLarge)
             return error
         }
-        var refusal: BusRefusal?
-        rows.forEach(in: range) { _, line, _ in
+        func problem(_ line: UnsafeRawBufferPointer) -> BusRefusal? {
             let (route, body) = RoutedFormat.split(line)
-            refusal = refusal ?? format.refusal(of: route) ?? publisher.refusal(route: route, bodyBytes: body.count)
+            return format.refusal(of: route) ?? publisher.refusal(route: route, bodyBytes: body.count)
+        }
+        var refusal: BusRefusal?
+        rows.forEach(in: range) { _, line, isRemoved in
+            if refusal == nil, !(retains && isRemoved) { refusal = problem(line) }
         }
         if let refusal { throw refused(ConnectorError(refusal.reason), isTooLarge: refusal.isTooLarge) }
         var failure: ConnectorError?
@@ -115,6 +126,8 @@ actor BusSink: SinkTarget {
             last = (hash, hash == last.hash ? last.repeats + 1 : 0)
             number += 1
             guard number > range.lowerBound, failure == nil else { return }
+            // Nothing is retained under a route that is not valid.
+            if retains, isRemoved, problem(line) != nil { return }
             id.removeLast(id.count - name.count)
             for shift in stride(from: 60, through: 0, by: -4) {
                 let digit: UInt8 = UInt8((hash &+ last.repeats) >> UInt64(shift) & 15)
@@ -156,7 +169,7 @@ struct RoutedFormat: RecordFormat {
     func writer(_ output: FormatOutput) -> (any RowWriter)? {
         // A bus has no keys, so the message itself must say that a row is removed.
         var own: FormatOutput = FormatOutput(
-            columns: output.columns, key: output.key, hasRemovals: !sink.isAppendOnly, isMessages: true)
+            columns: output.columns, key: sink.key, hasRemovals: !sink.isAppendOnly, isMessages: true)
         own.options = output.options
         return inner.writer(own).map { Writer($0, route) }
     }

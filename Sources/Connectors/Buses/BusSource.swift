@@ -132,7 +132,7 @@ struct BusSource: SplitSource {
             }
             if !batch.isEmpty { try await task.append(batch) }
             try consumer.acknowledge()
-            for gap in exchange(&messages.gaps, with: []) { task.note(gap) }
+            for note in exchange(&messages.notes, with: []) { task.note(note) }
             if messages.nameless > 0 { task.note("some messages have no id, so they may come twice") }
             let backlog: Int64? = consumer.backlog
             let age: Int64? = messages.lastTime.map { max(0, WallClock.microseconds - $0) }

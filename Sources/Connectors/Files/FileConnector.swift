@@ -16,14 +16,22 @@ struct FileConnector: TopicOpener {
         help: "Reads files, compressed or not.",
         options: [
             ConnectorOption(
-                "path", .path, "A file. `*` and `?` in its last part match several files.",
+                "path", .path, "A file. `*` and `?` match several files, and `**` folders at any depth.",
                 example: "path = '/data/events.ndjson'; a pattern such as /data/*.ndjson matches several files."),
             ConnectorOption("follow", .boolean, "Whether to keep reading as files grow.", standard: "false"),
+            ConnectorOption(
+                "mode", .oneOf(["log", "document"]),
+                "Whether files grow, or are [replaced as a whole](input.md#documents).",
+                standard: "log"),
+            ConnectorOption(
+                "settle_time", .interval(orNone: false),
+                "How long followed documents must stay the same before they are read.",
+                standard: "1 second"),
             // Tables with the first reading rules have this option, too.
             ConnectorOption("header", .boolean, "CSV: whether the first line holds column names."),
             .tasks(),
         ],
-        storages: [.stored, .virtual], notice: notice)
+        storages: [.stored, .virtual], check: DocumentSource.check, notice: notice)
 
     @Sendable private static func notice(_ table: TableSchema) -> String? {
         guard !table.primaryKey.isEmpty, table.options["tasks"] ?? "1" != "1" else { return nil }
@@ -42,6 +50,11 @@ struct FileConnector: TopicOpener {
 
     func source(_ table: TableSchema, _ context: SourceContext) throws(OptionError) -> any ConnectorSource {
         FileSource(TableFiles(table, format: context.format, in: folders), try FileOptions(table))
+    }
+
+    func source(for tables: [FedTable]) throws(OptionError) -> any SplitSource {
+        if tables[0].schema.options["mode"] == "document" { return try DocumentSource(tables[0], in: folders) }
+        return try source(tables[0].schema, tables[0].context)
     }
 
     /// In a table with a key the last file wins, so one task reads them in order.

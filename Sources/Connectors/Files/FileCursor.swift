@@ -79,6 +79,12 @@ final class FileCursor {
     private var lastRecord: [UInt8] = []
     /// How many reads in a row have found nothing new.
     private var idleReads = 0
+    /// Whether the text between two JSON documents counts with the second. Otherwise the hash depends on when it is read.
+    private let joinsGaps: Bool
+    /// Whether the pending bytes are only such a text.
+    private var isInGap: Bool = false
+
+    static let recordsPerRead: Int64 = 50_000
 
     /// How many bytes are read at once. They stay in the processor's cache until they are taken.
     private static let chunkBytes = 192 << 10
@@ -92,7 +98,8 @@ final class FileCursor {
     ) throws(ConnectorError) {
         stream = try FileStream(path: path, in: files.folders, files.reading, isWatched: isHashing)
         input = FormatInput(files.schema, layout: layout)
-        reader = files.format.reader(input)
+        reader = layout.addingFolderValues(to: files.format.reader(input))
+        joinsGaps = layout.shape == .documents && files.schema.rules >= ReadingRules.exact
         self.isFollowed = isFollowed
         self.isHashing = isHashing
         self.mark = mark
@@ -101,13 +108,16 @@ final class FileCursor {
     }
 
     /// Whether text is left behind the last record.
-    var hasRest: Bool { pending[pendingUsed...].contains { $0 > 0x20 } }
+    var hasRest: Bool { !isInGap && pending[pendingUsed...].contains { $0 > 0x20 } }
 
     /// Whether the last line has lacked its line end for about five seconds. It is true for one read only.
     var isStuckInLine: Bool { idleReads == 50 && hasRest }
 
     /// What the user should know if the file ends here.
     var noteOnLastRecord: String? { lastRecord.withUnsafeBytes { reader.note(onLast: $0) } }
+
+    /// That, and the findings of its layout.
+    var notes: [String] { (input.layout?.notes ?? []) + [noteOnLastRecord].compactMap(\.self) }
 
     var isSeekable: Bool { stream.isSeekable }
 
@@ -146,6 +156,46 @@ final class FileCursor {
         return RecordSet(bytes: builder.bytes, lengths: lengths)
     }
 
+    /// The next records, as many as one batch should have.
+    func next() throws(ConnectorError) -> RecordSet {
+        try read(bytesMax: 2 << 20, recordsMax: Self.recordsPerRead, collecting: true)
+    }
+
+    /// Reads up to this number of records, or to the present end.
+    func pass(records: Int64) throws(ConnectorError) {
+        while mark.records < records {
+            let before: Int64 = mark.records
+            _ = try read(bytesMax: 4 << 20, recordsMax: records - before, collecting: false)
+            if mark.records == before, isAtEnd { return }
+        }
+    }
+
+    enum Comparison { case same, shorter, different }
+
+    /// Reads up to an earlier mark, and tells whether the file has what was read then.
+    func pass(to earlier: FileMark) throws(ConnectorError) -> Comparison {
+        guard earlier.records > 0 else { return .same }
+        try pass(records: earlier.records)
+        guard mark.records == earlier.records else { return .shorter }
+        // The mark may also cover blank lines behind its last record.
+        while mark.bytes < earlier.bytes {
+            let wanted: Int = Int(earlier.bytes - mark.bytes)
+            if pending.count - pendingUsed < min(wanted, Self.chunkBytes), try fill() { continue }
+            let isBlank: Bool = pending.withUnsafeBytes { all in
+                let text: UnsafeRawBufferPointer = .init(rebasing: all.prefix(pendingUsed + wanted))
+                guard let piece = reader.next(in: text, from: pendingUsed, isLast: true), piece.record.isEmpty else {
+                    return false
+                }
+                mark.add(UnsafeRawBufferPointer(rebasing: text[pendingUsed..<piece.end]), isHashed: isHashing)
+                mark.records -= 1
+                pendingUsed = piece.end
+                return true
+            }
+            guard isBlank else { return pendingUsed == pending.count ? .shorter : .different }
+        }
+        return mark.hash == earlier.hash ? .same : .different
+    }
+
     /// Takes the complete records of the pending bytes. Returns whether a limit was reached first.
     ///
     /// - Parameter isLast: whether the last record needs no line end.
@@ -165,7 +215,9 @@ final class FileCursor {
                     isLimited = true
                     return
                 }
-                guard let piece = reader.next(in: all, from: pendingUsed, isLast: isLast) else { return }
+                let next: RecordCutter.Piece? = reader.next(in: all, from: pendingUsed, isLast: isLast)
+                if joinsGaps { isInGap = next?.record.isEmpty == true && next?.end == all.count }
+                guard let piece = next, !isInGap else { return }
                 mark.add(UnsafeRawBufferPointer(rebasing: all[pendingUsed..<piece.end]), isHashed: isHashing)
                 pendingUsed = piece.end
                 guard !piece.record.isEmpty, toSkip == 0 else {

@@ -116,7 +116,7 @@ final class FileIndex {
             return
         }
         if index.mark.records == expected.records {
-            guard index.mark.hash == expected.hash else {
+            guard try index.pass(to: expected) == .same else {
                 throw ConnectorError(
                     "\"\(opening.partitions[number])\" has changed: its first \(expected.records) records differ from those read before",
                     isFinal: true)

@@ -23,6 +23,13 @@ struct FilePosition: Codable, Sendable, Equatable {
     var layout: InputLayout?
     /// Whether the text is no longer at its path. It is remembered, so that a copy of it is recognised.
     var isPast = false
+    /// A hash of the option `path` that has found it. nil if it was not kept.
+    var pattern: UInt32?
+
+    var id: FoundFile.ID {
+        get { FoundFile.ID(device: device, inode: inode) }
+        set { (device, inode) = (newValue.device, newValue.inode) }
+    }
 
     init(path: String, partition: Int) {
         self.path = path
@@ -99,6 +106,10 @@ struct RecordSamples: Codable, Sendable, Equatable {
         let numbers = 0..<records.count
         if start == first.count { first += Self.hashes(of: records, numbers.prefix(Self.count - first.count)) }
         last = (last + Self.hashes(of: records, numbers.suffix(Self.count))).suffix(Self.count)
+    }
+
+    func begin(like records: RecordSet) -> Bool {
+        first.starts(with: Self.hashes(of: records, 0..<min(records.count, first.count)))
     }
 
     /// The hashes of records at the beginning or at the end of a set.

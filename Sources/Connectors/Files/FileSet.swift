@@ -18,8 +18,15 @@ package final class FileSet {
     private var cursors: [Int: FileCursor] = [:]
     /// Files that are not followed and were read to their end. They are closed, since there may be thousands.
     private var finished: Set<Int> = []
-    /// Files that may be unfinished copies, by path: their size, and since when they have had it.
-    private var doubts: [String: (size: Int64, since: ContinuousClock.Instant)] = [:]
+    /// The followed files that match now.
+    private var listing: [FoundFile.ID: FoundFile] = [:]
+    /// How each was listed before it was last read to its end. While it stays so, it need not be open.
+    private var whenRead: [FoundFile.ID: FoundFile] = [:]
+    /// Files that may be copies, by path.
+    private var doubts: [String: Doubt] = [:]
+    /// See ``FilePosition/pattern``.
+    private let pattern: UInt32
+    private var isListed: Bool = false
     /// Since when a file that left its path has had no new data, by its index.
     private var silentSince: [Int: ContinuousClock.Instant] = [:]
     /// Notes that were not returned yet.
@@ -30,11 +37,10 @@ package final class FileSet {
     private var recordedCount: Int
     private let share: TaskShare
     /// Followed files of other tasks, by path: how each was when that was found, and when that was.
-    private var foreign: [String: (file: Found, since: ContinuousClock.Instant)] = [:]
+    private var foreign: [String: (file: FoundFile, since: ContinuousClock.Instant)] = [:]
 
-    /// How many bytes and records of one file are read at once.
-    private static let bytesPerRead = 2 << 20
-    private static let recordsPerRead: Int64 = 50_000
+    /// So many files are open at most. The process needs most of its descriptors for other things.
+    private static let openMax: Int = min(max(Int(getdtablesize()) / 16, 2 * deletedMax), 1024)
     /// How many missing files are remembered.
     private static let pastMax = 100
     /// So many deleted files stay open at most, in case their writers go on.
@@ -56,17 +62,15 @@ package final class FileSet {
         positions = try FilePosition.decode(recorded)
         recordedCount = positions.count
         self.share = share
-        guard share.count > 1 else { return }
-        if options.isFollowed {
+        pattern = UInt32(truncatingIfNeeded: Origin(name: options.path).id)
+        if share.count > 1, options.isFollowed {
             positions = FilePosition.followed(positions, by: share, partitionCount: partitionCount)
-        } else {
-            finished = Set(positions.indices.filter { !share.has(positions[$0].partition) })
         }
     }
 
     /// The position before the first record, with the files that are there now.
     func listed() throws(ConnectorError) -> [UInt8] {
-        try findFiles()
+        try listOnce()
         return try FilePosition.encode(positions, rules: files.schema.rules)
     }
 
@@ -84,9 +88,16 @@ package final class FileSet {
 
     package func next() throws(ConnectorError) -> Step {
         var step = Step()
-        try findFiles()
+        if options.isFollowed { try findFiles() } else { try listOnce() }
         announce()
         for place in positions.indices where !positions[place].isPast && !finished.contains(place) {
+            if cursors[place] == nil {
+                if let file: FoundFile = whenRead[positions[place].id], file == listing[file.id] { continue }
+                guard makeRoom() else {
+                    guard files.schema.primaryKey.isEmpty else { break }
+                    continue
+                }
+            }
             let records = try read(place)
             let partition: Int = positions[place].partition
             defer { if finished.contains(place) { marks.end(origin(place), in: partition) } }
@@ -116,7 +127,11 @@ package final class FileSet {
     private func announce() {
         guard !options.isFollowed, !exchange(&isAnnounced, with: true) else { return }
         for place in positions.indices where share.has(positions[place].partition) {
-            marks.begin(origin(place), in: positions[place].partition)
+            if finished.contains(place) {
+                marks.end(origin(place), in: positions[place].partition)
+            } else {
+                marks.begin(origin(place), in: positions[place].partition)
+            }
         }
         for unused in Set(0..<partitionCount).subtracting(positions.map(\.partition)) where share.has(unused) {
             marks.end(.unnamed, in: unused)
@@ -128,8 +143,14 @@ package final class FileSet {
             if !options.isFollowed { finished.insert(place) }
             return RecordSet()
         }
-        let records = try cursor.read(
-            bytesMax: Self.bytesPerRead, recordsMax: Self.recordsPerRead, collecting: true)
+        let outcome: Result<RecordSet, ConnectorError> = Result { () throws(ConnectorError) in try cursor.next() }
+        // If it was truncated just now, these may be bytes from the middle of its new text.
+        if options.isFollowed, try !cursor.isUnchanged() {
+            forget(place)
+            return RecordSet()
+        }
+        let records: RecordSet = try outcome.get()
+        whenRead[positions[place].id] = cursor.isAtEnd ? listing[positions[place].id] : nil
         positions[place].mark = cursor.mark
         if options.isFollowed, records.count > 0 {
             var samples = positions[place].samples ?? RecordSamples()
@@ -144,106 +165,135 @@ package final class FileSet {
             finished.insert(place)
             if let note = cursor.noteOnLastRecord { notes.append("\(positions[place].path): \(note)") }
         } else if cursor.isStuckInLine {
-            notes.append("\(positions[place].path): the last line is not read until it has a line end")
+            noteOpenLine(place)
         }
         return records
     }
 
     // MARK: finding files
 
-    private struct Found: Equatable {
-        var path: String
-        var device: UInt64
-        var inode: UInt64
-        var size: Int64
-        /// When it was last written to, in nanoseconds.
-        var time: Int
+    private func list() throws(ConnectorError) -> [FoundFile] {
+        let known = Set(positions.lazy.filter { !$0.isPast }.map(\.path))
+        return try files.folders.files(matching: options.path, known: known).map {
+            (path) throws(ConnectorError) -> FoundFile? in
+            guard !path.utf8.contains(0x0A) else {
+                throw ConnectorError("a file's name has a line end: \"\(path)\"", isFinal: true)
+            }
+            let file: FoundFile? = FoundFile(path)
+            if file == nil, path.unicodeScalars.contains("\u{FFFD}") {
+                notes.append("\(path): it is not read, because its name is not UTF-8: rename it")
+            }
+            return file
+        }.compactMap(\.self)
     }
 
-    private struct Inode: Hashable {
-        let device: UInt64
-        let number: UInt64
-
-        init(_ device: UInt64, _ number: UInt64) {
-            self.device = device
-            self.number = number
+    /// Files that are not followed are searched for once for each `path`. Those of a former one keep their positions, in
+    /// case it comes back.
+    private func listOnce() throws(ConnectorError) {
+        guard !isListed else { return }
+        if !positions.contains(where: { $0.pattern == pattern }) {
+            let found: [FoundFile] = try list()
+            if found.isEmpty { throw ConnectorError("no file matches \"\(options.path)\"", isMissing: true) }
+            let paths: Set<String> = Set(found.map(\.path))
+            // Earlier releases did not keep the pattern.
+            let isSame: Bool = positions.contains { $0.pattern == nil && paths.contains($0.path) }
+            for place in positions.indices { positions[place].pattern = isSame ? pattern : 0 }
+            let former: [Substring: [Int]] = Dictionary(grouping: positions.indices) {
+                FileNames.name(positions[$0].path)
+            }
+            var ids: Set<FoundFile.ID> = []
+            for file in found where !isSame && ids.insert(file.id).inserted {
+                let place: Int = try place(of: file, among: former[FileNames.name(file.path)] ?? []) ?? positions.count
+                if place == positions.count {
+                    // Tasks list a new path on their own, and must agree.
+                    let partition: Int =
+                        former.isEmpty
+                        ? place % partitionCount : Origin(name: file.path).partition(among: partitionCount)
+                    positions.append(FilePosition(path: file.path, partition: partition))
+                }
+                (positions[place].path, positions[place].id, positions[place].pattern) = (file.path, file.id, pattern)
+            }
         }
+        finished = Set(
+            positions.indices.filter { positions[$0].pattern != pattern || !share.has(positions[$0].partition) })
+        isListed = true
     }
 
-    private static func look(at path: String) -> Found? {
-        var status = stat()
-        guard stat(path, &status) == 0 else { return nil }
-        return Found(
-            path: path, device: UInt64(status.st_dev), inode: UInt64(status.st_ino), size: Int64(status.st_size),
-            time: status.st_mtim.tv_sec &* 1_000_000_000 &+ status.st_mtim.tv_nsec)
+    /// The position of a file that a former `path` has found, perhaps before its folder was moved.
+    private func place(of file: FoundFile, among namesakes: [Int]) throws(ConnectorError) -> Int? {
+        if let same: Int = namesakes.first(where: { FoundFile(positions[$0].path)?.id == file.id }) { return same }
+        for place in namesakes where positions[place].pattern != pattern && FoundFile(positions[place].path) == nil {
+            guard FileNames.areRelated(positions[place].path, file.path) else { continue }
+            guard let layout: InputLayout = positions[place].layout else { return place }
+            if try text(file.path, layout).open().pass(to: positions[place].mark) == .same { return place }
+        }
+        return nil
     }
 
     private func findFiles() throws(ConnectorError) {
-        // Files that are not followed are searched for only once.
-        if !options.isFollowed, !positions.isEmpty { return }
-        let known = Set(positions.lazy.filter { !$0.isPast }.map(\.path))
-        let paths = try files.folders.files(matching: options.path, known: known)
-        let found = paths.compactMap { Self.look(at: $0) }
-        for path in paths where path.unicodeScalars.contains("\u{FFFD}") && !found.contains(where: { $0.path == path })
-        {
-            notes.append("\(path): it is not read, because its name is not UTF-8: rename it")
-        }
-        if found.isEmpty, !options.isFollowed {
-            throw ConnectorError("no file matches \"\(options.path)\"", isMissing: true)
-        }
+        let found: [FoundFile] = try list()
+        listing = Dictionary(found.map { ($0.id, $0) }) { first, _ in first }
         try followKnown(found)
         if !foreign.isEmpty || !doubts.isEmpty {
-            let present: Set<String> = Set(paths)
+            let present: Set<String> = Set(found.map(\.path))
             foreign = foreign.filter { present.contains($0.key) }
             doubts = doubts.filter { present.contains($0.key) }
         }
-        let followed: Set<Inode> = Set(positions.lazy.filter { !$0.isPast }.map { Inode($0.device, $0.inode) })
-        for file in found where !followed.contains(Inode(file.device, file.inode)) && !isForeign(file) && !isKnown(file)
-        {
-            guard !file.path.utf8.contains(0x0A) else {
-                throw ConnectorError("a file's name has a line end: \"\(file.path)\"", isFinal: true)
-            }
-            try add(file, found)
+        var followed: Set<FoundFile.ID> = Set(positions.lazy.filter { !$0.isPast }.map(\.id))
+        for file in found where !isForeign(file) && followed.insert(file.id).inserted {
+            do { try add(file) } catch { if file.isInPlace { throw error } }
         }
         forgetPast()
     }
 
-    private func isKnown(_ file: Found) -> Bool {
-        positions.contains { !$0.isPast && $0.inode == file.inode && $0.device == file.device }
-    }
-
     /// A file that changes may have become another text. That is looked at once a second.
-    private func isForeign(_ file: Found) -> Bool {
+    private func isForeign(_ file: FoundFile) -> Bool {
         foreign[file.path].map { $0.file == file || .now - $0.since < .seconds(1) } ?? false
     }
 
-    /// Notices what has happened to the known files.
-    private func followKnown(_ found: [Found]) throws(ConnectorError) {
-        let byInode: [Inode: Found] = Dictionary(found.map { (Inode($0.device, $0.inode), $0) }) { first, _ in first }
+    /// Notices what has happened to the known files. One with a new text is then found like a new file.
+    private func followKnown(_ found: [FoundFile]) throws(ConnectorError) {
         var deleted: [Int] = []
         for place in positions.indices where !positions[place].isPast {
             if positions[place].inode == 0, let file = found.first(where: { $0.path == positions[place].path }) {
-                (positions[place].device, positions[place].inode) = (file.device, file.inode)
+                positions[place].id = file.id
             }
-            if let file: Found = byInode[Inode(positions[place].device, positions[place].inode)] {
-                positions[place].path = file.path
-                silentSince[place] = nil
-                if options.isFollowed, try cursors[place]?.isUnchanged() == false { beginAnew(place) }
+            if let file: FoundFile = listing[positions[place].id] {
+                (silentSince[place], positions[place].pattern) = (nil, pattern)
+                if try !follow(place, to: file) { forget(place) }
                 continue
             }
             // The file was renamed or removed. The open file can still be read for a while.
             let now = ContinuousClock.now
             let since = silentSince[place] ?? now
             silentSince[place] = since
-            if cursors[place] == nil && !findRenamed(place) || now - since > Self.renamedTime { forget(place) }
+            if now - since > Self.renamedTime || positions[place].pattern ?? pattern != pattern {
+                forget(place)
+            } else if cursors[place] == nil, try !findRenamed(place) {
+                forget(place)
+            }
             // It was read once more since it went, and had nothing new.
             if since < now, cursors[place]?.isAtEnd == true, cursors[place]?.isDeleted == true { deleted.append(place) }
         }
         for place in deleted.dropLast(Self.deletedMax) { forget(place) }
     }
 
-    /// Finds a renamed file after a restart. It is in the same folder.
-    private func findRenamed(_ place: Int) -> Bool {
+    /// Returns false if the file has another text. The inode of a file that is not open may have gone to a new one.
+    private func follow(_ place: Int, to file: FoundFile) throws(ConnectorError) -> Bool {
+        if let cursor: FileCursor = cursors[place] {
+            guard try cursor.isUnchanged() else { return false }
+        } else if file.path != positions[place].path, let first: UInt64 = positions[place].first,
+            let layout: InputLayout = positions[place].layout
+        {
+            // If it matches the pattern, the error comes again when it is added.
+            do { guard try text(file.path, layout).first() == first else { return false } } catch { return false }
+        }
+        positions[place].path = file.path
+        return true
+    }
+
+    /// Finds a renamed file that is not open. It is in the same folder.
+    private func findRenamed(_ place: Int) throws(ConnectorError) -> Bool {
         let position = positions[place]
         let folder = position.path.lastIndex(of: "/").map { String(position.path[...$0]) } ?? "./"
         guard position.inode != 0, let opened = opendir(folder) else { return false }
@@ -253,37 +303,28 @@ package final class FileSet {
             let name = withUnsafeBytes(of: entry.pointee.d_name) { bytes in
                 String(decoding: bytes.prefix { $0 != 0 }, as: UTF8.self)
             }
-            guard let file = Self.look(at: folder + name), file.device == position.device else { continue }
-            positions[place].path = file.path
-            return true
+            guard let file = FoundFile(folder + name), file.id == position.id, file.isRegular else { continue }
+            return try follow(place, to: file)
         }
         return false
     }
 
-    /// The file was truncated, and is written again from its start.
-    private func beginAnew(_ place: Int) {
-        let position = positions[place]
-        forget(place)
-        // The new text may be another task's. It is found like a new file.
-        guard share.count == 1 else { return }
-        var anew = FilePosition(path: position.path, partition: position.partition)
-        (anew.device, anew.inode) = (position.device, position.inode)
-        positions.append(anew)
-    }
-
     private func forget(_ place: Int) {
+        if !positions[place].isPast { whenRead[positions[place].id] = nil }
         positions[place].isPast = true
         cursors[place] = nil
         silentSince[place] = nil
     }
 
     private func forgetPast() {
-        let past = positions.count { $0.isPast }
+        // Without its original, a copy would look new.
+        let copied: Set<UInt64?> = Set(doubts.values.map(\.first))
+        let past = positions.count { $0.isPast && !copied.contains($0.first) }
         guard past > Self.pastMax || positions.contains(where: { $0.isPast && $0.mark.records == 0 }) else { return }
         var surplus = past - Self.pastMax
         var kept: [(place: Int, position: FilePosition)] = []
         for (place, position) in positions.enumerated() {
-            if position.isPast, surplus > 0 || position.mark.records == 0 {
+            if position.isPast, surplus > 0 && !copied.contains(position.first) || position.mark.records == 0 {
                 surplus -= 1
                 continue
             }
@@ -300,84 +341,86 @@ package final class FileSet {
 
     // MARK: new files
 
-    private func add(_ file: Found, _ found: [Found]) throws(ConnectorError) {
-        let before = positions.last { $0.path == file.path || $0.isPast && $0.inode == file.inode }
+    /// A file that begins like a known text.
+    private struct Doubt {
+        let file: FoundFile
+        let first: UInt64
+        /// Which of the texts that it was compared with were gone.
+        let gone: [Bool]
+        /// The path of the text that it is a rotation's copy of. It then waits for as long as that holds.
+        var original: String?
+        var since: ContinuousClock.Instant = .now
+    }
+
+    private func text(_ path: String, _ layout: InputLayout) -> FileText {
+        FileText(path: path, files: files, layout: layout, isFollowed: options.isFollowed)
+    }
+
+    private func isGone(_ place: Int) -> Bool { positions[place].isPast || listing[positions[place].id] == nil }
+
+    /// The texts that a file may be a copy of. One that comes back to its path after another is new.
+    private func originals(of file: FoundFile, first: UInt64) -> [Int] {
+        positions.indices.filter { place in
+            guard positions[place].first == first, positions[place].mark.records > 0 || !isGone(place) else {
+                return false
+            }
+            guard positions[place].path == file.path else {
+                return FileNames.areRelated(positions[place].path, file.path)
+            }
+            return !positions[(place + 1)...].contains { $0.path == file.path && $0.mark.records > 0 }
+        }
+    }
+
+    private func add(_ file: FoundFile) throws(ConnectorError) {
+        let known: Doubt? = doubts[file.path].flatMap {
+            $0.file == file && $0.gone == originals(of: file, first: $0.first).map(isGone) ? $0 : nil
+        }
+        if let known {
+            if .now - known.since < Self.doubtTime { return }
+            if let original: String = known.original {
+                return notes.append("\(file.path): it is left out, because it is a copy of \(original)")
+            }
+        }
+        guard let layout = try layout(of: file.path), let first = try text(file.path, layout).first() else { return }
+        let before = positions.last { $0.path == file.path || $0.isPast && $0.id == file.id }
         var position = FilePosition(
             path: file.path, partition: before?.partition ?? positions.count { !$0.isPast } % partitionCount)
-        (position.device, position.inode) = (file.device, file.inode)
-        guard options.isFollowed else {
-            positions.append(position)
-            return
-        }
-        guard let layout = try layout(of: file.path), let first = try first(of: file.path, layout) else { return }
-        (position.layout, position.first) = (layout, first)
+        (position.id, position.layout, position.first, position.pattern) = (file.id, layout, first, pattern)
         if share.count > 1 {
             position.partition = FilePosition.partition(ofFirst: first, among: partitionCount)
             guard share.has(position.partition) else { return foreign[file.path] = (file, .now) }
         }
-        var isDoubtful = false
-        for (place, other) in positions.enumerated()
-        where other.first == first && other.mark.records > 0 && Self.isRelated(other.path, file.path) {
-            let isGone = other.isPast || !found.contains { $0.inode == other.inode && $0.device == other.device }
-            switch try compare(file.path, layout, with: other.mark) {
-            case .different: continue
-            case .same where isGone:
+        let (own, others): (FileText, [Int]) = (text(file.path, layout), originals(of: file, first: first))
+        var (doubt, waits): (Doubt, Bool) = (Doubt(file: file, first: first, gone: others.map(isGone)), false)
+        for place in others {
+            let other: FilePosition = positions[place]
+            let comparison: FileCursor.Comparison = try own.open().pass(to: other.mark)
+            guard comparison != .different else { continue }
+            if comparison == .same, isGone(place) {
+                guard file.isInPlace else { return }
                 (position.mark, position.samples, position.spread) = (other.mark, other.samples, other.spread)
                 position.partition = other.partition
                 forget(place)
-                positions[place].mark = FileMark()
-                doubts[file.path] = nil
-                positions.append(position)
+                // In the original's place, its rest is read before the newer texts.
+                (positions[place], doubts[file.path]) = (position, nil)
                 return
-            case .same, .shorter: isDoubtful = true
             }
+            waits = waits || other.mark.records > 0 && known == nil
+            guard FileNames.isRotated(file.path, from: other.path) else { continue }
+            if isGone(place) {
+                if try own.isBeginning(of: other) { doubt.original = other.path }
+                continue
+            }
+            do {
+                if try own.isBeginning(of: text(other.path, other.layout ?? layout)) { doubt.original = other.path }
+            } catch {
+                if listing[other.id]?.isInPlace == true { throw error }
+            }
+            guard listing[other.id]?.isInPlace == true else { return }
         }
-        if isDoubtful {
-            let now = ContinuousClock.now
-            let known = doubts[file.path].flatMap { $0.size == file.size ? $0 : nil } ?? (size: file.size, since: now)
-            doubts[file.path] = known
-            if now - known.since < Self.doubtTime { return }
-        }
-        doubts[file.path] = nil
-        positions.append(position)
-    }
-
-    /// Whether a file may have got this name when it was rotated, such as `a.log` and `a.log.1`, `a.log.2.gz` or
-    /// `a-20260105.log`.
-    private static func isRelated(_ first: String, _ second: String) -> Bool {
-        func stem(_ path: String) -> Substring {
-            let name = path[(path.lastIndex(of: "/").map { path.index(after: $0) } ?? path.startIndex)...]
-            return name.prefix { $0 != "." }
-        }
-        let (first, second) = (stem(first), stem(second))
-        return !first.isEmpty && !second.isEmpty && (first.hasPrefix(second) || second.hasPrefix(first))
-    }
-
-    private enum Comparison { case same, shorter, different }
-
-    private func compare(_ path: String, _ layout: InputLayout, with mark: FileMark) throws(ConnectorError)
-        -> Comparison
-    {
-        let cursor = try FileCursor(path: path, of: files, layout, isFollowed: true, isHashing: true)
-        try Self.pass(cursor, to: mark.records)
-        if cursor.mark.records < mark.records { return .shorter }
-        return cursor.mark.hash == mark.hash ? .same : .different
-    }
-
-    /// The hash of the first record. nil if there is none yet.
-    private func first(of path: String, _ layout: InputLayout) throws(ConnectorError) -> UInt64? {
-        let cursor = try FileCursor(path: path, of: files, layout, isFollowed: true, isHashing: true)
-        try Self.pass(cursor, to: 1)
-        return cursor.mark.records == 1 ? cursor.mark.hash : nil
-    }
-
-    /// Reads up to this number of records, or to the present end.
-    private static func pass(_ cursor: FileCursor, to records: Int64) throws(ConnectorError) {
-        while cursor.mark.records < records {
-            let before = cursor.mark.records
-            _ = try cursor.read(bytesMax: 4 << 20, recordsMax: records - before, collecting: false)
-            if cursor.mark.records == before, cursor.isAtEnd { return }
-        }
+        guard file.isInPlace else { return }
+        doubts[file.path] = waits || doubt.original != nil ? doubt : nil
+        if doubts[file.path] == nil { positions.append(position) }
     }
 
     private func layout(of path: String) throws(ConnectorError) -> InputLayout? {
@@ -398,79 +441,69 @@ package final class FileSet {
     private func checkNotEdited(_ place: Int, _ layout: InputLayout) throws(ConnectorError) {
         let path = positions[place].path
         guard let former = positions[..<place].last(where: { $0.path == path && $0.mark.records > 0 }) else { return }
-        if try !hasEnds(of: former, layout), try !hasMost(of: former, layout) { return }
         guard files.schema.primaryKey.isEmpty else {
-            return notes.append("\(path): it was edited, so all its records are read again")
+            return notes.append(
+                "\(path): it has a new text, which is read from its start. Rows that it no longer has stay, unless the table has mode = 'document'"
+            )
         }
+        if try !text(path, layout).hasEnds(of: former), try !text(path, layout).hasMost(of: former) { return }
         throw ConnectorError(
             "\"\(path)\" was edited after \(former.mark.records) of its records were read, and reading it again would "
                 + "double them. Put it back as it was, or leave only the new records in it. Then restart the node",
             isFinal: true)
     }
 
-    /// Whether the text at a former one's path has its first and last records in their places.
-    private func hasEnds(of former: FilePosition, _ layout: InputLayout) throws(ConnectorError) -> Bool {
-        guard let samples = former.samples?.byNumber(of: Int(former.mark.records)), samples.count > 1 else {
-            return false
-        }
-        let cursor = try FileCursor(path: former.path, of: files, layout, isFollowed: true, isHashing: false)
-        // A line may have been added or deleted before a sample.
-        let shifts = [0, -1, 1]
-        var found: [Int: UInt64] = [:]
-        for number in Set(samples.keys.flatMap { number in shifts.map { number + $0 } }).sorted() where number >= 0 {
-            try Self.pass(cursor, to: Int64(number))
-            guard cursor.mark.records == number else { break }
-            let record = try cursor.read(bytesMax: 64 << 10, recordsMax: 1, collecting: true)
-            found[number] = RecordSamples.hashes(of: record, 0..<record.count).first
-        }
-        let same = shifts.map { shift in samples.count { found[$0] == $1 || found[$0 + shift] == $1 } }.max() ?? 0
-        return samples.count - same <= max(1, samples.count / 4)
-            && (same > 1 || cursor.mark.records >= former.mark.records)
-    }
-
-    /// Whether the text at a former one's path has most of its records, in their order.
-    private func hasMost(of former: FilePosition, _ layout: InputLayout) throws(ConnectorError) -> Bool {
-        guard let spread = former.spread else { return false }
-        var search = SpreadSamples.Search(spread)
-        let cursor = try FileCursor(path: former.path, of: files, layout, isFollowed: true, isHashing: false)
-        while !search.hasMost, !cursor.isAtEnd, cursor.mark.records < 2 * former.mark.records + Self.recordsPerRead {
-            search.look(
-                in: try cursor.read(bytesMax: Self.bytesPerRead, recordsMax: Self.recordsPerRead, collecting: true))
-        }
-        return search.hasMost
-    }
-
     // MARK: opening
 
-    /// Opens the file at its position. nil if it is still empty. Everything before the position must be what was read
-    /// then.
+    /// If too many files are open, closes the one that has been at its end for longest. false if all are being read.
+    private func makeRoom() -> Bool {
+        guard cursors.count >= Self.openMax else { return true }
+        let resting: [(time: Int, place: Int)] = cursors.keys.compactMap { place in
+            whenRead[positions[place].id].map { ($0.time, place) }
+        }
+        if let oldest: Int = resting.min(by: { $0.time < $1.time })?.place {
+            if cursors[oldest]?.hasRest == true { noteOpenLine(oldest) }
+            cursors[oldest] = nil
+        } else if let moved: Int = cursors.filter({ $0.value.isAtEnd && silentSince[$0.key] != nil }).keys.min() {
+            forget(moved)
+        }
+        return cursors.count < Self.openMax
+    }
+
+    private func noteOpenLine(_ place: Int) {
+        notes.append("\(positions[place].path): the last line is not read until it has a line end")
+    }
+
+    /// The file, open at its position. nil if it is still empty, or is being rotated.
     private func cursor(_ place: Int) throws(ConnectorError) -> FileCursor? {
         if let cursor = cursors[place] { return cursor }
+        let file: FoundFile? = FoundFile(positions[place].path)
+        guard !options.isFollowed || file?.id == positions[place].id else { return nil }
+        let outcome: Result<FileCursor?, ConnectorError> = Result { () throws(ConnectorError) in try open(place) }
+        guard !options.isFollowed || file?.isInPlace == true else { return nil }
+        cursors[place] = try outcome.get()
+        if cursors[place] == nil, options.isFollowed { forget(place) }
+        return cursors[place]
+    }
+
+    /// Everything before the position must be what was read then. nil if a followed file has another text.
+    private func open(_ place: Int) throws(ConnectorError) -> FileCursor? {
         let position = positions[place]
         if position.layout == nil { positions[place].layout = try layout(of: position.path) }
         guard let layout = positions[place].layout else { return nil }
         if options.isFollowed, position.mark.records == 0 { try checkNotEdited(place, layout) }
-        let cursor = try FileCursor(
-            path: position.path, of: files, layout, isFollowed: options.isFollowed, isHashing: true)
-        try Self.pass(cursor, to: position.mark.records)
-        if share.count > 1, options.isFollowed, try first(of: position.path, layout) != position.first {
-            forget(place)
-            return nil
+        let cursor: FileCursor = try text(position.path, layout).open()
+        let comparison: FileCursor.Comparison = try cursor.pass(to: position.mark)
+        if options.isFollowed {
+            let first: UInt64? = try text(position.path, layout).first()
+            guard comparison == .same, first != nil, position.first ?? first == first else { return nil }
+            positions[place].first = first
         }
-        let isShorter = cursor.mark.records < position.mark.records
-        if isShorter || position.mark.records > 0 && cursor.mark.hash != position.mark.hash {
-            if options.isFollowed {
-                beginAnew(place)
-                return nil
-            }
-            throw ConnectorError(
-                isShorter
-                    ? "\"\(position.path)\" has \(cursor.mark.records) records, but \(position.mark.records) were read before"
-                    : "\"\(position.path)\" has changed: its first \(position.mark.records) records differ from those read before",
-                isFinal: true)
-        }
-        if position.first == nil, options.isFollowed { positions[place].first = try first(of: position.path, layout) }
-        cursors[place] = cursor
-        return cursor
+        guard comparison != .same else { return cursor }
+        throw ConnectorError(
+            comparison == .shorter
+                ? "\"\(position.path)\" has \(cursor.mark.records) records, but \(position.mark.records) were read before"
+                : "\"\(position.path)\" has changed: its first \(position.mark.records) records differ from those read before",
+            isFinal: true)
     }
 }

@@ -24,13 +24,20 @@ struct FileSource: DividedSource {
     }
 
     func joined(_ positions: [WholePosition?], partitionCount: Int) throws(ConnectorError) -> WholePosition {
-        var all: [FilePosition] = options.isFollowed ? [] : try FilePosition.decode(positions[0]?.bytes)
+        var all: [FilePosition] = []
         for (index, position) in positions.enumerated() {
             let share: TaskShare = TaskShare(index: index, count: positions.count)
             let known: [FilePosition] = try FilePosition.decode(position?.bytes)
             if options.isFollowed { all += FilePosition.followed(known, by: share, partitionCount: partitionCount) }
-            for (place, file) in zip(all.indices, known) where !options.isFollowed && share.has(file.partition) {
-                all[place] = file
+            guard !options.isFollowed else { continue }
+            // After a change of the path, tasks may know different files.
+            let places: [String: Int] = Dictionary(zip(all.map(\.path), 0...)) { $1 }
+            for file in known {
+                if let place: Int = places[file.path] {
+                    if share.has(file.partition) { all[place] = file }
+                } else {
+                    all.append(file)
+                }
             }
         }
         return WholePosition(try FilePosition.encode(all, rules: files.schema.rules))

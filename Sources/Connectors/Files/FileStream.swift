@@ -15,6 +15,8 @@ final class FileStream {
     private let reading: Reading
     /// Whether the text's first bytes were seen. They show its encoding.
     private var isTextFound = false
+    /// Whether zeros come before the text. A writer leaves them if it goes on at its offset after a truncation.
+    private var hasHole: Bool = false
     private var transcoder: Transcoder?
     /// Converted UTF-8 text that was not returned yet.
     private var converted: [UInt8] = []
@@ -43,11 +45,13 @@ final class FileStream {
     enum Reading {
         case bytes
         /// Text in the encoding that its first bytes show, or else in the given one.
-        case text(TextEncoding?)
+        case text(TextEncoding?, skipsHole: Bool)
         /// The JSON lines that the format makes of the bytes.
         case packed(any PackedFormat, TableSchema)
 
-        static func text(named encoding: String?) -> Reading { .text(encoding.flatMap { TextEncoding($0) }) }
+        static func text(named encoding: String?, skipsHole: Bool = true) -> Reading {
+            .text(encoding.flatMap { TextEncoding($0) }, skipsHole: skipsHole)
+        }
     }
 
     /// - Parameter isWatched: whether ``checkUnchanged()`` will be called.
@@ -69,7 +73,7 @@ final class FileStream {
     }
 
     /// Whether reading may begin at any record. This is known once something was read.
-    var isSeekable: Bool { inflater == nil && transcoder == nil && unpacker == nil }
+    var isSeekable: Bool { inflater == nil && transcoder == nil && unpacker == nil && !hasHole }
 
     /// Whether the compressed data may end here.
     var isWhole: Bool { inflater?.isAtEnd != false && unpacker?.isWhole != false }
@@ -77,12 +81,16 @@ final class FileStream {
     /// Fills `buffer` with the next bytes. Returns 0 at the file's present end.
     func read(into buffer: UnsafeMutableRawBufferPointer) throws(ConnectorError) -> Int {
         if case .packed(let format, let table) = reading { return try unpack(format, table, into: buffer) }
-        guard case .text(let option) = reading else { return try readBytes(into: buffer) }
+        guard case .text(let option, let skipsHole) = reading else { return try readBytes(into: buffer) }
         while converted.isEmpty {
             let count = try readBytes(into: buffer)
             guard count > 0 else { return 0 }
             var text = UnsafeRawBufferPointer(rebasing: UnsafeRawBufferPointer(buffer)[..<count])
             if !isTextFound {
+                if skipsHole, hasHole || text.starts(with: [0, 0, 0, 0]) {
+                    (hasHole, text) = (true, UnsafeRawBufferPointer(rebasing: text.drop { $0 == 0 }))
+                    if text.isEmpty { continue }
+                }
                 let (encoding, markBytes) = TextEncoding.find(text, option)
                 (self.markBytes, isTextFound) = (markBytes, true)
                 text = UnsafeRawBufferPointer(rebasing: text[markBytes...])

@@ -24,6 +24,16 @@ struct SpreadSamples: Codable, Sendable, Equatable {
         }
     }
 
+    /// Whether these records have the samples that belong in their places.
+    func fit(_ records: RecordSet, from start: Int) -> Bool {
+        var fits: Bool = true
+        Self.walk(records) { number, record in
+            let (index, rest): (Int, Int) = (start + number).quotientAndRemainder(dividingBy: step)
+            if rest == 0, index < hashes.count, hashes[index] != Self.hash(record) { fits = false }
+        }
+        return fits
+    }
+
     /// Looks for the samples in a new text.
     struct Search {
         private let hashes: [UInt32]

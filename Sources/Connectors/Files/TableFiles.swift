@@ -7,6 +7,8 @@ package struct TableFiles: Sendable {
     let schema: TableSchema
     let folders: FileFolders
     let format: any RecordFormat
+    /// If the file is a local copy of an object: that one's name.
+    var objectName: String?
 
     package init(_ schema: TableSchema, format: any RecordFormat, in folders: FileFolders = .all) {
         (self.schema, self.format, self.folders) = (schema, format, folders)
@@ -16,7 +18,7 @@ package struct TableFiles: Sendable {
     var reading: FileStream.Reading {
         if let packed = format as? any PackedFormat { return .packed(packed, schema) }
         return schema.rules >= ReadingRules.lenient && format.description.isText
-            ? .text(named: schema.options["encoding"]) : .bytes
+            ? .text(named: schema.options["encoding"], skipsHole: schema.rules >= ReadingRules.exact) : .bytes
     }
 
     /// The columns of a file that has a schema. nil for other formats.
@@ -38,6 +40,11 @@ package struct TableFiles: Sendable {
 
     /// Finds a file's first records, or its columns if the table has none.
     func look(at path: String, samplesMax: Int, _ findings: inout Findings) throws(ConnectorError) {
+        if schema.formatName != "raw" {
+            findings.given += FileNames.values(in: objectName ?? path).keys.sorted().map {
+                ColumnSchema(name: $0, type: .text)
+            }
+        }
         if !schema.columns.isEmpty {
             findings.records = try cursor(path).read(bytesMax: 2 << 20, recordsMax: Int64(samplesMax), collecting: true)
         } else if let columns: [ColumnSchema] = try columns(of: path) {
@@ -63,7 +70,11 @@ package struct TableFiles: Sendable {
     func layout(of path: String, isFollowed: Bool) throws(ConnectorError) -> InputLayout? {
         if let firstLayout { return firstLayout }
         let (text, isWhole) = try FileLook.beginning(of: path, in: folders, reading)
-        let layout = text.withUnsafeBytes { format.layout(of: $0, isWhole: isWhole && !isFollowed, for: schema) }
+        let values: [String: String?] =
+            schema.rules >= ReadingRules.exact ? FileNames.values(in: objectName ?? path) : [:]
+        let layout = text.withUnsafeBytes {
+            format.layout(of: $0, isWhole: isWhole && !isFollowed, for: schema, folders: values)
+        }
         guard let layout else { return isFollowed ? nil : format.assumedLayout(for: schema) }
         if let refusal = layout.refusal {
             throw ConnectorError("\"\(path)\" cannot be read: \(refusal)", isFinal: true)

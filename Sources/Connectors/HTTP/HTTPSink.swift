@@ -67,8 +67,11 @@ actor HTTPSink: SinkTarget {
         let name: String = "\(sink.plainName)-\(note.count > 1 ? String(note[1]) : "\(sink.id)")-\(epoch)"
         begun.slices = max(begun.slices, part?.slice ?? 0)
         if part?.rows != nil { return try await post(begun.slices, part, kept, name: name) }
+        let before: Int = begun.slices
         while begun.slices < kept.text.sliceCount {
-            try await post(begun.slices, part, kept, name: name)
+            do { try await post(begun.slices, part, kept, name: name) } catch {
+                throw error.after(progress: begun.slices > before)
+            }
             begun.slices += 1
         }
         self.kept = nil

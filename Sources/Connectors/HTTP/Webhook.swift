@@ -16,6 +16,8 @@ package struct Webhook: Sendable, Equatable {
         package var key: String?
         /// Slack tries an address with a text that must come back. That is no record.
         package var challenge: String?
+        /// The event, if it came in a form.
+        package var payload: [UInt8]?
     }
 
     /// Why a push does not count as signed.
@@ -157,10 +159,21 @@ package struct Webhook: Sendable, Equatable {
         }
         let usual: String? =
             deliveryHeader != nil ? nil : scheme == .stripe ? "id" : scheme == .slack ? "event_id" : nil
-        let id: String? = (deliveryField ?? usual).flatMap { JSONPath.text($0, in: body) } ?? claim.id
-        guard let id, !id.isEmpty else { return Delivery() }
+        let payload: [UInt8]? = scheme == .github || scheme == .slack ? Self.payload(ofForm: body) : nil
+        let id: String? = (deliveryField ?? usual).flatMap { JSONPath.text($0, in: payload ?? body) } ?? claim.id
+        guard let id, !id.isEmpty else { return Delivery(payload: payload) }
         let hash: [UInt8] = Array(id.utf8).withUnsafeBytes(SHA256.hash)
-        return Delivery(key: "webhook." + Data(hash).base64EncodedString())
+        return Delivery(key: "webhook." + Data(hash).base64EncodedString(), payload: payload)
+    }
+
+    /// nil unless the body is a form with the field `payload`.
+    private static func payload(ofForm body: [UInt8]) -> [UInt8]? {
+        let name: String.UTF8View = "payload=".utf8
+        guard body.starts(with: name) else { return nil }
+        let value: [UInt8] = body.dropFirst(name.count).prefix { $0 != UInt8(ascii: "&") }.map {
+            $0 == UInt8(ascii: "+") ? 0x20 : $0
+        }
+        return String(decoding: value, as: UTF8.self).removingPercentEncoding.map { Array($0.utf8) }
     }
 
     /// From hexadecimal digits or Base64.

@@ -57,6 +57,9 @@ package final class KafkaMessages {
     /// Fetches the schemas that these records need.
     func prepare(for found: KafkaRecords) async throws(ConnectorError) { try await reader.prepare(for: found.records) }
 
+    /// See ``SchemaReader/note``.
+    var note: String? { (reader as? SchemaReader)?.note }
+
     /// - Parameter partition: the records' in Kafka.
     /// - Parameter isOnly: whether the topic has no other partition.
     package func records(_ found: KafkaRecords, partition: Int, isOnly: Bool = false) -> RecordSet {

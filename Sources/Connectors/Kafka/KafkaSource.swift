@@ -120,6 +120,7 @@ struct KafkaSource: DividedSource {
                     if let broker = cursor.broker { senders.insert(broker) }
                     try await messages.prepare(for: records)
                     let records = messages.records(records, partition: cursor.partition, isOnly: seen == 1)
+                    if let note: String = messages.note { writer.note(note) }
                     if let placement {
                         let placed = placement.place(records, from: count)
                         count += records.count

@@ -73,6 +73,20 @@ struct RedisConnector: ConnectorKind {
         if state.contains("aof_enabled:0") {
             findings.notes.append("appendonly is off, so a restart of Redis loses rows, and the sink then needs RESYNC")
         }
+        if let note: String = Self.eviction(state, probe.options) { findings.notes.append(note) }
         return findings
+    }
+
+    /// A warning if a server with this `INFO` may evict the sink's keys.
+    static func eviction(_ info: String, _ options: OptionValues) -> String? {
+        func value(_ name: String) -> Substring {
+            info.split(whereSeparator: \.isNewline).first { $0.hasPrefix(name + ":") }?.dropFirst(name.count + 1) ?? "0"
+        }
+        let policy: Substring = value("maxmemory_policy")
+        guard value("maxmemory") != "0",
+            policy.hasPrefix("allkeys") || policy.hasPrefix("volatile") && options.text("expiry") != nil
+        else { return nil }
+        return
+            "rows may be missing, because Redis evicts keys when it is full: its maxmemory-policy is \(policy). Set it to noeviction"
     }
 }

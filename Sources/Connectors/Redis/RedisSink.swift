@@ -15,12 +15,16 @@ actor RedisSink: SinkTarget {
         /// How many of them Redis has.
         var arrived: Int = 0
 
+        /// See ``RedisCommands/escapesSeparators``. The keys of a series never change.
+        var escapesSeparators: Bool { series.first == "+" }
         var text: String { "\(series),\(number),\(slices),\(arrived)" }
     }
 
     /// Its key is what makes a row's key in Redis.
     private let sink: SinkDefinition
-    private let commands: RedisCommands
+    private let rowKey: [Int]
+    private var findings: [String] = []
+    private var commands: RedisCommands
     private let access: BrokerAccess
     private let marker: String
     private let rowsMax: Int
@@ -33,7 +37,7 @@ actor RedisSink: SinkTarget {
     init(_ sink: SinkDefinition, _ commands: RedisCommands, _ access: BrokerAccess) {
         var keyed: SinkDefinition = sink
         keyed.key = commands.key.columns
-        (self.sink, self.commands, self.access) = (keyed, commands, access)
+        (self.sink, self.commands, self.access, rowKey) = (keyed, commands, access, sink.key)
         marker = sink.options["marker"] ?? "_dataprism:\(sink.plainName)-\(sink.id):\(sink.options["prefix"] ?? "")"
         rowsMax = access.options.text("batch_rows").flatMap { Int($0) } ?? 1
     }
@@ -76,7 +80,20 @@ actor RedisSink: SinkTarget {
         return 0
     }
 
+    func notes() -> [String] { findings }
+
+    private func eviction(_ link: RedisLink) async -> String? {
+        do { return RedisConnector.eviction(try await link.ask(["INFO"]) ?? "", access.options) } catch {
+            return "it is not known whether Redis evicts keys: \(error.message)"
+        }
+    }
+
     func open(_ record: SinkRecord?) async throws(ConnectorError) -> Bool {
+        commands.escapesSeparators = Self.mark(record?.note)?.escapesSeparators ?? true
+        var rows: SinkDefinition = sink
+        rows.key = rowKey
+        link = nil
+        findings = [commands.collision(in: rows), await eviction(try await connected())].compactMap(\.self)
         // An earlier watch must not end the next transaction.
         (link, last) = (nil, nil)
         let link: RedisLink = try await connected()
@@ -92,13 +109,14 @@ actor RedisSink: SinkTarget {
             before = try await watched(try await connected()).flatMap { $0.arrived == $0.slices ? $0 : nil }
         }
         let slices: Int = max(SinkText.sliceCount(batch.rowCount, rowsMax: rowsMax), batch.byteCount / Self.bytesMax)
-        let new: Substring = String(UInt64.random(in: 0...UInt64.max), radix: 36)[...]
+        let new: Substring = "+\(String(UInt64.random(in: 0...UInt64.max), radix: 36))"
         return Mark(series: before?.series ?? new, number: (before?.number ?? 0) + 1, slices: slices).text
     }
 
     func publish(_ batch: SinkBatch) async throws(ConnectorError) {
         guard var mark: Mark = Self.mark(batch.record.note) else { throw ConnectorError("a batch was not prepared") }
         let link: RedisLink = try await connected()
+        commands.escapesSeparators = mark.escapesSeparators
         let text: SinkText = SinkText(batch, of: sink, commands, slices: mark.slices, isMessages: true)
         while mark.arrived < mark.slices {
             mark.arrived = try await arrived(of: mark, link)

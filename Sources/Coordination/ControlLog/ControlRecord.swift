@@ -64,6 +64,9 @@ package enum ControlRecord: Hashable, Sendable {
             if operations.needReleases { wire = WireVersions.releases }
             if operations.needUnreadTopics { wire = WireVersions.unreadTopics }
             if operations.needWorkflows { wire = WireVersions.workflows }
+            if operations.deployments.contains(where: { $0.relation.schema?.needsExactRules == true }) {
+                wire = WireVersions.exactRules
+            }
         }
     }
 

@@ -35,6 +35,8 @@ package struct Catalog: Sendable {
     package private(set) var known: KnownNodes = KnownNodes()
     /// Whether new ids get a number. Without one, nodes of wire version 6 can still run the relation.
     package var numbersIDs: Bool = false
+    /// The newest reading rules that all nodes know, if ids get a number. A session sets it for binding.
+    package var readingRules: Int = ReadingRules.newest
 
     /// Says why the client who is binding a statement may not use a relation so. nil if the client may do everything.
     package var refusal: (@Sendable (Use, RelationID) -> String?)?

@@ -10,6 +10,8 @@ package enum ReadingRules {
     package static let messages = 3
     /// Also reads the marks that name origins and truncate tables, and never takes an hour for a year.
     package static let origins = 4
+    /// Also reads the values of folders, files with a hole, rows of NULLs in CSV, and the branches of Avro and Protobuf.
+    package static let exact: Int = 5
     /// What a new table gets. While nodes of an older build run, it gets the first rules that its source needs.
-    package static let newest = origins
+    package static let newest = exact
 }

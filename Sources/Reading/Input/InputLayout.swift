@@ -71,6 +71,8 @@ package struct InputLayout: Hashable, Sendable, Codable {
     /// Whether some number proves that the point is the decimal mark. Then commas separate thousands.
     var hasProvenPoint: Bool?
     var dateOrder: DateOrder?
+    /// In the order of their columns. nil for none.
+    var folderValues: [FolderValue]?
     /// Why no record can be read, if so.
     package var refusal: String?
     /// Findings that may interest the user.

@@ -104,7 +104,11 @@ extension Relation {
 extension SQLText {
     /// What stands between the brackets of a table, one column in each line.
     package static func definitions(of columns: [ColumnSchema], key: [String]) -> String {
-        let lines: [String] = columns.map { "\(typed($0.name)) \($0.typeName)\($0.isNullable ? "" : " NOT NULL")" }
+        let lines: [String] = columns.map { column in
+            let line: String = "\(typed(column.name)) \(column.typeName)\(column.isNullable ? "" : " NOT NULL")"
+            guard case .literal(let value, _)? = column.defaultValue else { return line }
+            return "\(line) DEFAULT \(literal(TextFormat.string(value)))"
+        }
         let keys: [String] = key.isEmpty ? [] : ["PRIMARY KEY (\(key.map { typed($0) }.joined(separator: ", ")))"]
         return (lines + keys).map { "    " + $0 }.joined(separator: ",\n")
     }

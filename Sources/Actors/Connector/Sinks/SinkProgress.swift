@@ -260,6 +260,7 @@ package struct SinkProgress: Sendable {
         report.state = error.isFinal ? .stopped : .waiting
         guard !error.isFinal else { return step = .end }
         report.restarts += 1
+        if error.followsProgress { settings.backoff.reset() }
         (afterPause, step) = (again, .pause(settings.backoff.next()))
     }
 

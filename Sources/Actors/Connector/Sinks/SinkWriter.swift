@@ -36,11 +36,14 @@ package struct SinkAnswer: Sendable, Codable, Equatable {
     package var failure: String?
     package var isFinal: Bool = false
     package var refusesRows: Bool = false
+    /// nil for no.
+    var followsProgress: Bool?
 
     package init() {}
 
     package init(_ error: ConnectorError) {
         (failure, isFinal, refusesRows) = (error.message, error.isFinal, error.refusal != nil)
+        followsProgress = error.followsProgress ? true : nil
     }
 }
 

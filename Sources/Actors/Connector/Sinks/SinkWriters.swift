@@ -75,6 +75,7 @@ package actor SinkWriters: SinkTarget {
         // Only the whole batch shows what becomes of a refused row.
         if answer.refusesRows { afar = nil }
         throw ConnectorError("task \(task) on \(nodes?.name(of: task) ?? ""): \(failure)", isFinal: answer.isFinal)
+            .after(progress: answer.followsProgress == true)
     }
 
     // MARK: Steps

@@ -52,7 +52,7 @@ package struct Findings: Sendable {
 
 /// The columns of a source.
 package struct FoundColumns: Sendable {
-    /// Their names, types, modifiers and whether they may be NULL count.
+    /// Their names, types, modifiers, literal defaults and whether they may be NULL count.
     package var columns: [ColumnSchema]
     /// The names of the primary key's columns.
     package var key: [String]

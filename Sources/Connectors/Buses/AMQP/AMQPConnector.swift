@@ -70,7 +70,7 @@ struct AMQPConnector: BusConnector {
 private struct AMQPBus: Bus {
     let access: BrokerAccess
     let hasIDs: Bool
-    let hasLastingPositions: Bool = false
+    var hasLastingPositions: Bool { !queues.isEmpty }
 
     private var queues: [String] { BusSource.list(access.options.text("queue")) }
 
@@ -84,23 +84,50 @@ private struct AMQPBus: Bus {
     func consumer(of split: BusSplit, _ access: BrokerAccess, into messages: BusMessages) throws(ConnectorError)
         -> any BusConsumer
     {
-        var link: AMQPLink = try AMQPLink(access)
-        var queue: String = String(split.name.drop { $0 != " " }.dropFirst())
-        if queue.isEmpty {
-            queue = Self.ownQueue(split)
-            do throws(ConnectorError) {
-                if split.position != nil { try declare(queue, link, isPassive: true) }
-            } catch {
-                guard error.isMissing else { throw error }
-                messages.addGap(
-                    "the source's queue \"\(queue)\" was deleted, so messages are missing. It was made anew")
-                link = try AMQPLink(access)
-            }
-            try declare(queue, link, isPassive: false)
-            try bind(queue, link)
-        }
         let prefetch: Int = access.options.text("prefetch").flatMap { Int($0) } ?? 1
-        return try AMQPConsumer(link, queue: queue, prefetch: prefetch, into: messages)
+        let name: String = String(split.name.drop { $0 != " " }.dropFirst())
+        guard name.isEmpty else {
+            let stream: AMQPStream = AMQPStream(name, at: split.position, isFirstConsumer: split.name.hasPrefix("0 "))
+            return try consumer(of: name, stream, prefetch: prefetch, access, into: messages)
+        }
+        var link: AMQPLink = try AMQPLink(access)
+        let queue: String = Self.ownQueue(split)
+        do throws(ConnectorError) {
+            if split.position != nil { try declare(queue, link, isPassive: true) }
+        } catch {
+            guard error.isMissing else { throw error }
+            messages.addGap("the source's queue \"\(queue)\" was deleted, so messages are missing. It was made anew")
+            link = try AMQPLink(access)
+        }
+        try declare(queue, link, isPassive: false)
+        try bind(queue, link)
+        // The broker does not tell a queue's bindings, so the position has the exchange and the keys.
+        let bound: [String] =
+            [access.options.text("exchange") ?? ""] + BusSource.list(access.options.text("routing_key"))
+        let former: [String] = (split.position ?? []).dropFirst().split(separator: 0).map {
+            String(decoding: $0, as: UTF8.self)
+        }
+        for key in former.dropFirst() where former[0] != bound[0] || !bound.dropFirst().contains(key) {
+            try link.call {
+                amqp_queue_unbind(
+                    link.state, AMQPLink.channel, link.bytes(queue), link.bytes(former[0]), link.bytes(key),
+                    amqp_empty_table)
+            }
+        }
+        let own: AMQPConsumer = try AMQPConsumer(link, queue: queue, prefetch: prefetch, into: messages)
+        own.mark += bound.joined(separator: "\0").utf8
+        return own
+    }
+
+    /// AMQP does not tell a queue's type, but RabbitMQ takes an offset only for a stream.
+    private func consumer(
+        of queue: String, _ stream: AMQPStream, prefetch: Int, _ access: BrokerAccess, into messages: BusMessages
+    ) throws(ConnectorError) -> AMQPConsumer {
+        let link: AMQPLink = try AMQPLink(access)
+        do { return try AMQPConsumer(link, queue: queue, prefetch: prefetch, stream: stream, into: messages) } catch {
+            guard link.closeCode == AMQPLink.failedCondition else { throw error }
+        }
+        return try AMQPConsumer(try AMQPLink(access), queue: queue, prefetch: prefetch, into: messages)
     }
 
     private func declare(_ queue: String, _ link: AMQPLink, isPassive: Bool) throws(ConnectorError) {
@@ -130,15 +157,19 @@ private struct AMQPBus: Bus {
     /// the connection.
     func sample(_ count: Int, _ access: BrokerAccess, into messages: BusMessages) throws(ConnectorError) {
         for name in queues.isEmpty ? [""] : queues {
-            let link: AMQPLink = try AMQPLink(access)
-            let queue: String = name.isEmpty ? "dataprism.check.\(UInt64.random(in: 0...UInt64.max))" : name
+            let consumer: AMQPConsumer
             if name.isEmpty {
+                let link: AMQPLink = try AMQPLink(access)
+                let queue: String = "dataprism.check.\(UInt64.random(in: 0...UInt64.max))"
                 try link.call {
                     amqp_queue_declare(link.state, AMQPLink.channel, link.bytes(queue), 0, 0, 1, 1, amqp_empty_table)
                 }
                 try bind(queue, link)
+                consumer = try AMQPConsumer(link, queue: queue, prefetch: max(1, count), into: messages)
+            } else {
+                let stream: AMQPStream = AMQPStream(name, at: nil, isFirstConsumer: true)
+                consumer = try self.consumer(of: name, stream, prefetch: max(1, count), access, into: messages)
             }
-            let consumer: AMQPConsumer = try AMQPConsumer(link, queue: queue, prefetch: max(1, count), into: messages)
             let end: ContinuousClock.Instant = .now + .seconds(name.isEmpty ? 3 : 1)
             while messages.count < count, .now < end { try consumer.receive() }
         }

@@ -17,15 +17,27 @@ final class AMQPConsumer: BusConsumer {
     private var isCancelled: Bool = false
     private(set) var backlog: Int64?
 
-    /// The broker keeps the place. A position says only that the queue was there.
-    let position: [UInt8] = [1]
+    /// nil if the broker keeps the place.
+    private var stream: AMQPStream?
+    /// The position then. It says that the queue was there, and may go on with the bindings that it has.
+    var mark: [UInt8] = [2]
 
-    init(_ link: AMQPLink, queue: String, prefetch: Int, into messages: BusMessages) throws(ConnectorError) {
-        (self.link, self.queue, self.messages) = (link, link.bytes(queue), messages)
+    var position: [UInt8] { stream?.position ?? mark }
+
+    init(_ link: AMQPLink, queue: String, prefetch: Int, stream: AMQPStream? = nil, into messages: BusMessages)
+        throws(ConnectorError)
+    {
+        (self.link, self.queue, self.messages, self.stream) = (link, link.bytes(queue), messages, stream)
         batchMax = (prefetch + 1) / 2
         try link.call { amqp_basic_qos(link.state, AMQPLink.channel, 0, UInt16(prefetch), 0) }
+        var arguments: [amqp_table_entry_t] =
+            stream.map { [.init(key: link.bytes(AMQPStream.offsetName), value: $0.start(link))] } ?? []
         try link.call {
-            amqp_basic_consume(link.state, AMQPLink.channel, self.queue, amqp_empty_bytes, 0, 0, 0, amqp_empty_table)
+            arguments.withUnsafeMutableBufferPointer {
+                amqp_basic_consume(
+                    link.state, AMQPLink.channel, self.queue, amqp_empty_bytes, 0, 0, 0,
+                    amqp_table_t(num_entries: Int32($0.count), entries: $0.baseAddress))
+            }
         }
         try ask()
     }
@@ -39,6 +51,7 @@ final class AMQPConsumer: BusConsumer {
 
     func receive() throws(ConnectorError) {
         guard !isCancelled else { throw link.failure("the queue \"\(queue.text)\" was deleted") }
+        try stream?.checkSilence()
         if .now - asked > .seconds(1) { try ask() }
         var frame: amqp_frame_t = amqp_frame_t()
         while messages.count < batchMax || messages.samples != nil, !messages.isFull,
@@ -51,6 +64,8 @@ final class AMQPConsumer: BusConsumer {
             case AMQP_BASIC_DELIVER_METHOD: try add(method.decoded.load(as: amqp_basic_deliver_t.self))
             case AMQP_QUEUE_DECLARE_OK_METHOD:
                 backlog = Int64(method.decoded.load(as: amqp_queue_declare_ok_t.self).message_count)
+                // A stream also counts the messages that were read.
+                if stream?.hasOffsets == true { backlog = nil }
             case AMQP_BASIC_CANCEL_METHOD:
                 isCancelled = true
                 return messages.addGap(
@@ -88,17 +103,37 @@ final class AMQPConsumer: BusConsumer {
         if properties.has(AMQP_BASIC_TIMESTAMP_FLAG), properties.timestamp < Self.secondsMax {
             message.time = Int64(properties.timestamp) * 1_000_000
         }
-        if messages.wantsHeaders { addHeaders(properties) }
+        if properties.has(AMQP_BASIC_CONTENT_ENCODING_FLAG) {
+            // Spring adds the character set, as in `gzip:UTF-8`.
+            message.encoding = BusEncoding(
+                rawValue: properties.content_encoding.text.prefix(while: \.isLetter).lowercased())
+        }
         if size > 0 { message.body = try rest(AMQP_FRAME_BODY).payload.body_fragment.buffer }
         if message.body.count < size {
             body.removeAll(keepingCapacity: body.capacity <= 1 << 20)
             body.append(contentsOf: message.body)
             while body.count < size { body.append(contentsOf: try rest(AMQP_FRAME_BODY).payload.body_fragment.buffer) }
-            body.withUnsafeBytes { messages.add(BusMessage(body: $0, route: message.route, time: message.time)) }
+            try body.withUnsafeBytes { whole in
+                message.body = whole
+                return Result { () throws(ConnectorError) in try add(message, properties) }
+            }.get()
         } else {
-            messages.add(message)
+            try add(message, properties)
         }
         tag = delivery.delivery_tag
+    }
+
+    private func add(_ message: BusMessage, _ properties: amqp_basic_properties_t) throws(ConnectorError) {
+        if stream != nil, properties.has(AMQP_BASIC_HEADERS_FLAG),
+            let offset = properties.headers.all.first(where: { $0.key.buffer.elementsEqual(AMQPStream.offsetName.utf8) }
+            ),
+            offset.value.kind == UInt8(ascii: "l"),
+            try stream?.takes(message.body, at: offset.value.value.i64, messages) == false
+        {
+            return
+        }
+        if messages.wantsHeaders { addHeaders(properties) }
+        messages.add(message)
     }
 
     // MARK: Headers

@@ -21,7 +21,7 @@ struct MQTTConnector: BusConnector {
                     "session_expiry", .interval(orNone: true),
                     "For MQTT 5: how long the broker keeps messages for a source that is away.", standard: "7 days"),
             ] + BusSource.options(parts, idHeader: "message_id"),
-            columnOptions: parts.map(\.name), rules: ReadingRules.messages, complete: complete, check: BusPart.check,
+            columnOptions: parts.map(\.name), rules: ReadingRules.messages, complete: complete, check: check,
             notice: { BusSource.notice($0, inputs: 1) }),
         sink: sink(
             "Publishes each change as an [MQTT message](buses.md#sinks) with QoS 1, at least once.",
@@ -51,6 +51,18 @@ struct MQTTConnector: BusConnector {
         }
     }
 
+    @Sendable private static func check(_ table: TableSchema) throws(OptionProblem) {
+        try BusPart.check(table)
+        guard table.rules >= ReadingRules.exact, !BusSource.hasIDs(table.options) else { return }
+        let filters: [String] = BusSource.list(table.options["topics"])
+        for (index, filter) in filters.enumerated() {
+            guard let other: String = filters[..<index].first(where: { MQTTBus.overlap($0, filter) }) else { continue }
+            throw OptionProblem(
+                "the filters \"\(other)\" and \"\(filter)\" overlap, so messages may come twice",
+                hint: "Use one filter that covers both, or name an id with id_field.", option: "topics")
+        }
+    }
+
     func access(_ options: OptionValues) throws(OptionError) -> BrokerAccess {
         try BrokerAccess(options, reach, port: 1883, tlsPort: 8883)
     }
@@ -77,6 +89,23 @@ struct MQTTBus: Bus {
 
     private var filters: [String] { BusSource.list(access.options.text("topics")) }
 
+    private static func unshared(_ filter: String) -> String {
+        filter.hasPrefix("$share/") ? String(filter.split(separator: "/", maxSplits: 2).last ?? "") : filter
+    }
+
+    /// Whether some topic matches both filters. `a/#` also matches `a`, and no wildcard matches a first `$`.
+    static func overlap(_ first: String, _ second: String) -> Bool {
+        let levels: [[Substring]] = [first, second].map {
+            unshared($0).split(separator: "/", omittingEmptySubsequences: false)
+        }
+        guard levels[0][0].hasPrefix("$") == levels[1][0].hasPrefix("$") else { return false }
+        for (one, other) in zip(levels[0], levels[1]) {
+            if one == "#" || other == "#" { return true }
+            if one != other, one != "+", other != "+" { return false }
+        }
+        return levels.allSatisfy { $0.dropFirst(min(levels[0].count, levels[1].count)).first ?? "#" == "#" }
+    }
+
     /// The number of sessions stays, because the broker goes on sending to each.
     func splits(tasks: Int, known: [String]) -> [String] {
         let count: Int = known.first?.split(separator: "/").last.flatMap { Int($0) } ?? (hasIDs ? 1 : tasks)
@@ -100,11 +129,9 @@ struct MQTTBus: Bus {
 
     /// It gets retained messages, and copies of those that come while it waits.
     func sample(_ count: Int, _ access: BrokerAccess, into messages: BusMessages) throws(ConnectorError) {
-        let unshared: [String] = filters.map {
-            $0.hasPrefix("$share/") ? String($0.split(separator: "/", maxSplits: 2).last ?? "") : $0
-        }
         let consumer: MQTTConsumer = try MQTTConsumer(
-            try MQTTLink(access, id: Self.passingID), filters: unshared, at: nil, window: count, into: messages)
+            try MQTTLink(access, id: Self.passingID), filters: filters.map(Self.unshared), at: nil, window: count,
+            into: messages)
         let end: ContinuousClock.Instant = .now + .seconds(3)
         while messages.count < count, .now < end {
             try consumer.receive()

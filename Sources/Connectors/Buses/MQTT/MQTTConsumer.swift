@@ -10,18 +10,32 @@ final class MQTTConsumer: BusConsumer {
     /// The session has had its retained messages. MQTT 3.1.1 sends them again for each connection.
     private var hasRetained: Bool
     private var skipsRetained: Bool
+    private let filters: [String]
+    /// The filters that the session had before, and those of them that the source no longer has.
+    private let former: [String]
+    private let dropped: [String]
 
     /// MQTT cannot say how much waits.
     let backlog: Int64? = nil
-    var position: [UInt8] { [hasRetained ? 2 : 1] }
+    /// The broker does not tell which filters a session has, so the position does.
+    var position: [UInt8] {
+        [hasRetained ? 2 : 1] + Array((link.hasAllAnswers ? filters : filters + dropped).joined(separator: "\0").utf8)
+    }
 
     init(_ link: MQTTLink, filters: [String], at position: [UInt8]?, window: Int, into messages: BusMessages)
         throws(ConnectorError)
     {
         (self.link, self.messages, batchMax) = (link, messages, window)
-        (hasRetained, skipsRetained) = (position == [2], position == [2])
+        (hasRetained, skipsRetained) = (position?.first == 2, position?.first == 2)
+        let known: [String] = (position ?? []).dropFirst().split(separator: 0).map {
+            String(decoding: $0, as: UTF8.self)
+        }
+        (self.filters, former, dropped) = (
+            filters, known.isEmpty ? filters : known, known.filter { !filters.contains($0) }
+        )
         link.onMessage = { [unowned self] in add($0, $1) }
         for filter in filters { try link.subscribe(filter) }
+        for filter in dropped { try link.unsubscribe(filter) }
         try link.awaitAnswers { messages.count == 0 }
         guard link.hadSession == false, position != nil else { return }
         (hasRetained, skipsRetained) = (false, false)
@@ -39,7 +53,11 @@ final class MQTTConsumer: BusConsumer {
     func acknowledge() throws(ConnectorError) { try link.flush() }
 
     private func add(_ message: mosquitto_message, _ properties: OpaquePointer?) {
-        if message.retain, skipsRetained, link.hadSession == true { return }
+        if message.retain, skipsRetained, link.hadSession == true,
+            former.contains(where: { MQTTBus.overlap($0, String(cString: message.topic)) })
+        {
+            return
+        }
         if properties != nil, messages.wantsHeaders { addHeaders(properties) }
         messages.add(
             BusMessage(

@@ -90,6 +90,7 @@ final class MQTTLink {
             let reason: String = code == 0 ? "it gives only QoS 0" : String(cString: mosquitto_reason_string(code))
             link.refusal = "cannot subscribe to \"\(filter)\": \(code == 0x80 ? "the user may lack the right" : reason)"
         }
+        mosquitto_unsubscribe_callback_set(handle) { _, own, number in MQTTLink.link(own).asked[number] = nil }
         mosquitto_message_v5_callback_set(handle) { _, own, message, properties in
             MQTTLink.link(own).hasCalled = true
             if let message { MQTTLink.link(own).onMessage(message.pointee, properties) }
@@ -119,6 +120,15 @@ final class MQTTLink {
         try check(mosquitto_subscribe_v5(handle, &number, filter, 1, options, nil))
         asked[number] = filter
     }
+
+    /// As for ``subscribe(_:)``.
+    func unsubscribe(_ filter: String) throws(ConnectorError) {
+        var number: Int32 = 0
+        try check(mosquitto_unsubscribe(handle, &number, filter))
+        asked[number] = filter
+    }
+
+    var hasAllAnswers: Bool { asked.isEmpty }
 
     /// Waits until the broker has accepted the connection and the subscriptions.
     ///

@@ -9,7 +9,7 @@ internal import Glibc
 /// that died, these messages are read from the stream itself first. If a delivery goes missing, the task begins anew.
 final class NATSConsumer: BusConsumer {
     private let link: NATSLink
-    private let stream: NATSStream
+    private var stream: NATSStream
     private let subject: String
     private let name: String
     private let messages: BusMessages
@@ -57,7 +57,7 @@ final class NATSConsumer: BusConsumer {
         backlog = JSONPath.integer("num_pending", in: state)
         sequence = known ?? (isKept ? JSONPath.integer("ack_floor.stream_seq", in: state) ?? 0 : delivered)
         if sequence == 0 { sequence = max(0, stream.first - 1) }
-        try checkBeginning(stream)
+        try checkBeginning()
     }
 
     private func remove() throws(ConnectorError) -> [UInt8]? {
@@ -92,9 +92,15 @@ final class NATSConsumer: BusConsumer {
     /// Whether a sequence that is left out can only mean that a message was deleted before it was read.
     private var readsEach: Bool { isWhole && !acknowledgesEach && !stream.replacesMessages }
 
-    private func checkBeginning(_ now: NATSStream, before end: Int64 = .max) throws(ConnectorError) {
-        guard readsEach, now.first > sequence + 1 else { return }
-        let last: Int64 = min(now.first, end) - 1
+    private func checkBeginning(before end: Int64 = .max) throws(ConnectorError) {
+        guard stream.first > sequence + 1 else { return }
+        let last: Int64 = min(stream.first, end) - 1
+        guard readsEach else {
+            guard stream.hasLimits else { return }
+            return messages.notes.append(
+                "the stream \"\(stream.name)\" no longer has its messages \(sequence + 1) to \(last). Its limits may have deleted unread ones of \"\(subject)\""
+            )
+        }
         try gap("has deleted its messages \(sequence + 1) to \(last) before they were read")
         sequence = last
     }
@@ -164,7 +170,8 @@ final class NATSConsumer: BusConsumer {
         }
         guard numbers.sequence > sequence else { return }
         if numbers.sequence > sequence + 1, readsEach {
-            try checkBeginning(try NATSStream(stream.name, link), before: numbers.sequence)
+            stream = try NATSStream(stream.name, link)
+            try checkBeginning(before: numbers.sequence)
         }
         sequence = numbers.sequence
         if messages.wantsHeaders { addHeaders(message) }

@@ -1,13 +1,16 @@
 internal import Actors
 internal import CNats
+internal import Dataflow
 
 /// Publishes messages to the streams that have their subjects. A stream drops a message whose id it has lately seen.
 final class NATSPublisher: BusPublisher {
     private let link: NATSLink
     private let payloadMax: Int
     private var open: Int = 0
-    /// That of the first message that is not confirmed.
-    private var subject: String = ""
+    /// Those of the messages since the last confirm, each with a zero byte behind it.
+    private var subjects: [UInt8] = []
+    /// The sink's subject, with `*` for the parts that rows fill in.
+    private let pattern: String
     private(set) var blamesMessage: Bool = false
 
     /// The header with the id counts as payload.
@@ -18,6 +21,9 @@ final class NATSPublisher: BusPublisher {
     init(_ access: BrokerAccess) throws(ConnectorError) {
         link = try NATSLink(access)
         payloadMax = Int(natsConnection_GetMaxPayload(link.connection))
+        pattern = (access.options.text("subject") ?? "").split(separator: ".").map {
+            $0.contains("{") ? "*" : String($0)
+        }.joined(separator: ".")
     }
 
     func refusal(route: UnsafeRawBufferPointer, bodyBytes: Int) -> BusRefusal? {
@@ -47,7 +53,9 @@ final class NATSPublisher: BusPublisher {
     )
         throws(ConnectorError)
     {
-        if open == 0 { subject = String(decoding: route, as: UTF8.self) }
+        if open == 0 { subjects.removeAll(keepingCapacity: true) }
+        subjects.append(contentsOf: route)
+        subjects.append(0)
         var message: OpaquePointer?
         try link.check(
             natsMsg_Create(
@@ -63,9 +71,13 @@ final class NATSPublisher: BusPublisher {
         var deadline: BrokerDeadline = BrokerDeadline()
         var (problem, sequence): (JSONPath, JSONPath) = (JSONPath("error"), JSONPath("seq"))
         while open > 0 {
-            let answer: OpaquePointer? = try link.next(
-                within: BrokerDeadline.moment,
-                unheard: "no stream takes the subject \"\(subject)\", or that of a later row: create one")
+            let answer: OpaquePointer?
+            do {
+                answer = try link.next(
+                    within: BrokerDeadline.moment, unheard: "no stream takes the subject \"\(pattern)\": create one")
+            } catch {
+                throw error.isMissing ? strayRow() ?? error : error
+            }
             guard let answer else {
                 try deadline.check("no NATS stream has confirmed the messages")
                 continue
@@ -81,6 +93,18 @@ final class NATSPublisher: BusPublisher {
             open -= 1
             deadline.renew()
         }
+    }
+
+    /// A row is to blame only if the sink has a stream, and that does not take the row's subject.
+    private func strayRow() -> ConnectorError? {
+        do { try look(at: pattern) } catch { return nil }
+        for subject in Set(subjects.split(separator: 0)) {
+            do { try look(at: String(decoding: subject, as: UTF8.self)) } catch {
+                blamesMessage = error.isMissing
+                return error
+            }
+        }
+        return nil
     }
 
     func look(at route: String?) throws(ConnectorError) {

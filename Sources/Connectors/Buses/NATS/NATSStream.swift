@@ -11,8 +11,10 @@ struct NATSStream {
     let last: Int64
     /// `limits`, `interest` or `workqueue`. With the last two, an acknowledgement deletes a message.
     let retention: String
-    /// Whether a newer message of a subject deletes older ones.
+    /// Whether a newer message of a subject may have deleted older ones. The stream then has a subject's full number.
     let replacesMessages: Bool
+    /// Whether it deletes messages because of their age, number or size.
+    let hasLimits: Bool
     /// nil unless it has exactly one.
     let onlySubject: String?
 
@@ -25,7 +27,13 @@ struct NATSStream {
         first = JSONPath.integer("state.first_seq", in: info) ?? 0
         last = JSONPath.integer("state.last_seq", in: info) ?? 0
         retention = JSONPath.text("config.retention", in: info) ?? ""
-        replacesMessages = JSONPath.integer("config.max_msgs_per_subject", in: info) ?? 0 > 0
+        let perSubject: Int64 = JSONPath.integer("config.max_msgs_per_subject", in: info) ?? 0
+        let mayRollUp: Bool = JSONPath.text("config.allow_rollup_hdrs", in: info) == "true"
+        let count: Int64 = JSONPath.integer("state.messages", in: info) ?? 0
+        replacesMessages = perSubject > 0 && (mayRollUp || count >= perSubject)
+        hasLimits = ["max_age", "max_msgs", "max_bytes"].contains {
+            JSONPath.integer("config.\($0)", in: info) ?? 0 > 0
+        }
         onlySubject =
             JSONPath.text("config.subjects.1", in: info) == nil ? JSONPath.text("config.subjects.0", in: info) : nil
     }

@@ -1,3 +1,4 @@
+internal import Actors
 internal import CCrypto
 internal import Dataflow
 internal import Reading
@@ -11,10 +12,59 @@ final class AvroDecoder: MessageDecoder {
     private var limit: Int = 0
     private var digits: [UInt8] = []
 
-    init(_ schema: AvroSchema, isConnect: Bool = false) { (self.schema, self.isConnect) = (schema, isConnect) }
+    /// Whether the branches of unions stay apart (``ReadingRules/exact``).
+    private let marksBranches: Bool
 
+    init(_ schema: AvroSchema, isConnect: Bool = false, marksBranches: Bool = false) {
+        (self.schema, self.isConnect, self.marksBranches) = (schema, isConnect, marksBranches)
+    }
+
+    convenience init(_ schema: SchemaText, for table: TableSchema) throws(ConnectorError) {
+        self.init(
+            try AvroSchema(schema, columns: table.columns.map(\.name)), marksBranches: table.rules >= ReadingRules.exact
+        )
+    }
+
+    /// A field's default becomes its column's, so records of schemas without the field get it.
     var columns: [ColumnSchema] {
-        schema.fields(of: schema.root).map { ColumnSchema(name: $0.name, type: schema.type(of: $0.node)) }
+        zip(schema.fields(of: schema.root), schema.nodes[schema.bare(schema.root)].members).map { field, member in
+            let type: DataType = schema.type(of: field.node)
+            let value: Datum? = schema.defaults[member].flatMap { JSONB.reading($0) { datum($0, field.node) } ?? nil }
+            return ColumnSchema(name: field.name, type: type, defaultValue: value.map { .literal($0, type: type) })
+        }
+    }
+
+    /// nil for null, and for a default that does not fit its type.
+    private func datum(_ json: JSONB, _ node: Int) -> Datum? {
+        do { return try text(ofDefault: json, node).map { try TextFormat.parse($0, as: schema.type(of: node)) } } catch
+        {
+            return nil
+        }
+    }
+
+    /// As SQL writes it.
+    private func text(ofDefault json: JSONB, _ place: Int) throws -> String? {
+        guard json.kind != .null else { return nil }
+        let (node, type): (AvroSchema.Node, DataType) = (schema.nodes[place], schema.type(of: place))
+        var bytes: [UInt8] = []
+        if type.element != nil, let elements: [JSONB] = json.elements {
+            let item: Int = schema.bare(schema.members[node.members.lowerBound].node)
+            let texts: [String] = try elements.map { element in
+                guard let text: String = try text(ofDefault: element, item) else { return "NULL" }
+                return "\"" + text.replacing("\\", with: "\\\\").replacing("\"", with: "\\\"") + "\""
+            }
+            return "{\(texts.joined(separator: ","))}"
+        } else if let number: Int = json.integer {
+            try append(number, node.meaning, to: &bytes)
+        } else if node.kind == .bytes || node.kind == .fixed, let string: String = json.string {
+            let raw: [UInt8] = string.unicodeScalars.map { UInt8(truncatingIfNeeded: $0.value) }
+            guard node.kind == .bytes || raw.count == node.size else { return nil }
+            try raw.withUnsafeBytes { try append(bytes: $0, node.meaning, to: &bytes) }
+        } else {
+            json.append(to: &bytes)
+        }
+        return node.kind == .union
+            ? String(decoding: bytes, as: UTF8.self) : bytes.withUnsafeBytes { JSONPath.text(of: $0) }
     }
 
     func append(_ message: UnsafeRawBufferPointer, to text: inout [UInt8]) throws(RecordRefusal) {
@@ -55,7 +105,16 @@ final class AvroDecoder: MessageDecoder {
         case .bytes: try append(bytes: cursor.counted(), node.meaning, to: &text)
         case .fixed: try append(bytes: cursor.take(node.size), node.meaning, to: &text)
         case .symbols: append(name: try choice(of: node, &cursor), to: &text)
-        case .union: try append(choice(of: node, &cursor).node, &cursor, to: &text, depth: depth + 1)
+        case .union:
+            let (branch, start): (AvroSchema.Member, Int) = (try choice(of: node, &cursor), text.count)
+            try append(branch.node, &cursor, to: &text, depth: depth + 1)
+            guard marksBranches, node.isMixed else { return }
+            if depth > 0, text[start] == UInt8(ascii: "\"") { text.insert(UnpackedReader.plainMark, at: start) }
+            guard node.hasSeveralObjects, schema.nodes[branch.node].kind == .record else { return }
+            text.removeLast()
+            text.append(contentsOf: (text.count > start + 1 ? #","_type":"# : #""_type":"#).utf8)
+            append(name: branch, to: &text)
+            text.append(UInt8(ascii: "}"))
         case .record:
             text.append(UInt8(ascii: "{"))
             for index in node.members {

@@ -7,7 +7,7 @@ internal import Reading
 /// Reads Avro's container file: a header with the schema, and blocks of records.
 final class AvroFile: Unpacker {
     private var window: PackedWindow
-    private let wanted: [String]
+    private let table: TableSchema
     private var header: (decoder: AvroDecoder, codec: String, marker: [UInt8])?
     /// The present block, where its next record begins, and how many it still has.
     private var (block, position, left): ([UInt8], Int, Int) = ([], 0, 0)
@@ -15,13 +15,13 @@ final class AvroFile: Unpacker {
     static let mark: [UInt8] = Array("Obj\u{1}".utf8)
     static let markerBytes: Int = 16
 
-    init(_ input: PackedInput, columns: [String]) { (window, wanted) = (PackedWindow(input), columns) }
+    init(_ input: PackedInput, for table: TableSchema) { (window, self.table) = (PackedWindow(input), table) }
 
     var isWhole: Bool { window.isEmpty }
     var columns: [ColumnSchema] { header?.decoder.columns ?? [] }
 
     func unpack(to lines: inout [UInt8]) throws(ConnectorError) -> Bool {
-        if header == nil { header = try window.take { [wanted] in try Self.header(&$0, wanted) } }
+        if header == nil { header = try window.take { [table] in try Self.header(&$0, table) } }
         guard let (decoder, codec, marker) = header else { return false }
         while left == 0 {
             guard position == block.count else { throw Self.damage("a block has more bytes than its records") }
@@ -53,7 +53,7 @@ final class AvroFile: Unpacker {
         ConnectorError("cannot be read: \(problem)", isFinal: true)
     }
 
-    private static func header(_ cursor: inout BinaryCursor, _ wanted: [String]) throws -> (
+    private static func header(_ cursor: inout BinaryCursor, _ table: TableSchema) throws -> (
         AvroDecoder, String, [UInt8]
     ) {
         guard try cursor.take(mark.count).elementsEqual(mark) else {
@@ -70,7 +70,7 @@ final class AvroFile: Unpacker {
         let marker: [UInt8] = Array(try cursor.take(markerBytes))
         do throws(ConnectorError) {
             let schema: SchemaText = SchemaText(language: .avro, text: entries["avro.schema"] ?? "")
-            return (AvroDecoder(try AvroSchema(schema, columns: wanted)), entries["avro.codec"] ?? "null", marker)
+            return (try AvroDecoder(schema, for: table), entries["avro.codec"] ?? "null", marker)
         } catch {
             throw RecordRefusal(error.message)
         }

@@ -22,11 +22,11 @@ struct AvroFormat: SchemaFormat, SchemaWriting, PackedFormat {
     func decoder(_ schema: SchemaText, isRegistered: Bool, for table: TableSchema) throws(ConnectorError)
         -> any MessageDecoder
     {
-        AvroDecoder(try AvroSchema(schema, columns: table.columns.map(\.name)))
+        try AvroDecoder(schema, for: table)
     }
 
     func unpacker(of input: PackedInput, for table: TableSchema) -> any Unpacker {
-        AvroFile(input, columns: table.columns.map(\.name))
+        AvroFile(input, for: table)
     }
 
     /// Every field may be null, and has that as its default. So a registry accepts a sink with more or fewer columns.

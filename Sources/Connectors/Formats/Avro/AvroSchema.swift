@@ -23,6 +23,9 @@ struct AvroSchema {
         var size: Int = 0
         /// Its fields, branches or symbols, or the one type of its items.
         var members: Range<Int> = 0..<0
+        /// Of a union: whether it has several branches that are not null, and whether several of them are objects.
+        var isMixed: Bool = false
+        var hasSeveralObjects: Bool = false
     }
 
     struct Member {
@@ -40,6 +43,8 @@ struct AvroSchema {
     /// The nodes of strings that are documents.
     private var documents: Set<Int> = []
     private var named: [String: Int] = [:]
+    /// By member: the defaults of fields, as JSON.
+    private(set) var defaults: [Int: [UInt8]] = [:]
     private let wanted: Set<String>
 
     static let depthMax: Int = 100
@@ -74,8 +79,17 @@ struct AvroSchema {
         guard depth < Self.depthMax else { throw RecordRefusal("is nested too deeply") }
         if let branches: [JSONB] = json.elements {
             var list: [(name: String, node: Int)] = []
-            for branch in branches { list.append(("", try add(branch, in: space, depth: depth + 1))) }
-            nodes.append(Node(kind: .union, members: add(list)))
+            var found: [Int] = []
+            for branch in branches { found.append(try add(branch, in: space, depth: depth + 1)) }
+            let full: [String] = found.map { node in named.first { $0.value == node }?.key ?? "" }
+            let short: [String] = full.map { String($0.split(separator: ".").last ?? "") }
+            for (index, node) in found.enumerated() {
+                list.append((short.count { $0 == short[index] } > 1 ? full[index] : short[index], node))
+            }
+            var union: Node = Node(kind: .union, members: add(list))
+            union.isMixed = found.count { nodes[$0].kind != .null } > 1
+            union.hasSeveralObjects = found.count { nodes[$0].kind == .record || nodes[$0].kind == .map } > 1
+            nodes.append(union)
             return nodes.count - 1
         }
         guard let word: String = json.string ?? json["type"]?.string else {
@@ -118,6 +132,9 @@ struct AvroSchema {
         default: break
         }
         nodes[node].members = add(list)
+        for (member, field) in zip(nodes[node].members, json["fields"]?.elements ?? []) {
+            field["default"]?.append(to: &defaults[member, default: []])
+        }
         return node
     }
 

@@ -26,6 +26,15 @@ struct ProtobufFormat: SchemaFormat, SchemaWriting, PackedFormat {
             .schema, ConnectorOption("message", .text, "The type of the messages.", standard: "the schema's first"),
         ]
 
+    static let unknownFields: String =
+        "messages have fields that the schema lacks: update it. Until then, the log keeps their bytes as \"_unknown_fields\""
+
+    func layout(of sample: UnsafeRawBufferPointer, isWhole: Bool, for table: TableSchema) -> InputLayout? {
+        var layout: InputLayout = assumedLayout(for: table)
+        if sample.firstRange(of: #""_unknown_fields":"#.utf8) != nil { layout.notes.append(Self.unknownFields) }
+        return layout
+    }
+
     func reader(_ input: FormatInput) -> any RecordReader {
         input.layout == nil ? SchemaReader(self, input, rows: UnpackedReader(input)) : UnpackedReader(input)
     }
@@ -33,7 +42,7 @@ struct ProtobufFormat: SchemaFormat, SchemaWriting, PackedFormat {
     func decoder(_ schema: SchemaText, isRegistered: Bool, for table: TableSchema) throws(ConnectorError)
         -> any MessageDecoder
     {
-        try compile(schema, isRegistered: isRegistered, table.options)
+        try compile(schema, isRegistered: isRegistered, table.options).reading(for: table)
     }
 
     /// A file's imports are in its folder.
@@ -56,7 +65,7 @@ struct ProtobufFormat: SchemaFormat, SchemaWriting, PackedFormat {
         guard let schema: SchemaText = try ownSchema(table.options) else {
             throw ConnectorError("cannot be read without the option \"schema\"", isFinal: true)
         }
-        return DelimitedMessages(input, try compile(schema, isRegistered: false, table.options))
+        return DelimitedMessages(input, try compile(schema, isRegistered: false, table.options).reading(for: table))
     }
 
     func layout(of fields: [SinkField], named name: String, options: [String: String]) throws(ConnectorError)

@@ -64,6 +64,14 @@ final class ProtobufSchema: MessageDecoder {
         } ?? ([], [])
     }
 
+    /// From ``ReadingRules/exact`` on, no field is lost, and none seems set that is not.
+    func reading(for table: TableSchema) -> ProtobufSchema {
+        if table.rules >= ReadingRules.exact { dp_proto_be_exact(own) }
+        return self
+    }
+
+    var hasMetUnknownFields: Bool { dp_proto_met_unknown(own) != 0 }
+
     var columns: [ColumnSchema] { shape.fields.map { ColumnSchema(name: $0.name, type: $0.sql) } }
 
     func append(_ message: UnsafeRawBufferPointer, to text: inout [UInt8]) throws(RecordRefusal) {

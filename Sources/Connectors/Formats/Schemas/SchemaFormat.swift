@@ -79,6 +79,9 @@ final class UnpackedReader: RecordReader {
     private var text: [UInt8] = []
     let keepsObjectLines: Bool
 
+    /// A blank before a string says that it is a value of its own, whatever it looks like.
+    static let plainMark: UInt8 = 0x20
+
     init(_ input: FormatInput) {
         let names: [String] = input.columns.filter { [.json, .jsonb].contains($0.type) }.map(\.name)
         documents = Set(names.map { Array($0.lowercased().utf8) })
@@ -96,10 +99,13 @@ final class UnpackedReader: RecordReader {
         for field in fields.fields where field.value.first == UInt8(ascii: "\"") {
             guard documents.contains(where: { $0.elementsEqual(field.name) { $0 | 0x20 == $1 | 0x20 } }),
                 let start: UnsafeRawPointer = field.value.baseAddress,
+                record[start - base - 1] != Self.plainMark,
                 let document: [UInt8] = JSONB.reading(Array(field.value), { Array($0.text) }),
                 JSONB.reading(document, { _ in true }) != nil
             else { continue }
             text += record[copied..<start - base]
+            // A pushed message is read twice.
+            if document.first == UInt8(ascii: "\"") { text.append(Self.plainMark) }
             text += document
             copied = start - base + field.value.count
         }
@@ -129,6 +135,11 @@ final class SchemaReader: FetchingReader {
         registry = SchemaRegistry(table.options, format.reach)
         keyPlace = input.given.firstIndex { $0.name == input.table.options["key_column"] }
         readsKeys = registry != nil && (keyPlace != nil || !input.table.primaryKey.isEmpty)
+    }
+
+    /// What the user should know about the messages so far.
+    var note: String? {
+        (last?.decoder as? ProtobufSchema)?.hasMetUnknownFields == true ? ProtobufFormat.unknownFields : nil
     }
 
     /// Whether ``RecordReader/prepare(for:)`` has nothing to fetch for this message.

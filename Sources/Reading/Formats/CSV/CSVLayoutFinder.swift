@@ -63,7 +63,18 @@ struct CSVLayoutFinder {
         settleColumns(&trial)
         settleValues(&trial)
         trial.layout.skipped = skipped + trial.first
+        if trial.layout.skipped == 1, mayHaveNullRows { trial.layout.readsBlankLines = true }
         return trial.layout
+    }
+
+    /// Whether a line of empty fields is a row, because the text begins just as sinks and `COPY` write it. People also
+    /// leave such lines, but hardly right below the header.
+    private var mayHaveNullRows: Bool {
+        guard schema.rules >= ReadingRules.exact, schema.options["blank_lines"] == nil, !schema.columns.isEmpty,
+            schema.columns.allSatisfy(\.isNullable)
+        else { return false }
+        let row: String = options.header == true ? "" : String(repeating: ",", count: schema.columns.count - 1) + "\n"
+        return sample.starts(with: (schema.columns.map(\.name).joined(separator: ",") + "\n" + row).utf8)
     }
 
     /// Whether commas stand inside numbers. `Ada;12,50` has two fields between commas, too, but these are not meant.

@@ -24,11 +24,14 @@ final class CSVReader: RecordReader {
     /// The last date that was converted.
     private var dateText: [UInt8] = []
     private let takesHourForYear: Bool
+    /// For each column without a field: the value that a folder gives it. Empty if folders give none.
+    private let folderTexts: [[UInt8]?]
 
     init(_ layout: InputLayout, rules: Int = ReadingRules.newest) {
         self.layout = layout
         takesHourForYear = rules < ReadingRules.origins
         cutter = CSVCutter(layout)
+        folderTexts = layout.folderTexts
         isPlain =
             layout.delimiter == 0x2C && layout.quote == 0x22 && !layout.isSpaced && layout.fieldCount == 0
             && layout.null == nil && layout.decimal == 0x2E && layout.dateOrder == nil && layout.refusal == nil
@@ -136,8 +139,14 @@ final class CSVReader: RecordReader {
                 .badCopyFileFormat, "\(fieldCount) \(fieldCount == 1 ? "field" : "fields"), where \(place)")
         }
         rowBytes = 0
+        var lacking: Int = 0
         for column in layout.columns {
-            if let number = column.field { try add(fields[number], column.kind, of: record) }
+            if let number = column.field {
+                try add(fields[number], column.kind, of: record)
+            } else if lacking < folderTexts.count {
+                if let text: [UInt8] = folderTexts[lacking] { add(text) }
+                lacking += 1
+            }
             room(1).pointee = 0x2C
             rowBytes &+= 1
         }

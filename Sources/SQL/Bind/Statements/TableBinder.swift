@@ -18,7 +18,7 @@ enum TableBinder {
         let time = try eventTime(options, columns, create)
         // Records without an event time are refused, so only tombstones lack it.
         if let time, primaryKey.isEmpty { columns[time.column].isNullable = false }
-        let newRules: Int = catalog.numbersIDs ? ReadingRules.newest : options.rules
+        let newRules: Int = catalog.numbersIDs ? catalog.readingRules : options.rules
         let old: Relation? = catalog.replaced.flatMap { catalog[$0] }
         let topic: String =
             create.formerTopic.flatMap { catalog.relations(with: .topic($0)).isEmpty ? $0 : nil }
@@ -105,6 +105,11 @@ enum TableBinder {
             throw Failure(
                 .invalidParameterValue, "option \"newest_by\" needs a primary key", at: option.location,
                 hint: "It chooses among the rows of one key. Add PRIMARY KEY (…).")
+        }
+        guard schema.connector != "file" || schema.options["mode"] != "document" else {
+            throw Failure(
+                .invalidParameterValue, "option \"newest_by\" does not go with mode = 'document'", at: option.location,
+                hint: "The table always has the rows that its files have now. Leave the option out.")
         }
         guard let index: Int = schema.columns.firstIndex(where: { $0.name == option.value }) else {
             throw Failure(

@@ -1,0 +1,70 @@
+internal import Actors
+internal import CRabbitMQ
+internal import CXXHash
+
+/// A consumer's place in one of RabbitMQ's stream queues. The broker keeps none.
+///
+/// A stream has no identity. So reading begins with the last message that was read, which must still be the same.
+struct AMQPStream {
+    private let queue: String
+    private var last: (offset: Int64, hash: UInt64)?
+    /// Each consumer gets all messages, so only the first one of a queue takes them.
+    private let isFirstConsumer: Bool
+    /// An earlier release has read the queue, and has kept no offset.
+    private let wasRead: Bool
+    private var isChecked: Bool = false
+    private let began: ContinuousClock.Instant = .now
+
+    /// The name of the consumer's argument, and of each message's header.
+    static let offsetName: String = "x-stream-offset"
+
+    init(_ queue: String, at position: [UInt8]?, isFirstConsumer: Bool) {
+        (self.queue, self.isFirstConsumer, wasRead) = (queue, isFirstConsumer, position == [1])
+        let words: [Substring] = String(decoding: position ?? [], as: UTF8.self).split(separator: " ")
+        if words.count == 2, let offset: Int64 = Int64(words[0]), let hash: UInt64 = UInt64(words[1]) {
+            last = (offset, hash)
+        }
+    }
+
+    var position: [UInt8] { last.map { Array("\($0.offset) \($0.hash)".utf8) } ?? [wasRead ? 1 : 2] }
+
+    /// Other brokers than RabbitMQ may ignore the argument, so only a message shows that the queue is a stream.
+    var hasOffsets: Bool { isChecked }
+
+    func start(_ link: AMQPLink) -> amqp_field_value_t {
+        if let last { return .init(kind: UInt8(ascii: "l"), value: .init(i64: last.offset)) }
+        return .init(
+            kind: UInt8(ascii: "S"), value: .init(bytes: link.bytes(wasRead || !isFirstConsumer ? "next" : "first")))
+    }
+
+    private func replaced(isFinal: Bool) -> ConnectorError {
+        ConnectorError(
+            "the stream \"\(queue)\" does not have the message \(last?.offset ?? 0) that was read last. If it was made anew, reset the source",
+            isFinal: isFinal)
+    }
+
+    /// A stream that is shorter than the offset sends nothing.
+    func checkSilence() throws(ConnectorError) {
+        if last != nil, !isChecked, .now - began > BrokerAccess.patience { throw replaced(isFinal: false) }
+    }
+
+    /// Whether a message is new.
+    mutating func takes(_ body: UnsafeRawBufferPointer, at offset: Int64, _ messages: BusMessages)
+        throws(ConnectorError) -> Bool
+    {
+        let hash: UInt64 = XXH3_64bits(body.baseAddress, body.count)
+        if !exchange(&isChecked, with: true), let last {
+            guard offset > last.offset || offset == last.offset && hash == last.hash else {
+                throw replaced(isFinal: true)
+            }
+            if offset > last.offset + 1 {
+                messages.addGap(
+                    "the stream \"\(queue)\" has deleted its messages \(last.offset + 1) to \(offset - 1) before they were read"
+                )
+            }
+        }
+        guard isFirstConsumer, offset > last?.offset ?? -1 else { return false }
+        last = (offset, hash)
+        return true
+    }
+}

@@ -1,0 +1,116 @@
+internal import Actors
+internal import Dataflow
+internal import Log
+internal import Reading
+
+/// Keeps a table with a key equal to files that are replaced as a whole. After a change it reads them again, and then
+/// removes the rows that did not come again.
+///
+/// Its position is the number of files, and a hash of their listing.
+struct DocumentSource: SplitSource {
+    private let table: FedTable
+    private let files: TableFiles
+    private let options: FileOptions
+    private let settleTime: Duration
+
+    private static let split: String = "documents"
+    /// Up to so many bytes are one append, so that no query sees a part of them.
+    private static let appendBytes: Int = 16 << 20
+    private static let poll: Duration = .milliseconds(100)
+
+    init(_ table: FedTable, in folders: FileFolders) throws(OptionError) {
+        (self.table, options) = (table, try FileOptions(table.schema))
+        files = TableFiles(table.schema, format: table.context.format, in: folders)
+        settleTime = try table.context.options.interval("settle_time") ?? .zero
+    }
+
+    @Sendable static func check(_ table: TableSchema) throws(OptionProblem) {
+        guard table.options["mode"] == "document" else {
+            guard table.options["settle_time"] != nil else { return }
+            throw OptionProblem("option \"settle_time\" needs mode = 'document'", option: "settle_time")
+        }
+        guard !table.primaryKey.isEmpty else {
+            throw OptionProblem("mode = 'document' needs a primary key, by which rows are replaced", option: "mode")
+        }
+        guard table.options["storage"] != "virtual" else {
+            throw OptionProblem("mode = 'document' needs storage = 'stored', which keeps former texts", option: "mode")
+        }
+    }
+
+    private static func position(_ found: ArraySlice<FoundFile>) -> [UInt8] {
+        let listing: String = found.map { "\($0.id.inode) \($0.size) \($0.time) \($0.path)\n" }.joined()
+        return Array("\(found.count) \(Origin(name: listing).id)".utf8)
+    }
+
+    private func list() throws(ConnectorError) -> [FoundFile] {
+        try files.folders.files(matching: options.path).compactMap { FoundFile($0) }
+    }
+
+    func run(_ task: SourceTask) async throws(ConnectorError) {
+        guard table.schema.rules >= ReadingRules.origins else {
+            throw ConnectorError(
+                "the table is too old for mode = 'document': create it with another topic", isFinal: true)
+        }
+        var (found, since): ([FoundFile], ContinuousClock.Instant) = (try list(), .now)
+        // When the first change was seen that the table does not have. nil if it has all.
+        var behindSince: ContinuousClock.Instant? = since
+        while true {
+            if behindSince != nil, !options.isFollowed || .now - since >= settleTime, try await read(found, task) {
+                guard options.isFollowed else { return }
+                behindSince = nil
+                task.report(SourceLag(records: 0, microseconds: 0))
+            }
+            try await ConnectorError.sleep(for: Self.poll)
+            let now: [FoundFile] = try list()
+            guard now != found else { continue }
+            (found, since, behindSince) = (now, .now, behindSince ?? .now)
+            task.report(SourceLag(microseconds: behindSince.map { Int64((.now - $0) / .microseconds(1)) }))
+        }
+    }
+
+    /// Returns false if the files have changed meanwhile.
+    private func read(_ found: [FoundFile], _ task: SourceTask) async throws(ConnectorError) -> Bool {
+        // A disk that is not mounted, or an export that has failed, must not empty the table.
+        guard found.contains(where: { $0.size > 0 }) else {
+            throw ConnectorError("no file with any text matches \"\(options.path)\", so the rows stay", isMissing: true)
+        }
+        let stored: [UInt8] = try await task.positions()[Self.split] ?? []
+        let count: Int = Int(String(decoding: stored.prefix { $0 != 0x20 }, as: UTF8.self)) ?? 0
+        // Files behind the known ones take nothing back.
+        let kept: Int = Self.position(found.prefix(count)) == stored ? count : 0
+        guard kept < found.count else { return true }
+        let ends: [Int64] = try await task.ends(of: table)
+        let placement: KeyPlacement = KeyPlacement(table.schema, partitionCount: table.partitionCount)
+        var batch: TaskBatch = TaskBatch()
+        for file in found[kept...] {
+            var (cursor, hasKey): (FileCursor?, Bool) = (nil, false)
+            while cursor?.isAtEnd != true || cursor?.hasRest == true {
+                guard !Task.isCancelled else { throw .cancelled }
+                do throws(ConnectorError) {
+                    if cursor == nil { cursor = try files.cursor(file.path) }
+                    let records: RecordSet = try cursor?.next() ?? RecordSet()
+                    hasKey = hasKey || placement.hashes(of: records).contains { $0 != 0 }
+                    guard hasKey || records.count == 0 else {
+                        throw ConnectorError(
+                            "\"\(file.path)\" has no record with the table's key, so the rows stay", isFinal: true)
+                    }
+                    batch.add(records, to: table)
+                } catch {
+                    guard try list() == found else { return false }
+                    // Its next text may be better.
+                    throw options.isFollowed ? ConnectorError(error.message, isMissing: true) : error
+                }
+                guard batch.bytes >= Self.appendBytes else { continue }
+                guard FoundFile(file.path) == file else { return false }
+                batch.set(Self.split, to: nil)
+                try await task.append(exchange(&batch, with: TaskBatch()))
+            }
+            for note in cursor?.notes ?? [] { task.note("\(file.path): \(note)") }
+        }
+        guard try list().starts(with: found) else { return false }
+        if kept == 0 { batch.sweep(table, below: ends) }
+        batch.set(Self.split, to: Self.position(found[...]))
+        try await task.append(batch)
+        return true
+    }
+}

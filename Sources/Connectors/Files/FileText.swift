@@ -1,0 +1,77 @@
+internal import Actors
+internal import Log
+internal import Reading
+
+/// Compares the text of a file with what was read of others, to tell copies and edits from new records.
+struct FileText {
+    let path: String
+    let files: TableFiles
+    let layout: InputLayout
+    var isFollowed: Bool = true
+
+    func open() throws(ConnectorError) -> FileCursor {
+        try FileCursor(path: path, of: files, layout, isFollowed: isFollowed, isHashing: true)
+    }
+
+    /// The hash up to the end of the first record. nil if there is none yet.
+    func first() throws(ConnectorError) -> UInt64? {
+        let cursor: FileCursor = try open()
+        try cursor.pass(records: 1)
+        return cursor.mark.records == 1 ? cursor.mark.hash : nil
+    }
+
+    /// Whether the other file begins with all its records.
+    func isBeginning(of other: FileText) throws(ConnectorError) -> Bool {
+        let cursor: FileCursor = try open()
+        try cursor.pass(records: .max)
+        return try other.open().pass(to: cursor.mark) == .same
+    }
+
+    /// The same for a longer text of which only samples are left.
+    func isBeginning(of former: FilePosition) throws(ConnectorError) -> Bool {
+        guard let samples: RecordSamples = former.samples, let spread: SpreadSamples = former.spread else {
+            return false
+        }
+        let cursor: FileCursor = try open()
+        while !cursor.isAtEnd {
+            let start: Int = Int(cursor.mark.records)
+            let records: RecordSet = try cursor.next()
+            guard start > 0 || samples.begin(like: records), spread.fit(records, from: start) else { return false }
+        }
+        return true
+    }
+
+    /// Whether it has a former text's first and last records in their places.
+    func hasEnds(of former: FilePosition) throws(ConnectorError) -> Bool {
+        guard let samples = former.samples?.byNumber(of: Int(former.mark.records)), samples.count > 1 else {
+            return false
+        }
+        let cursor = try open()
+        // A line may have been added or deleted before a sample.
+        let shifts = [0, -1, 1]
+        var found: [Int: UInt64] = [:]
+        for number in Set(samples.keys.flatMap { number in shifts.map { number + $0 } }).sorted() where number >= 0 {
+            try cursor.pass(records: Int64(number))
+            guard cursor.mark.records == number else { break }
+            let record = try cursor.read(bytesMax: 64 << 10, recordsMax: 1, collecting: true)
+            found[number] = RecordSamples.hashes(of: record, 0..<record.count).first
+        }
+        let same = shifts.map { shift in samples.count { found[$0] == $1 || found[$0 + shift] == $1 } }.max() ?? 0
+        return samples.count - same <= max(1, samples.count / 4)
+            && (same > 1 || cursor.mark.records >= former.mark.records)
+    }
+
+    /// Whether it has most of a former text's records, in their order.
+    func hasMost(of former: FilePosition) throws(ConnectorError) -> Bool {
+        guard let spread = former.spread else { return false }
+        var search = SpreadSamples.Search(spread)
+        let cursor = try open()
+        while !search.hasMost, !cursor.isAtEnd,
+            cursor.mark.records < 2 * former.mark.records + FileCursor.recordsPerRead
+        {
+            search.look(
+                in: try cursor.next())
+        }
+        return search.hasMost
+    }
+}
