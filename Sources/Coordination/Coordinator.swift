@@ -38,7 +38,6 @@ package import Logging
     let move: MovePreparation
     let generations: Generations
     let reports: Reports
-    nonisolated let desk: NewsDesk
 
     /// What this node may keep in memory.
     package nonisolated var memory: MemoryBudget { context.configuration.memory }
@@ -97,7 +96,8 @@ package import Logging
             snapshots: snapshots, sources: sources, connectors: sourceTasks, sinks: sinks, retention: retention,
             move: move,
             generations: generations)
-        desk = NewsDesk(control: control, generation: generation, served: served)
+        control.accepted.listen(context.news) { news, _ in news.announce(.catalog) }
+        generation.finished.listen(context.news) { news, _ in news.announce(.catalog) }
     }
 
     // MARK: Running
@@ -156,6 +156,7 @@ package import Logging
         for await _ in context.log.changes() {
             generation.bell.ring()
             control.bell.ring()
+            context.news.announce(.log)
         }
     }
 
@@ -280,6 +281,16 @@ package import Logging
         try generation.progress.checkNotLost(id, control.state)
         if let reason: String = control.state.suspension(of: id) { throw CoordinationError(.refused, reason) }
         return control.state.catalog[id] != nil && served.serving?.isActive(id) != true
+    }
+
+    /// Why some of these relations do not run. A change that has switched to them has taken effect all the same.
+    package func troubles(of ids: [RelationID]) -> [String] {
+        ids.compactMap { id in
+            control.state.suspension(of: id)
+                ?? generation.progress.lostReason(id, control.state).map {
+                    "\"\(control.state.catalog.name(of: id))\" does not run: \($0)"
+                }
+        }
     }
 
     /// Builds a view again that was suspended for lack of memory. Returns once it is active.

@@ -21,9 +21,10 @@ struct BuildWatch {
 
     /// Waits for news, and tells the progress if that is due. Returns false if the task is cancelled.
     mutating func pause() async -> Bool {
-        guard await news.next(within: .milliseconds(250)) else { return false }
-        guard let connection, .now >= began + due else { return true }
+        guard await news.next(within: began + due - .now) else { return false }
+        guard .now >= began + due else { return true }
         due += min(due, Self.silenceMax)
+        guard let connection else { return true }
         for view in views {
             guard let progress: Progress = await coordinator.buildProgress(of: view.id), progress.total > 0 else {
                 continue
@@ -95,7 +96,8 @@ extension Platform {
                 }
                 if await dropped.value { return true }
             }
-            _ = await news.next()
+            // A drop that has failed is tried again.
+            _ = await news.next(within: .seconds(1))
         }
         return false
     }

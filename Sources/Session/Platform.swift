@@ -21,7 +21,9 @@ struct Platform: Sendable {
     /// The relations that queries can name.
     func catalogForQueries() async -> Catalog { await coordinator.currentCatalog() }
 
-    func change(_ operations: [CatalogOperation], after version: Int64) async throws(SessionError) {
+    /// Returns why some of its new relations do not run.
+    @discardableResult
+    func change(_ operations: [CatalogOperation], after version: Int64) async throws(SessionError) -> [String] {
         let before: Catalog = await catalog().0
         try await checkSources(of: operations, before)
         await endAlerts(of: operations, before)
@@ -35,6 +37,7 @@ struct Platform: Sendable {
                 } catch { throw SessionError(error) }
             }
         }
+        return await coordinator.troubles(of: operations.deployments.map(\.relation.id))
     }
 
     /// What to tell the client who has created a table whose first records were deleted before.
@@ -57,9 +60,6 @@ struct Platform: Sendable {
             coordinator: coordinator, sessions: sessions, caller: caller, rights: try await caller.rights(),
             version: version, connection: connection)
     }
-
-    /// How often a read checks whether its query was cancelled.
-    private static let watchInterval = Duration.milliseconds(250)
 
     /// Waits up to `timeout` for the rows, and reads them unless `watched` ends first. A look-up by key is not watched:
     /// it takes no time, and watching it would take longer. A read at a `point` must be watched.
@@ -88,7 +88,7 @@ struct Platform: Sendable {
             }
             group.addTask {
                 do throws(SessionError) {
-                    while true { try await watched.wait(Self.watchInterval) }
+                    while true { try await watched.wait() }
                 } catch { return .failure(error) }
             }
             let first = await group.next()

@@ -16,8 +16,6 @@ final class QueryRoom: Sendable {
         /// How many queries may run in all, including ended ones that have not noticed yet.
         var runningMax = 64
         var shortTime = Duration.milliseconds(250)
-        /// How often a waiting query looks for a place.
-        var placeInterval = Duration.milliseconds(10)
         /// A query that only puts this many rows and bytes in order runs on its caller's thread.
         var briefRowsMax = 1_000
         var briefBytesMax = 256 << 10
@@ -31,8 +29,15 @@ final class QueryRoom: Sendable {
         var running: [Int: RunningQuery] = [:]
         /// Since when each query that has a thread has had it.
         var threads: [Int: ContinuousClock.Instant] = [:]
+        /// The queries that wait for a place. The first is woken when one may be free.
+        var waiting: [RunningQuery] = []
         var next = 1
         var long = 0
+
+        mutating func endWait(of query: RunningQuery) {
+            waiting.removeAll { $0 === query }
+            waiting.first?.bell.ring()
+        }
     }
 
     private let state = Mutex(State())
@@ -64,6 +69,7 @@ final class QueryRoom: Sendable {
         state.withLock { state in
             (state.running[query.id], state.threads[query.id]) = (nil, nil)
             if wasLong { state.long -= 1 }
+            state.endWait(of: query)
         }
         query.share?.release()
         measured(query.measure)
@@ -101,14 +107,22 @@ final class QueryRoom: Sendable {
     private func takePlace(_ query: RunningQuery) async throws(SessionError) {
         while true {
             let now = ContinuousClock.now
+            var firstEnd: ContinuousClock.Instant?
             let isTaken = state.withLock { state in
-                let shortCount = state.threads.values.count { now - $0 <= limits.shortTime }
-                guard shortCount < limits.shortMax, state.threads.count < limits.runningMax else { return false }
+                let ends: [ContinuousClock.Instant] = state.threads.values.map { $0 + limits.shortTime }.filter {
+                    $0 > now
+                }
+                guard ends.count < limits.shortMax, state.threads.count < limits.runningMax else {
+                    if !state.waiting.contains(where: { $0 === query }) { state.waiting.append(query) }
+                    firstEnd = ends.min()
+                    return false
+                }
                 state.threads[query.id] = now
+                state.endWait(of: query)
                 return true
             }
             if isTaken { return }
-            try await query.wait(limits.placeInterval)
+            try await query.wait(until: firstEnd)
         }
     }
 
@@ -181,6 +195,7 @@ final class RunningQuery: Sendable {
     private let memory: MemoryBudget.Share
     /// The same memory, held against the limits of the client's roles.
     fileprivate let share: RoleUse.Share?
+    fileprivate let bell: Doorbell = .init()
     private let began = ContinuousClock.now
     private let deadline: ContinuousClock.Instant
     private let state = Mutex<(end: End?, isLong: Bool, stateBytes: Int)>((nil, false, 0))
@@ -211,9 +226,11 @@ final class RunningQuery: Sendable {
 
     var measure: QueryMeasure { QueryMeasure(time: .now - began, stateBytes: state.withLock { $0.stateBytes }) }
 
-    /// Lets some time pass. Throws if the query is over by then.
-    func wait(_ time: Duration) async throws(SessionError) {
-        do { try await Task.sleep(until: min(.now + time, deadline)) } catch { throw .cancelled }
+    /// Waits until `time`, or until it is woken. Throws as soon as the query is over.
+    func wait(until time: ContinuousClock.Instant? = nil) async throws(SessionError) {
+        try check()
+        await bell.wait(atMost: min(time ?? deadline, deadline) - .now)
+        guard !Task.isCancelled else { throw .cancelled }
         try check()
     }
 
@@ -239,7 +256,10 @@ final class RunningQuery: Sendable {
         }
     }
 
-    func end(_ reason: End) { state.withLock { $0.end = $0.end ?? reason } }
+    func end(_ reason: End) {
+        state.withLock { $0.end = $0.end ?? reason }
+        bell.ring()
+    }
 
     /// `longFrom` is nil if the query has no thread of its own. Then it never becomes a long one.
     fileprivate func run(

@@ -22,8 +22,12 @@ extension SQLSession {
                     try await platform.change([.drop(ids)], after: version)
                     return [StatementResult(.dropped(ids.map(catalog.limited(to: rights).name(of:))))]
                 case .change(let operations, let tag):
-                    try await platform.change(operations, after: version)
-                    return [StatementResult(.session(tag), notice: operations.notice)]
+                    let troubles: [String] = try await platform.change(operations, after: version)
+                    return [
+                        StatementResult(
+                            .session(tag),
+                            notice: troubles.isEmpty ? operations.notice : troubles.joined(separator: "; "))
+                    ]
                 case .action(let action):
                     try await (action as? Action)?.onSession?(self)
                     return [try await platform.run(action, version, isInTransaction: false)]

@@ -19,9 +19,9 @@ extension SQLSession {
                 let newest: Catalog = await platform.catalog().0
                 let read: [RelationID] = relations.map { $0.ownerOfDeadLetters.map { RelationID($0) } ?? $0 }
                 guard read.contains(where: { catalog[$0] != nil && newest[$0] == nil }) else { throw error }
-                let news: News = platform.coordinator.news(of: .epochs)
+                let news: News = platform.coordinator.news(of: .catalog)
                 if await platform.catalogForQueries().ids == catalog.ids {
-                    try await news.wait(within: .milliseconds(100))
+                    try await news.wait(within: end - .now)
                 }
             }
         }

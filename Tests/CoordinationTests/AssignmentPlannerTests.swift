@@ -40,11 +40,6 @@ import Testing
             let perNode = candidates.map { candidate in next.tasks(of: candidate.node).count }
             #expect((perNode.max() ?? 0) - (perNode.min() ?? 0) <= 1)
             #expect(next.tasks.map(\.task) == tasks)
-            for (vnode, standby) in AssignmentPlanner.standbys(next, candidates: candidates).enumerated() {
-                let owner = next.owner(ofVNode: vnode).node
-                #expect((standby == nil) == (candidates.count == 1))
-                #expect(standby?.node != owner)
-            }
             previous = next
         }
     }

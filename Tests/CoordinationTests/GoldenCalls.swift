@@ -210,6 +210,7 @@ enum GoldenCalls {
             try asking("measures", [argument(Measures.Wanted(history: ["v"]), isStruct: true)], Measures()) {
                 try await $0.measures(Measures.Wanted(history: ["v"]))
             },
+            try asking("news", [argument(Int64(6))], Int64(7), isStruct: false) { try await $0.news(after: 6) },
             try asking("understands", [argument("{}")], true, isStruct: false) { try await $0.understands("{}") },
             try asking(
                 "write", [argument(WriteRequest.isOpen(holder: 7))], WriteAnswer.drawn(first: 8), isStruct: false

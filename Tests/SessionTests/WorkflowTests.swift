@@ -1,25 +1,21 @@
 import Testing
 
-/// Releases, amendments and erasures run together, from seeds.
 struct WorkflowTests {
-    private static let seeds: Range<UInt64> = 0..<60
+    @Test func allWorkflowsKeepTheModelThroughCrashes() { WorkflowWorld.expectAllSeedsHold(kindsOfSteps: 10) }
 
-    @Test func allWorkflowsKeepTheModelThroughCrashes() throws {
-        var seen: Set<String> = []
-        for seed in Self.seeds {
-            var world = WorkflowWorld(seed: seed, mutant: nil)
-            #expect(throws: Never.self, "seed \(seed)") { try world.run() }
-            seen.formUnion(world.seen)
-        }
-        // Each step of both workflows was taken.
-        #expect(seen.count == 10, "\(seen.sorted())")
-    }
+    @Test func locksLoseNoUpdateThroughCrashes() { LockWorld.expectAllSeedsHold(kindsOfSteps: 6) }
+
+    @Test func splitsAreReadOnceThroughMoves() { SplitWorld.expectAllSeedsHold(kindsOfSteps: 11) }
 
     @Test(arguments: WorkflowWorld.Mutant.allCases) func aMistakeIsCaught(_ mutant: WorkflowWorld.Mutant) throws {
-        for seed in Self.seeds {
-            var world = WorkflowWorld(seed: seed, mutant: mutant)
-            do { try world.run() } catch is WorkflowWorld.Fault { return }
-        }
-        Issue.record("no seed catches \(mutant)")
+        try WorkflowWorld.expectCatch(of: mutant)
+    }
+
+    @Test(arguments: LockWorld.Mutant.allCases) func aMistakeWithLocksIsCaught(_ mutant: LockWorld.Mutant) throws {
+        try LockWorld.expectCatch(of: mutant)
+    }
+
+    @Test(arguments: SplitWorld.Mutant.allCases) func aMistakeWithSplitsIsCaught(_ mutant: SplitWorld.Mutant) throws {
+        try SplitWorld.expectCatch(of: mutant)
     }
 }

@@ -7,15 +7,13 @@ import Session
 
 /// Users, and drivers that run all workflows, over the real fold. A change reaches the log late or never, and a driver may crash
 /// between any two steps. A model says what must hold.
-struct WorkflowWorld {
+struct WorkflowWorld: World {
     /// A mistake in how workflows are run.
     enum Mutant: CaseIterable {
         case stepTwice, stalePrecondition
         case noRebuild, noEnd, switchBeforeBuilt
         case erasureKeepsOtherVersions, erasureKeepsSnapshots, erasureKeepsRows
     }
-
-    struct Fault: Error { let text: String }
 
     /// A change on its way to the log.
     private struct Sent {
@@ -24,7 +22,8 @@ struct WorkflowWorld {
         var isRepeat = false
     }
 
-    private var random: UInt64
+    static let seeds: Range<UInt64> = 0..<60
+    var random: UInt64
     private let mutant: Mutant?
     private let connectors = ConnectorRegistry.standard()
     private var state: ControlState
@@ -45,15 +44,6 @@ struct WorkflowWorld {
         random = seed
         self.mutant = mutant
         state = ControlState(connectors)
-    }
-
-    private mutating func below(_ count: Int) -> Int {
-        random = random &* 6_364_136_223_846_793_005 &+ 1_442_695_040_888_963_407
-        return Int(random >> 33) % count
-    }
-
-    private mutating func any<Value>(_ values: some Collection<Value>) -> Value? {
-        values.isEmpty ? nil : Array(values)[below(values.count)]
     }
 
     private var catalog: Catalog {

@@ -112,27 +112,6 @@ package enum AssignmentPlanner {
         return placed.map { Assignment.TaskPlacement(task: $0.task, node: candidates[$0.at ?? 0]) }
     }
 
-    // MARK: Standbys
-
-    /// A standby for each vnode: a worker of another node, and of another zone if there is one. There it survives a
-    /// failure of the owner. nil in a cluster of one node. The standbys are spread evenly over the workers that
-    /// qualify.
-    package static func standbys(_ assignment: Assignment, candidates: [Candidate]) -> [WorkerID?] {
-        var zones: [NodeID: String] = [:]
-        for candidate in candidates { zones[candidate.node] = candidate.zone }
-        var load = Array(repeating: 0, count: assignment.workers.count)
-        return assignment.owners.map { ownerIndex in
-            let owner = assignment.workers[ownerIndex]
-            let others = assignment.workers.indices.filter { assignment.workers[$0].node != owner.node }
-            let elsewhere = others.filter { zones[assignment.workers[$0].node] != zones[owner.node] }
-            guard let chosen = (elsewhere.isEmpty ? others : elsewhere).min(by: { load[$0] < load[$1] }) else {
-                return nil
-            }
-            load[chosen] += 1
-            return assignment.workers[chosen]
-        }
-    }
-
     /// How many vnodes change their owner.
     package static func moves(from previous: Assignment, to next: Assignment) -> Int {
         previous.owners.indices.count {

@@ -17,6 +17,17 @@ extension Catalog {
 }
 
 extension [CatalogOperation] {
+    /// Whether they let other versions serve, or give a sink another input.
+    var switchVersions: Bool {
+        contains { operation in
+            switch operation {
+            case .create(let new): new.relation.history != nil
+            case .release(let own): own.isKept && !own.isOpen
+            default: false
+            }
+        }
+    }
+
     /// Whether they need ``WireVersions/workflows``.
     var needWorkflows: Bool {
         contains { operation in

@@ -97,8 +97,9 @@ package struct ControlHistory: Sendable {
         case .trim(let trim):
             line.kind = "trim"
             line.who = name(trim.author, before)
-            line.what = (Frontier(token: trim.below) ?? Frontier()).offsets.sorted { $0.key < $1.key }
-                .map { "\($0.key) below \($0.value)" }.joined(separator: ", ")
+            line.what =
+                Frontier(token: trim.below)?.offsets.sorted { $0.key < $1.key }
+                .map { "\($0.key) below \($0.value)" }.joined(separator: ", ") ?? trim.below
         case .trap(let trap):
             line.kind = "trap"
             line.what = "\(catalog.names(of: trap.relations).joined(separator: ", ")) at \(trap.place)"

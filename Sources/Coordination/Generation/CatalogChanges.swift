@@ -93,7 +93,10 @@ internal import Log
         let deployments: [Deployment] = request.operations.deployments
         // Drops are also accepted during a replay, because the dropped relation may be what makes it long.
         if !deployments.isEmpty { try checkReady() }
-        await awaitSwitch(before: request.operations)
+        // The old versions of an amendment must stay until the new ones have taken their state.
+        if request.operations.dropped.contains(where: { state.catalog[$0]?.standby?.role == .previous }) {
+            await awaitEpochs { generation.isSwitching }
+        }
         try checkVersion(request.after)
         try await keepHistory(through: request.operations)
         var change: ControlRecord.Change = record(of: request)
@@ -124,8 +127,13 @@ internal import Log
             defer { generation.bell.ring() }
             return try await control.decide(.change(change))
         }
-        let version: Int64 = try await append(.change(change))
-        if case .dismiss? = change.operations.first { await awaitNextEpoch() }
+        let version: Int64 = try await control.decide(.change(change))
+        do throws(CoordinationError) { try await activation(of: version) } catch {
+            // A switch has happened, whatever cannot follow it. Its client finds that with `Coordinator.troubles`.
+            guard change.operations.switchVersions, [.sourceFailed, .tooLarge].contains(error.code) else { throw error }
+            await awaitEpochs { generation.isSwitching }
+        }
+        if case .dismiss? = change.operations.first { await awaitEpochs { generation.hasDismissals } }
         return version
     }
 
@@ -139,21 +147,9 @@ internal import Log
         if let reason { throw CoordinationError(.refused, reason) }
     }
 
-    /// The old versions of an amendment must stay until the new ones have taken their state.
-    private func awaitSwitch(before operations: [CatalogOperation]) async {
-        guard operations.dropped.contains(where: { state.catalog[$0]?.standby?.role == .previous }) else { return }
-        let end: ContinuousClock.Instant = .now + .seconds(30)
-        while generation.runsEpochs, generation.isSwitching, .now < end {
-            do { try await Task.sleep(for: .milliseconds(5)) } catch { return }
-        }
-    }
-
-    /// Dismissed dead letters go with the next epoch that begins.
-    private func awaitNextEpoch() async {
-        let end: ContinuousClock.Instant = .now + .seconds(30)
-        while generation.runsEpochs, generation.hasDismissals, .now < end {
-            do { try await Task.sleep(for: .milliseconds(2)) } catch { return }
-        }
+    /// Waits a while for the epochs that end something.
+    private func awaitEpochs(while isUnderway: () -> Bool) async {
+        await News(.epochs, context).wait(atMost: .seconds(30)) { !generation.runsEpochs || !isUnderway() }
     }
 
     /// How long another node waits for the driver's partial replay.
@@ -191,7 +187,9 @@ internal import Log
         if let table = resumed.cutTable(neededFor: Set(views).subtracting(resumed.resumable(Set(views)))) {
             throw CoordinationError(.refused, resumed.cutReason(table))
         }
-        return try await append(record)
+        let version: Int64 = try await control.decide(record)
+        try await activation(of: version)
+        return version
     }
 
     /// For a record that earlier builds can read, the fold hashes all relations. Up to so many, that costs little.
@@ -358,13 +356,7 @@ internal import Log
         }
     }
 
-    /// Appends the record, reads it back, and waits until it has taken effect.
-    private func append(_ record: ControlRecord) async throws(CoordinationError) -> Int64 {
-        let offset = try await control.decide(record)
-        try await activation(of: offset)
-        return offset
-    }
-
+    /// Waits until an accepted record has taken effect.
     private func activation(of version: Int64) async throws(CoordinationError) {
         guard generation.progress.pending.contains(version) else { return }
         if served.phase == .stopped { throw CoordinationError(.stopped, "the node is stopping") }

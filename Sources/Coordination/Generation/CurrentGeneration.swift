@@ -96,6 +96,7 @@ internal import Synchronization
         driver = EpochDriver(
             generation: part?.generation ?? 0, settings: driver.lane.settings,
             pending: runsEpochs ? progress.pending : [])
+        context.news.announce(.catalog)
     }
 
     /// The part's workers stop. Its rows stay.
@@ -139,6 +140,7 @@ internal import Synchronization
             context.logger.error(
                 "a source has stopped",
                 metadata: ["topic": "\(topic)", "error": "\(source.message)", "lost": "\(source.isLost)"])
+            context.news.announce(.catalog)
         default: preconditionFailure("only what was asked for is followed by work")
         }
     }

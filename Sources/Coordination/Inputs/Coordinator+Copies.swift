@@ -25,12 +25,10 @@ extension Coordinator {
             .flatMap { control.state.topics[$0]?.partitions ?? [] }
         guard !partitions.isEmpty else { return }
         let ends: Frontier = Frontier(try await context.bounds(partitions).mapValues(\.end))
-        while served.serving?.frontier.covers(ends) != true,
-            tables.allSatisfy({ control.state.catalog[$0] != nil && served.serving?.stale[$0] == nil })
-        {
-            do { try await Task.sleep(for: .milliseconds(10)) } catch {
-                throw CoordinationError(.notReady, "queries do not see the copied rows yet")
-            }
+        let isOver: Bool = await news(of: .epochs).wait {
+            served.serving?.frontier.covers(ends) == true
+                || tables.contains { control.state.catalog[$0] == nil || served.serving?.stale[$0] != nil }
         }
+        guard isOver else { throw CoordinationError(.notReady, "queries do not see the copied rows yet") }
     }
 }

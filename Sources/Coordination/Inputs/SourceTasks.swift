@@ -230,6 +230,7 @@ internal import Logging
                         await self.end(connector, key)
                     }
                 }
+                context.news.announce(.status)
                 await bell.wait()
             }
         }

@@ -56,6 +56,7 @@ extension Reports {
             guard now - last.time >= pause else { continue }
             let work: Int64 = await sample(part)
             last = (now, work)
+            context.news.announce(.status)
         }
     }
 

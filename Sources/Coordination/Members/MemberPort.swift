@@ -56,6 +56,7 @@ package distributed actor MemberPort {
         await table.method("member.replay", of: Self.self) { _ = try await $0.replay(Splice(), after: 0) }
         await table.method("member.status", of: Self.self) { _ = try await $0.status() }
         await table.method("member.report", of: Self.self) { _ = try await $0.report() }
+        await table.method("member.news", of: Self.self) { _ = try await $0.news(after: 0) }
         await table.method("member.sample", of: Self.self) { _ = try await $0.sample(0) }
         await table.method("member.measures", of: Self.self) { _ = try await $0.measures(Measures.Wanted()) }
         await table.method("member.understands", of: Self.self) { _ = try await $0.understands("") }
@@ -130,6 +131,9 @@ package distributed actor MemberPort {
     package distributed func status() async -> PipelineStatus { await reports.pipeline() }
 
     package distributed func report() async -> NodeReport { await reports.own() }
+
+    /// Answers when the node's status may have changed.
+    package distributed func news(after seen: Int64) async -> Int64 { await changes.context.statusVersion(after: seen) }
 
     package distributed func measures(_ wanted: Measures.Wanted) async -> Measures { await reports.measures(wanted) }
 

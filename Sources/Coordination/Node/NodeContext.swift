@@ -14,6 +14,7 @@ struct NodeContext: Sendable {
     let logger: Logger
     /// Calls other nodes. nil for a node that never joins a cluster.
     let cluster: ClusterSeat?
+    let news: NewsDesk = .init()
 
     init(
         log: any EventLog, configuration: CoordinatorConfiguration, logger: Logger, cluster: ClusterSeat?

@@ -158,7 +158,11 @@ internal import Logging
             let orders: SinkOrders? = orders(of: sink)
             await withTaskGroup(of: Void.self) { group in
                 if let orders, !orders.isPaused {
-                    group.addTask { await task.run(skipping: orders.skipped, retries: orders.retriedAt != nil) }
+                    group.addTask { [news = context.news] in
+                        await task.run(skipping: orders.skipped, retries: orders.retriedAt != nil) {
+                            news.announce(.status)
+                        }
+                    }
                 }
                 group.addTask { await self.wait(run, task, while: orders) }
                 await group.next()

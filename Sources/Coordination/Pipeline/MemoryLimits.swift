@@ -26,7 +26,8 @@ struct MemoryLimits: Sendable {
         guard !bytes.isEmpty else { return false }
         // Such a backfill has only copies. It fails, and the views go on.
         if lane.backfills[id]?.ids.isEmpty == true {
-            let error = CoordinationError(.tooLarge, "the slice has no room beside the view; replay a smaller one")
+            let error = CoordinationError(
+                .tooLarge, "the slice does not fit in memory beside the view; replay a smaller one")
             lane.backfills[id]?.abort(.failed(error))
             return false
         }

@@ -15,6 +15,8 @@ internal import Synchronization
     /// Whether `serving` comes from a life of this node that has ended. The other nodes have gone on since, so queries
     /// must not see it. But other nodes may still read its rows here.
     private(set) var isOutlived = false
+    /// The epoch from which all relations of `serving` have their rows.
+    private var allActiveAt: Epoch = .min
     /// On nodes that do not drive: the driver's newest notice.
     private(set) var notice: CommitNotice?
     /// This node's workers of earlier generations whose committed rows are still read, by generation.
@@ -64,11 +66,16 @@ internal import Synchronization
         (serving, notice, retained) = (nil, nil, [:])
         gate.commit(Frontier(), isOpen: false)
         relationsChanged.send(())
+        context.news.announce(.catalog)
     }
 
     func serve(_ next: Serving) {
         guard seat.pause == nil else { return }
         let isChanged = serving?.activeSince != next.activeSince
+        if isChanged { allActiveAt = next.activeSince.values.max() ?? .min }
+        let isOnlyLater: Bool =
+            !isChanged && serving?.epoch ?? .min >= allActiveAt && serving?.controlVersion == next.controlVersion
+            && serving?.switching == next.switching
         serving = next
         tickets.revoke()
         isOutlived = false
@@ -77,6 +84,7 @@ internal import Synchronization
         gate.commit(next.moment.reach, isOpen: true)
         if isChanged { relationsChanged.send(()) }
         committed.send(())
+        context.news.announce(isOnlyLater ? .epochs : .catalog)
     }
 
     /// The part is over. Its rows stay for a while if queries see them.
@@ -165,6 +173,7 @@ internal import Synchronization
         stage = .stopped
         tickets.revoke()
         gate.close()
+        context.news.announce(.catalog)
     }
 
     /// Whether this node covers everything that the log held when the generation began.

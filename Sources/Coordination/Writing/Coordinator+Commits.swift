@@ -39,7 +39,7 @@ extension Coordinator {
     package func confirm(_ turn: TableTurn, for commit: PendingCommit) async throws(CoordinationError) {
         let name: String = "\(Self.journal.topic)/\(commit.id)"
         guard case .taken = try await turn.take(name, waits: true, until: .now + .seconds(30)) else {
-            throw TurnKeeper.lost
+            throw LockKeeper.lost
         }
     }
 

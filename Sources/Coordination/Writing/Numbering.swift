@@ -12,7 +12,7 @@ internal import Log
 
     private let context: NodeContext
     private let control: ControlLog
-    private let keeper: TurnKeeper
+    private let keeper: LockKeeper
     /// The epoch of the writer that the numbers were read for.
     private var epoch: Int64?
     private var next: Numbers = [:]
@@ -25,7 +25,7 @@ internal import Log
     /// So many numbers may be skipped after a restart.
     private static let ahead: Int64 = 32
 
-    nonisolated init(_ context: NodeContext, control: ControlLog, keeper: TurnKeeper) {
+    nonisolated init(_ context: NodeContext, control: ControlLog, keeper: LockKeeper) {
         self.context = context
         self.control = control
         self.keeper = keeper

@@ -66,7 +66,7 @@ package final class TableTurn: Sendable {
     private let control: ControlLog
     private let seat: NodeSeat
     private let served: Served
-    private let keeper: TurnKeeper
+    private let keeper: LockKeeper
     private let numbering: Numbering
     /// This node's transactions that have asked for a turn.
     private var open: Set<UInt64> = []
@@ -84,7 +84,7 @@ package final class TableTurn: Sendable {
         self.control = control
         self.seat = seat
         self.served = served
-        keeper = TurnKeeper(context, control: control, seat: seat)
+        keeper = LockKeeper(context, control: control, seat: seat)
         numbering = Numbering(context, control: control, keeper: keeper)
     }
 
@@ -95,7 +95,7 @@ package final class TableTurn: Sendable {
 
     /// - Parameter caller: nil for this node.
     func answer(_ request: WriteRequest, from caller: NodeID?) async throws(CoordinationError) -> WriteAnswer {
-        func holder(_ number: UInt64) -> TurnKeeper.Holder { TurnKeeper.Holder(node: caller, number: number) }
+        func holder(_ number: UInt64) -> LockTable.Holder { LockTable.Holder(node: caller, number: number) }
         func appends(_ parts: [WriteRequest.Part]) -> [PartitionAppend] {
             parts.map { PartitionAppend(partition: $0.partition, packed: $0.records) }
         }
@@ -179,7 +179,7 @@ package final class TableTurn: Sendable {
                     state.keeper, .take(holder: turn.number, topic: topic, held: state.tickets, since: since))
                 {
                 case .granted(let ticket, let token):
-                    guard let frontier: Frontier = Frontier(token: token) else { throw TurnKeeper.lost }
+                    guard let frontier: Frontier = Frontier(token: token) else { throw LockKeeper.lost }
                     turn.state.withLock {
                         $0.tickets[topic] = ticket
                         $0.frontiers[topic] = frontier
@@ -189,7 +189,7 @@ package final class TableTurn: Sendable {
                 default: if since == nil || .now >= deadline || Task.isCancelled { return .busy }
                 }
             } catch {
-                if !state.tickets.isEmpty, error.code == .superseded { throw TurnKeeper.lost }
+                if !state.tickets.isEmpty, error.code == .superseded { throw LockKeeper.lost }
                 try await retry(after: error, until: deadline)
             }
         }
@@ -199,7 +199,7 @@ package final class TableTurn: Sendable {
         _ appends: [PartitionAppend], _ number: UInt64, _ turn: TableTurn.State
     ) async throws(CoordinationError) -> AppendResult {
         guard let node: NodeID = turn.keeper else {
-            let holder: TurnKeeper.Holder = TurnKeeper.Holder(node: nil, number: number)
+            let holder: LockTable.Holder = .init(node: nil, number: number)
             return try await keeper.commit(appends, count: appends.count, for: holder, held: turn.tickets)
         }
         var (parts, bytes): ([WriteRequest.Part], Int) = ([], 0)
@@ -207,13 +207,13 @@ package final class TableTurn: Sendable {
             if bytes >= Self.messageBytes {
                 do throws(CoordinationError) {
                     _ = try await ask(node, .stage(holder: number, held: turn.tickets, parts: parts))
-                } catch { throw error.code == .superseded ? TurnKeeper.lost : error }
+                } catch { throw error.code == .superseded ? LockKeeper.lost : error }
                 (parts, bytes) = ([], 0)
             }
             parts.append(await Self.part(append))
             bytes += parts[parts.count - 1].records.byteCount
         }
-        guard control.state.cluster.isCurrent(node) else { throw TurnKeeper.lost }
+        guard control.state.cluster.isCurrent(node) else { throw LockKeeper.lost }
         let answer: WriteAnswer = try await ask(
             node, .commit(holder: number, held: turn.tickets, parts: parts, count: appends.count),
             within: context.configuration.changeLimit, unanswered: .indefinite)

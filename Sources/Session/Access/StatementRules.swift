@@ -25,14 +25,18 @@ extension Caller {
             (demands, action) = (Self.drop(ids, catalog), CatalogOperation.drop(ids).text(catalog))
         case .change(var operations, let tag):
             let own: Set<String> = operations.schemasOfRelease(catalog)
+            let carried: Set<RelationID> = operations.carriedByRelease(catalog)
             for place in operations.indices {
                 switch operations[place] {
                 case .setSchema(let namespace) where own.contains(namespace.name): continue
                 case .dropSchema(let name) where own.contains(name): continue
                 case .move(_, let schema, _, _) where own.contains(schema): continue
+                case .create(let new) where catalog[named: new.relation.name].map({ carried.contains($0.id) }) == true:
+                    _ = try await change(&operations[place], rights, catalog)
                 default: demands += try await change(&operations[place], rights, catalog)
                 }
             }
+            demands.removeAll { if case .own(let id) = $0 { carried.contains(id) } else { false } }
             (bound, action) = (.change(operations, tag: tag), operations.text(catalog))
         case .action(let own):
             let own: Action? = own as? Action
@@ -220,6 +224,18 @@ extension [CatalogOperation] {
             all.apply(.setSchema(namespace))
         }
         return Set(all.namespaces.keys.filter(all.isForStandby))
+    }
+
+    /// If they are a release, what it touches without needing to own it: the relations that only follow, its new versions
+    /// of existing ones, and the other versions of the releases that give way.
+    fileprivate func carriedByRelease(_ catalog: Catalog) -> Set<RelationID> {
+        guard case .release(let release)? = last else { return [] }
+        var ids: [RelationID?] = dropped.filter { catalog[$0]?.standby != nil }
+        for member in release.members where member.old != nil && member.change != .renamed {
+            ids.append(member.new?.id)
+            if member.change == .follows { ids.append(catalog[named: member.name]?.id) }
+        }
+        return Set(ids.compactMap { $0 })
     }
 
     func text(_ catalog: Catalog) -> String { map { $0.text(catalog) }.joined(separator: ", ") }

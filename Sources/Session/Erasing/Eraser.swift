@@ -137,14 +137,15 @@ struct Eraser: Sendable {
     /// What a sink has not written is in snapshots too. Waits for a while, and returns those that stay behind.
     private func laggingSinks() async -> [String] {
         let began: ContinuousClock.Instant = .now
-        let news: News = coordinator.news(of: .status)
         var open: [String] = catalog.sinks(over: erasure.topic).map { catalog.name(of: $0.relation) }
-        while !open.isEmpty, .now < began + Self.waitLimit, await news.next() {
+        guard !open.isEmpty else { return [] }
+        await coordinator.statusNews().wait(atMost: Self.waitLimit) {
             let status: PipelineStatus = await coordinator.status()
             open.removeAll { name in
                 let lag: Duration = .microseconds(status.connectors[name]?.lag ?? 0)
                 return status.backlogs?[name] == nil || lag > .zero && lag * 2 < .now - began
             }
+            return open.isEmpty
         }
         return open
     }

@@ -86,12 +86,12 @@ struct ExplainStop: OwnStatement {
 
     /// A node that has just begun needs a moment for its first samples.
     private static func survey(_ context: Action.Context, _ catalog: Catalog) async throws -> Survey {
-        let (news, end): (News, ContinuousClock.Instant) = (context.coordinator.news(of: .catalog), .now + .seconds(3))
-        while .now < end {
-            let survey: Survey = await Survey(context.coordinator, catalog, context.rights)
-            if !survey.measures.nodes.isEmpty { return survey }
-            try await news.wait(within: .milliseconds(500))
+        var survey: Survey?
+        let isMeasured: Bool = await context.coordinator.statusNews().wait(atMost: .seconds(3)) {
+            survey = await Survey(context.coordinator, catalog, context.rights)
+            return survey?.measures.nodes.isEmpty == false
         }
+        if isMeasured, let survey { return survey }
         throw SessionError(
             .execution, .objectNotInPrerequisiteState,
             "nothing is measured yet, because the cluster starts or recovers",

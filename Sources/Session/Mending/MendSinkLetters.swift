@@ -74,7 +74,7 @@ extension LetterOrder {
     {
         let began: ContinuousClock.Instant = .now
         var told: Int = 0
-        let news: News = coordinator.news(of: .status)
+        let news: News = coordinator.news(of: .log)
         while try await coordinator.letters(of: sink).contains(where: { $0.isOpen && keys.contains($0.key) }) {
             let (catalog, version): (Catalog, Int64) = await coordinator.catalog()
             var orders: SinkOrders = catalog[sink.relation]?.orders ?? SinkOrders()
@@ -91,7 +91,7 @@ extension LetterOrder {
                     guard error.code == .conflict else { throw error }
                 }
             }
-            try await news.wait()
+            try await news.wait(within: began + (told < 2 ? waitLimit / 3 : waitLimit) - .now)
         }
         return true
     }

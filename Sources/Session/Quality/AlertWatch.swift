@@ -7,17 +7,11 @@ extension Sessions {
     /// On the driver: runs the queries of all alerts, until the task is cancelled. Each has a task of its own, so a slow one
     /// holds up no other. `failed` is called once for each reason why an alert's state cannot be written.
     package func watchAlerts(failed: @escaping @Sendable (_ alert: String, _ reason: String) -> Void) async {
-        var tasks: [RelationID: Task<Void, Never>] = [:]
-        let news: News = coordinator.news(of: .catalog)
-        while !Task.isCancelled {
-            let all: [Relation] = await coordinator.drives ? await coordinator.catalog().0.relations(with: .alert) : []
-            let ids: Set<RelationID> = Set(all.lazy.filter { $0.standby == nil }.map(\.id))
-            for id in tasks.keys where !ids.contains(id) { tasks.removeValue(forKey: id)?.cancel() }
-            for id in ids where tasks[id] == nil { tasks[id] = Task { await watch(id, failed) } }
-            _ = await news.next()
+        await runOnDriver { catalog in
+            catalog.relations(with: .alert).filter { $0.standby == nil }.map(\.id)
+        } each: { id in
+            await self.watch(id, failed)
         }
-        for task in tasks.values { task.cancel() }
-        for task in tasks.values { await task.value }
     }
 
     private func watch(_ id: RelationID, _ failed: @Sendable (String, String) -> Void) async {

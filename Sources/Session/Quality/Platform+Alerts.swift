@@ -19,14 +19,14 @@ extension Platform {
             let sinks: [RelationID] = catalog.sinks(behind: alert.id)
             if !sinks.isEmpty, await AlertRun.end(alert, sessions) { told.formUnion(sinks) }
         }
+        guard !told.isEmpty else { return }
         let began: ContinuousClock.Instant = .now
-        let news: News = coordinator.news(of: .status)
-        while !told.isEmpty, .now - began < Self.sinkPatience {
+        await coordinator.statusNews().wait(atMost: Self.sinkPatience) {
             // A sink has written them once all that it lacks is younger. Clocks may differ a little.
             let age: Int64 = max(0, Int64((.now - began) / .microseconds(1)) - 1_000_000)
             let measures: Measures = await coordinator.measures()
             told = told.filter { measures.flows[$0]?.freshness ?? .max > age }
-            guard await news.next() else { return }
+            return told.isEmpty
         }
     }
 }

@@ -35,10 +35,10 @@ extension Releaser {
     /// - Throws: if a source has not gone on for a while.
     func awaitCopies(of number: Int) async throws(SessionError) {
         var (due, failures): (ContinuousClock.Instant, Int) = (.now + .seconds(2), 0)
-        let news: News = coordinator.news(of: .status)
+        let news: News = coordinator.news(of: .log)
         while case let catalog = await platform.catalog().0, let release: Release = catalog.releases[number] {
             guard let table: Relation = await awaitedCopy(of: release, catalog) else { return }
-            try await news.wait()
+            try await news.wait(within: due - .now)
             guard .now >= due else { continue }
             due = .now + .seconds(5)
             let name: String = catalog.name(of: table.standby?.serving ?? table.id)
@@ -120,12 +120,13 @@ extension Sessions {
     /// On the driver: releases the columns that the databases of sources get, until the task is cancelled. `failed` is called
     /// once for each reason why it cannot.
     package func watchColumns(failed: @Sendable (String) -> Void) async {
-        let (releaser, news): (Releaser, News) = (Releaser(self, for: .node), coordinator.news(of: .catalog))
+        let releaser: Releaser = .init(self, for: .node)
+        // Sources note new columns among their positions.
+        let news: News = coordinator.news(of: .log, gap: .seconds(1))
         var tried: (version: Int64, tables: Set<RelationID>) = (0, [])
         var told: String?
-        var due: ContinuousClock.Instant = .now
         while await news.next() {
-            guard .now >= due, await coordinator.drives, await coordinator.findsRows else { continue }
+            guard await coordinator.drives, await coordinator.findsRows else { continue }
             do throws(SessionError) {
                 try await releaser.addNewColumns(&tried)
                 told = nil
@@ -133,7 +134,6 @@ extension Sessions {
                 if error.isFinal, told != error.message { failed(error.message) }
                 told = error.isFinal ? error.message : nil
             }
-            due = .now + .milliseconds(told == nil ? 900 : 10_000)
         }
     }
 }

@@ -142,7 +142,7 @@ extension Releaser {
         guard let release else { return Self.nothingChanges }
         guard asksGate else { return try await outcome(release.number, notes: notes) }
         var outcome: ReleaseOutcome = try await switchOver(release.number, force: draft.acceptsLoss)
-        outcome.notes = notes
+        outcome.notes = notes + outcome.notes
         return outcome
     }
 
@@ -175,7 +175,7 @@ extension Releaser {
         let catalog: Catalog = await platform.catalog().0
         try Self.checkLosses(of: catalog.releases[release.number] ?? release, catalog, accepted: force)
         _ = try await exchange(release.number, toNew: true, note: force ? "it was forced" : nil)
-        var outcome: ReleaseOutcome = try await outcome(release.number)
+        var outcome: ReleaseOutcome = try await outcome(release.number, notes: await sinkNotes(of: release))
         outcome.diff = diff
         return outcome
     }
@@ -183,7 +183,7 @@ extension Releaser {
     package func rollBack(_ number: Int?) async throws(SessionError) -> ReleaseOutcome {
         let release: Release = try await kept(number, lack: "there is nothing to roll back") { $0.state == .switched }.0
         _ = try await exchange(release.number, toNew: false)
-        return try await outcome(release.number)
+        return try await outcome(release.number, notes: await sinkNotes(of: release))
     }
 
     /// Drops the new version, which does not serve.

@@ -84,12 +84,10 @@ struct OrderSource: OwnStatement {
             try await context.caller.require(
                 group.tables.map(Demand.steer), context.rights, for: "pause \(source.name)")
             try await order([source.schema?.topic]) { $0.isPaused = true }
-            let end: ContinuousClock.Instant = .now + OrderSource.patience
-            let news: News = context.coordinator.news(of: .status)
-            while let state: ConnectorStatus.State = await status?.state, state != .paused, state != .stopped {
-                guard .now < end else { return "some tasks of \"\(source.name)\" have not ended yet" }
-                try await news.wait()
+            let hasEnded: Bool = await context.coordinator.statusNews().wait(atMost: OrderSource.patience) {
+                await status.map { $0.state == .paused || $0.state == .stopped } != false
             }
+            guard hasEnded else { return "some tasks of \"\(source.name)\" have not ended yet" }
             return others.map { "these tables share its position, and wait too: \($0)" }
         }
 

@@ -87,12 +87,12 @@ struct OrderSink: OwnStatement {
                 hint: "dataprism status shows what it does.")
         }
         try await order(sink, context) { $0.skipped = place }
-        let end: ContinuousClock.Instant = .now + (before.state == .paused ? .zero : skipPatience)
-        let news: News = context.coordinator.news(of: .status)
-        while await status(of: sink, context)?.refusedAt == place {
-            guard .now < end else { return "sink \"\(sink.name)\" skips the row when its target refuses it again" }
-            try await news.wait()
+        let hasPassed: Bool = await context.coordinator.statusNews().wait(
+            atMost: before.state == .paused ? .zero : skipPatience
+        ) {
+            await status(of: sink, context)?.refusedAt != place
         }
+        guard hasPassed else { return "sink \"\(sink.name)\" skips the row when its target refuses it again" }
         return "rows that were skipped are in \(SQLText.identifier(sink.name + RelationID.deadSuffix))"
     }
 

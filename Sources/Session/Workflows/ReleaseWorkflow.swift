@@ -10,10 +10,15 @@ internal import SQL
 ///
 /// | the record | what is there | the next step |
 /// | --- | --- | --- |
+/// | none | nothing: one change creates the new versions and the record | the client asks again |
 /// | staged | the new versions, which every generation builds | ``Step/makeWay``, once they have their rows |
 /// | staged, without rivals | the same | ``Step/switchOver``, or a user's `SWITCH` if it is not automatic |
+/// | blocked by the gate | the same | a user's `SWITCH` or `DISCARD` |
 /// | switched, rolled back | both versions | ``Step/end``, when the time is over |
 /// | any of these, outdated | only the version that serves | ``Step/rebuild`` |
+///
+/// Rivals are releases of the same file or relations. Rows need no care: a new generation restores or backfills all that the
+/// catalog has. After a crash at the switch, queries keep the old versions until the new ones have their rows again.
 ///
 /// If a new version cannot be built, the release is discarded, and its record keeps the error.
 package struct ReleaseWorkflow: Workflow {
@@ -87,6 +92,13 @@ package struct ReleaseWorkflow: Workflow {
                 release.number, ifOpen: release.isOpen, note: reason + error.message, failure: error.failure)
         }
         return true
+    }
+
+    func trigger(of release: Release, _ catalog: Catalog) -> (news: News.Kind, time: Duration) {
+        // A source's position says when its copy is complete.
+        let awaitsCopy: Bool = release.isRunning && !releaser.copiedTables(of: release, catalog).isEmpty
+        let rest: Int64 = (release.keptUntil ?? 0) - WallClock.microseconds
+        return (awaitsCopy ? .log : .catalog, rest > 0 ? .microseconds(rest) : News.silenceMax)
     }
 
     /// - Throws: if a new version will get no rows. Only the driver knows all builds that have failed.

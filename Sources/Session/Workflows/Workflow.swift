@@ -13,6 +13,14 @@ protocol Workflow: Sendable {
 
     /// Takes the step that is due. Returns false if there is none. What it keeps in itself is lost in a crash.
     mutating func advance(_ release: Release, _ catalog: Catalog, _ version: Int64) async throws(SessionError) -> Bool
+
+    /// What can make a step due while none is: a kind of news, or so much time.
+    func trigger(of release: Release, _ catalog: Catalog) -> (news: News.Kind, time: Duration)
+}
+
+extension Workflow {
+    /// For a workflow with timers of its own.
+    func trigger(of _: Release, _: Catalog) -> (news: News.Kind, time: Duration) { (.catalog, .seconds(1)) }
 }
 
 extension Sessions {
@@ -23,48 +31,63 @@ extension Sessions {
     /// Runs the workflows while this node drives, until the task is cancelled. Each has a task of its own. `failed` is
     /// called once for each reason why one is held up.
     package func runWorkflows(failed: @escaping @Sendable (String) -> Void = { _ in }) async {
+        await runOnDriver { catalog in
+            catalog.releases.all.filter { Self.workflow(of: $0) != nil }.map(\.number)
+        } each: { number in
+            guard
+                let kind: any Workflow.Type = await self.coordinator.catalog().0.releases[number].flatMap(Self.workflow)
+            else { return }
+            await self.run(kind, number, failed)
+        }
+    }
+
+    private static func workflow(of release: Release) -> (any Workflow.Type)? { workflows.first { $0.takes(release) } }
+
+    /// While this node drives, keeps one task for each key that the catalog has. It ends when it is cancelled.
+    func runOnDriver<Key: Hashable & Sendable>(
+        _ keys: (Catalog) -> [Key], each work: @escaping @Sendable (Key) async -> Void
+    ) async {
         let news: News = coordinator.news(of: .catalog)
-        var tasks: [Int: Task<Void, Never>] = [:]
+        var tasks: [Key: Task<Void, Never>] = [:]
         repeat {
-            let releases: [Release] = await coordinator.drives ? await coordinator.catalog().0.releases.all : []
-            var wanted: Set<Int> = []
-            for release in releases {
-                guard let kind: any Workflow.Type = Self.workflows.first(where: { $0.takes(release) }) else { continue }
-                wanted.insert(release.number)
-                guard tasks[release.number] == nil else { continue }
-                tasks[release.number] = Task { await run(kind, release.number, failed) }
-            }
-            for number in tasks.keys where !wanted.contains(number) { tasks.removeValue(forKey: number)?.cancel() }
+            let wanted: Set<Key> = await coordinator.drives ? Set(keys(await coordinator.catalog().0)) : []
+            for key in tasks.keys where !wanted.contains(key) { tasks.removeValue(forKey: key)?.cancel() }
+            for key in wanted where tasks[key] == nil { tasks[key] = Task { await work(key) } }
         } while await news.next()
         for task in tasks.values { task.cancel() }
         for task in tasks.values { await task.value }
     }
 
     private func run<Kind: Workflow>(_: Kind.Type, _ number: Int, _ failed: (String) -> Void) async {
-        let news: News = coordinator.news(of: .catalog)
-        var workflow: Kind = Kind(self)
+        var news: News = coordinator.news(of: .catalog)
+        var workflow: Kind = .init(self)
         var told: String?
         while !Task.isCancelled {
             let (catalog, version): (Catalog, Int64) = await coordinator.catalog()
+            guard let release: Release = catalog.releases[number], Kind.takes(release) else { return }
             do throws(SessionError) {
-                if let release: Release = catalog.releases[number], Kind.takes(release), await coordinator.findsRows,
-                    try await workflow.advance(release, catalog, version)
-                {
+                guard await coordinator.findsRows else { throw SessionError(await coordinator.catchingUp) }
+                let trigger: (news: News.Kind, time: Duration) = workflow.trigger(of: release, catalog)
+                guard trigger.news == news.kind else {
+                    news = coordinator.news(of: trigger.news)
                     continue
                 }
+                if try await workflow.advance(release, catalog, version) { continue }
                 told = nil
+                _ = await news.next(within: trigger.time)
             } catch {
                 if error.isFinal, told != error.message { failed(error.message) }
                 told = error.isFinal ? error.message : nil
+                // The step is tried again.
+                _ = await news.next(within: .seconds(told == nil ? 1 : 10))
             }
-            _ = await news.next(within: .seconds(told == nil ? 1 : 10))
         }
     }
 }
 
 extension News {
     /// As ``next(within:)``, for a client that may cancel.
-    func wait(within limit: Duration = .seconds(1)) async throws(SessionError) {
+    func wait(within limit: Duration = News.silenceMax) async throws(SessionError) {
         guard await next(within: limit) else { throw .cancelled }
     }
 }

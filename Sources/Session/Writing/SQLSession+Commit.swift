@@ -128,10 +128,10 @@ extension SQLSession {
                 if let commit, let turn { try await platform.coordinator.confirm(turn, for: commit) }
             } catch { throw SessionError(error) }
             do throws(SessionError) {
-                try await platform.change(
+                let troubles: [String] = try await platform.change(
                     operations + (commit.map { [.commit($0)] } ?? []),
                     after: work.catalog == nil ? version : work.version)
-                return notices
+                return notices + troubles
             } catch {
                 guard error.origin == .node(.conflict), attempt < Self.commitsMax else { throw error }
             }

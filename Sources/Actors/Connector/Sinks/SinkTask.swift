@@ -116,7 +116,8 @@ package actor SinkTask {
     /// Runs until it is cancelled or has ended. The next call goes on from there.
     ///
     /// - Parameter skipped: see ``SinkOrders/skipped``.
-    package func run(skipping skipped: String? = nil, retries: Bool = false) async {
+    /// - Parameter stepped: called after each step.
+    package func run(skipping skipped: String? = nil, retries: Bool = false, stepped: @Sendable () -> Void = {}) async {
         self.retries = retries
         progress.skipped = skipped
         while !Task.isCancelled, !hasEnded, !isEnding || isWriting {
@@ -128,6 +129,7 @@ package actor SinkTask {
             }
             progress.handle(outcome, now: MonotonicClock.nanoseconds)
             if !progress.hasBatch { (changes, corrections, examined) = ([], nil, (.min, .min)) }
+            stepped()
         }
     }
 

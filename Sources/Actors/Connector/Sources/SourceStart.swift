@@ -2,25 +2,16 @@ internal import Dataflow
 internal import FoundationEssentials
 package import Log
 
-/// One try of one task of a source.
-///
-/// Among the positions is a *plan*: the tables and the number of tasks for which they were written. If that is no longer
-/// true, task 0 fences all other tasks, cleans up after dropped tables, resets tables, and writes the new plan. The other
-/// tasks wait for it. So two tasks never own the same split.
+/// One try of one task of a source. It does what ``SplitMove`` decides, and then runs the source.
 package struct SourceStart: Sendable {
     package let group: SourceGroup
     let schemas: LiveSchemas = LiveSchemas()
     let index: Int
-    /// Of the catalog that the group is from. It keeps a node that is behind from undoing a later plan.
+    /// Of the catalog that the group is from.
     let version: Int64
     let connectors: ConnectorRegistry
 
-    /// This is a stored format.
-    private struct Plan: Codable, Equatable {
-        var group: SourceGroup
-        var version: Int64
-        var token: String
-    }
+    private typealias Plan = SplitMove.Plan
 
     private static let planName: String = "plan"
 
@@ -51,27 +42,19 @@ package struct SourceStart: Sendable {
         } catch {
             throw ConnectorError(error)
         }
-        // Opening a writer would fence the task that has this number in the present plan.
         try await stored.read()
         var backoff: Backoff = Backoff(first: .milliseconds(20), most: .milliseconds(500))
-        while index > 0, try await !isCurrent(Self.plan(in: stored)) {
+        while try await steps(from: Self.plan(in: stored)) == nil {
             try await ConnectorError.sleep(for: backoff.next())
             try await stored.read()
         }
-        if index == 0 { _ = try await isCurrent(Self.plan(in: stored)) }
         let writer: any LogWriter = try await writer(ofTask: index, host.log)
         try await catchUp(stored, writer)
-        var plan: Plan? = try await Self.plan(in: stored)
-        if try !isCurrent(plan) {
-            guard index == 0 else { throw ConnectorError("the source's tasks are changing") }
-            plan = try await change(from: plan, writer, stored, host)
-        } else if index == 0, let known: Plan = plan, known.group != group, known.version < version {
-            try await write(Plan(group: group, version: version, token: known.token), writer, stored)
-        }
+        let token: String = try await move(from: Self.plan(in: stored), writer, stored, host)
         try await SourceTask.sumUp(stored, with: writer)
-        guard let source, let plan else { return }
+        guard let source else { return }
         let task: SourceTask = SourceTask(
-            index: index, count: group.taskCount, token: plan.token, tables: tables, writer: writer, stored: stored,
+            index: index, count: group.taskCount, token: token, tables: tables, writer: writer, stored: stored,
             host: host, schemas: schemas)
         host.meter.begin()
         try await task.perform { () async throws(ConnectorError) in try await source.run(task) }
@@ -100,12 +83,13 @@ package struct SourceStart: Sendable {
         }
     }
 
-    /// - Throws: if a node that knows a later catalog has written it.
-    private func isCurrent(_ plan: Plan?) throws(ConnectorError) -> Bool {
-        guard let plan else { return false }
-        if group.goesOn(from: plan.group, at: plan.version) { return true }
-        guard plan.version < version else { throw ConnectorError("the source has changed, and this node is behind") }
-        return false
+    /// nil while the task must wait.
+    private func steps(from plan: Plan?) throws(ConnectorError) -> [SplitMove.Step]? {
+        switch SplitMove.decide(task: index, of: group, at: version, stored: plan) {
+        case .wait: return nil
+        case .giveUp: throw ConnectorError("the source has changed, and this node is behind")
+        case .read(let steps): return steps
+        }
     }
 
     /// The source whose task has this writer. nil for other writers.
@@ -184,13 +168,14 @@ package struct SourceStart: Sendable {
         try await append(PositionLog.records(entries), writer, stored)
     }
 
-    /// Each step can be done again, until the new plan is written.
-    private func change(
+    /// Takes the steps that are due. Returns the token of the plan that holds then.
+    private func move(
         from old: Plan?, _ writer: any LogWriter, _ stored: PositionLog, _ host: SourceHost
-    ) async throws(ConnectorError) -> Plan {
+    ) async throws(ConnectorError) -> String {
+        guard let steps: [SplitMove.Step] = try steps(from: old) else {
+            throw ConnectorError("the source's tasks are changing")
+        }
         let (former, formerCount): ([SourceGroup.Member], Int) = (old?.group.members ?? [], old?.group.taskCount ?? 1)
-        for other in 1..<max(1, formerCount) { _ = try await self.writer(ofTask: other, host.log) }
-        try await catchUp(stored, writer)
         let staying: [SourceGroup.Member] = group.members.filter { former.contains(where: $0.isSame) }
         let token: String =
             (staying.isEmpty ? nil : old?.token) ?? String(UInt64.random(in: 1 << 60 ... .max), radix: 16)
@@ -205,16 +190,26 @@ package struct SourceStart: Sendable {
             try await catchUp(stored, writer)
         }
         var unannounced: [String] = []
-        if let old, !former.isEmpty {
-            let tables: [FedTable] = try connectors.tables(of: former)
-            let source: any SplitSource = try connectors.source(for: tables)
-            if let source = source as? any DividedSource, formerCount > 1 {
-                try await perform(former, count: formerCount, old.token, source.join)
-            }
-            for (member, table) in zip(former, tables) where !staying.contains(where: member.isSame) {
+        for step in steps {
+            switch step {
+            case .revoke:
+                guard var revoked: Plan = old else { continue }
+                revoked.revokedAt = version
+                try await write(revoked, writer, stored)
+            case .fence(let others):
+                for other in others { _ = try await self.writer(ofTask: other, host.log) }
+                try await catchUp(stored, writer)
+            case .join:
+                guard let source = try source(of: former) as? any DividedSource else { continue }
+                try await perform(former, count: formerCount, old?.token ?? token, source.join)
+            case .drop(let place):
+                let member: SourceGroup.Member = former[place]
+                let source: any SplitSource = try source(of: former)
+                let table: FedTable = try connectors.tables(of: [member])[0]
                 unannounced.append(member.schema.topic)
                 do throws(ConnectorError) {
-                    try await perform(staying, count: formerCount, old.token) { task async throws(ConnectorError) in
+                    try await perform(staying, count: formerCount, old?.token ?? token) {
+                        task async throws(ConnectorError) in
                         try await source.drop(table, task)
                     }
                 } catch {
@@ -225,33 +220,34 @@ package struct SourceStart: Sendable {
                     }
                     host.meter.note("what the dropped \"\(member.schema.name)\" had on its server stays: \(error)")
                 }
-            }
-        }
-        let tables: [FedTable] = try connectors.tables(of: group.members)
-        if !tables.isEmpty {
-            let source: any SplitSource = try connectors.source(for: tables)
-            let connector: [UInt8] = Array(tables[0].schema.connector.utf8)
-            if let earlier: [UInt8] = await stored.own(Self.connectorName), earlier != connector {
-                try await perform(group.members, count: 1, token) { task async throws(ConnectorError) in
-                    try await task.removePositions()
+            case .claim:
+                let connector: [UInt8] = Array(group.members[0].schema.connector.utf8)
+                if let earlier: [UInt8] = await stored.own(Self.connectorName), earlier != connector {
+                    try await perform(group.members, count: 1, token) { task async throws(ConnectorError) in
+                        try await task.removePositions()
+                    }
                 }
-            }
-            try await append(
-                PositionLog.records([PositionLog.ownPrefix + Self.connectorName: connector]), writer, stored)
-            for (member, table) in zip(group.members, tables)
-            where member.isReset(after: old?.version ?? -1) {
-                unannounced.append(member.schema.topic)
+                try await append(
+                    PositionLog.records([PositionLog.ownPrefix + Self.connectorName: connector]), writer, stored)
+            case .reset(let place):
+                let source: any SplitSource = try source(of: group.members)
+                unannounced.append(group.members[place].schema.topic)
                 try await perform(group.members, count: group.taskCount, token) { task async throws(ConnectorError) in
-                    try await source.reset(table, task)
+                    try await source.reset(task.tables[place], task)
                 }
-            }
-            if let source = source as? any DividedSource, group.taskCount > 1 {
+            case .divide:
+                guard let source = try source(of: group.members) as? any DividedSource else { continue }
                 try await perform(group.members, count: group.taskCount, token, source.divide)
+            case .writePlan:
+                let plan: Plan = .init(group: group, version: version, token: token)
+                try await write(plan, removing: unannounced.map(SourceTask.announcement), writer, stored)
             }
         }
-        let plan: Plan = Plan(group: group, version: version, token: token)
-        try await write(plan, removing: unannounced.map(SourceTask.announcement), writer, stored)
-        return plan
+        return token
+    }
+
+    private func source(of members: [SourceGroup.Member]) throws(ConnectorError) -> any SplitSource {
+        try connectors.source(for: connectors.tables(of: members))
     }
 
     /// The entry that says whose positions these are. They stay when a table is dropped.

@@ -1,0 +1,73 @@
+/// Says what a task of a source must do before it reads, so that two tasks never own one split. It does no I/O.
+///
+/// Among a source's positions is a *plan*: the tables and the number of tasks for which they were written. If that is no
+/// longer true, task 0 moves the splits, and the others wait for its new plan. Each step can be repeated until that is
+/// written. So after a crash, the next task 0 begins again.
+package enum SplitMove {
+    /// This is a stored format.
+    package struct Plan: Codable, Sendable {
+        package var group: SourceGroup
+        /// Of the catalog. It keeps a node that is behind from undoing a later plan.
+        package var version: Int64
+        var token: String
+        /// The version for which a move away from this plan has begun. nil if none has.
+        package var revokedAt: Int64?
+
+        package init(group: SourceGroup, version: Int64, token: String) {
+            self.group = group
+            self.version = version
+            self.token = token
+        }
+    }
+
+    package enum Step: Equatable, Sendable {
+        /// Writes the plan again with ``Plan/revokedAt``. Otherwise a fenced task could come back and follow it.
+        case revoke
+        /// Shuts out the writers of these tasks, and reads all that they have appended.
+        case fence(Range<Int>)
+        /// Makes one position of those of the former tasks.
+        case join
+        /// Cleans up after a table, by its place in the former group.
+        case drop(Int)
+        /// Removes the positions if they are those of another connector.
+        case claim
+        /// Lets a table begin again, by its place in the new group.
+        case reset(Int)
+        /// Fixes where the new tasks begin.
+        case divide
+        case writePlan
+    }
+
+    package enum Decision: Equatable, Sendable {
+        /// For the plan of task 0.
+        case wait
+        /// A node that knows a later catalog has changed the plan.
+        case giveUp
+        case read(after: [Step])
+    }
+
+    /// Ask before opening the task's writer, because that fences the task with this number. Ask again after it, when all
+    /// earlier records are read. Only the second answer's steps count.
+    ///
+    /// - Parameter version: of the catalog that `group` is from.
+    package static func decide(task: Int, of group: SourceGroup, at version: Int64, stored plan: Plan?) -> Decision {
+        if let plan, plan.revokedAt == nil, group.goesOn(from: plan.group, at: plan.version) {
+            return .read(after: task == 0 && plan.group != group && plan.version < version ? [.writePlan] : [])
+        }
+        if let plan, plan.version >= version { return .giveUp }
+        guard task == 0 else { return .wait }
+        guard plan?.revokedAt ?? .min <= version else { return .giveUp }
+        var steps: [Step] = []
+        if let former: SourceGroup = plan?.group {
+            if former.taskCount > 1 { steps = [.revoke, .fence(1..<former.taskCount), .join] }
+            for (place, member) in former.members.enumerated() where !group.members.contains(where: member.isSame) {
+                steps.append(.drop(place))
+            }
+        }
+        if !group.members.isEmpty { steps.append(.claim) }
+        for (place, member) in group.members.enumerated() where member.isReset(after: plan?.version ?? -1) {
+            steps.append(.reset(place))
+        }
+        return .read(after: steps + (group.taskCount > 1 ? [.divide, .writePlan] : [.writePlan]))
+    }
+}
