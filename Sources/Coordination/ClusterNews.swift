@@ -15,7 +15,7 @@ package struct ClusterNews {
     ///   - before: the state before the record.
     ///   - after: the state after it.
     package init?(_ record: ClusterRecord, before: ClusterState, after: ClusterState) {
-        func name(_ life: Incarnation) -> String { before.life(life).map { "\($0.node)" } ?? "life \(life)" }
+        func name(_ life: Incarnation) -> String { before.life(life).map { "\($0.node)" } ?? "incarnation \(life)" }
         switch record {
         case .join(let join):
             guard let life = after.life(named: join.name) else { return nil }

@@ -124,6 +124,35 @@ def amendments(story: Story) -> None:
     amend()
 
 
+def interrupted(story: Story, statement: str) -> None:
+    """The node is killed while it builds the new versions for a statement. A costly view leaves time for that."""
+    player = story.player
+    state = "SELECT state FROM dataprism.releases ORDER BY number DESC LIMIT 1"
+    story.open("CREATE TABLE notes (note text);")
+    relations = f"""
+CREATE TABLE hits (id integer, page text) WITH (partitions = 1);
+CREATE MATERIALIZED VIEW pages AS SELECT page, count(*) AS n, {COSTLY.format(1)} FROM hits GROUP BY page;
+CREATE SINK files FROM pages WITH (connector = 'file', path = 'sinks', interval = '50 milliseconds');
+"""
+    story.do("execute", relations)
+    story.push("hits", [{"id": n, "page": f"page {n % 4}"} for n in range(60)])
+    story.do("delivered", "files", "TABLE pages", ["page"])
+    story.do("snapshot")
+    with contextlib.closing(http.client.HTTPConnection(player.host, player.port)) as connection:
+        connection.request("POST", "/sql", statement)
+        story.do("becomes", state, ['{"state":"building"}'])
+        story.queries = []
+        story.freeze()
+
+    story.watch(relations)
+    story.do("becomes", state, ['{"state":"switched"}'])
+    story.push("hits", [{"id": 60, "page": "page 1"}])
+    story.ask()
+    story.do("query", "SELECT name, number, kind, voided, admitted FROM dataprism.amendments")
+    story.do("delivered", "files", "TABLE pages", ["page"])
+
+
+COSTLY = "max(md5(repeat(repeat(id::text, 1000), 200{}))) AS digest"
 PERSON = "Zaphod Beeblebrox"
 # While the file `hold` exists, no file of a snapshot gets its name.
 HOLD = """
@@ -445,6 +474,9 @@ CREATE MATERIALIZED VIEW total AS SELECT count(*) AS n, sum(id) AS ids FROM {nam
 LATER_STORIES: dict[str, Callable[[Story], None]] = {
     "staged": functools.partial(release, is_switched=False), "switched": functools.partial(release, is_switched=True),
     "amendments": amendments, "erasure": erasure, "users": users, "tokens": tokens, "processor": processor,
+    "amending": functools.partial(interrupted, statement="UPDATE hits SET page = 'moved' WHERE id % 7 = 0"),
+    "releasing": functools.partial(interrupted, statement=f"""CREATE OR REPLACE MATERIALIZED VIEW pages AS
+        SELECT page, count(*) * 10 AS n, {COSTLY.format(2)} FROM hits GROUP BY page"""),
     "dropped_tables": dropped_tables, "many_partitions": many_partitions,
     "positions": functools.partial(positions, sides=["Files", "API", "Bucket"]),
     **{f"servers/{name.lower()}": functools.partial(positions, sides=[name]) for name in ("Kafka", "NATS", "MQTT", "AMQP", "Postgres", "MySQL")}}

@@ -157,7 +157,7 @@ import Testing
             state.apply(drop(nil), offset: 1, appendTime: 0)
                 == .rejected("a cluster has used this log, so only its nodes change it: run `dataprism node --listen`"))
         #expect(
-            state.apply(drop(9), offset: 2, appendTime: 0) == .rejected("its author, life 9, is not current"))
+            state.apply(drop(9), offset: 2, appendTime: 0) == .rejected("its author, incarnation 9, is not current"))
         #expect(
             state.apply(drop(0), offset: 3, appendTime: 0) == .rejected("relation \"x\" does not exist"))
     }

@@ -66,7 +66,7 @@ import Testing
                 // Who decided it and who was asked are in the history.
                 let entry = try #require(
                     try await node.coordinator.history().entries.first { $0.offset == answer.version })
-                #expect(entry.who == "\(node.actors.node)" && entry.why == "requested at life 5")
+                #expect(entry.who == "\(node.actors.node)" && entry.why == "requested at incarnation 5")
             }
         }
     }

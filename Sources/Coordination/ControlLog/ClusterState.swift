@@ -99,7 +99,7 @@ package struct ClusterState: Hashable, Sendable, Codable {
     /// Applies the record at `offset`. If the record does not fit, nothing changes and the verdict says why.
     mutating func apply(_ record: ClusterRecord, offset: Int64) -> ControlState.Verdict {
         if let author = record.author, index(of: author) == nil {
-            return .rejected("its author, life \(author), is not current")
+            return .rejected("its author, incarnation \(author), is not current")
         }
         switch record {
         case .found(let found): return self.found(found)
@@ -114,7 +114,7 @@ package struct ClusterState: Hashable, Sendable, Codable {
         case .place(let place): return self.place(place)
         case .drain(let drain): return self.drain(drain)
         case .moveLead(let move):
-            guard let target = life(move.to) else { return .rejected("life \(move.to) is not current") }
+            guard let target = life(move.to) else { return .rejected("incarnation \(move.to) is not current") }
             leadTarget = target.node
             return .accepted
         case .rebalance:
@@ -175,7 +175,7 @@ package struct ClusterState: Hashable, Sendable, Codable {
     private mutating func admit(_ admit: ClusterRecord.Admit) -> ControlState.Verdict {
         if let refusal = refusal(term: admit.term, author: admit.author) { return refusal }
         guard let index = index(of: admit.life) else {
-            return .rejected("life \(admit.life) is not current")
+            return .rejected("incarnation \(admit.life) is not current")
         }
         guard !lives[index].isAdmitted else { return .rejected("\(lives[index].node) is admitted already") }
         lives[index].isAdmitted = true
@@ -184,14 +184,14 @@ package struct ClusterState: Hashable, Sendable, Codable {
 
     private mutating func remove(_ remove: ClusterRecord.Remove) -> ControlState.Verdict {
         if let term = remove.term, let refusal = refusal(term: term, author: remove.author) { return refusal }
-        guard life(remove.life) != nil else { return .rejected("life \(remove.life) is not current") }
+        guard life(remove.life) != nil else { return .rejected("incarnation \(remove.life) is not current") }
         end(remove.life)
         return .accepted
     }
 
     private mutating func drain(_ drain: ClusterRecord.Drain) -> ControlState.Verdict {
         guard let index = index(of: drain.life) else {
-            return .rejected("life \(drain.life) is not current")
+            return .rejected("incarnation \(drain.life) is not current")
         }
         guard lives[index].isDraining != drain.isDraining else {
             return .rejected("\(lives[index].node) is already \(drain.isDraining ? "draining" : "not draining")")
@@ -220,7 +220,7 @@ package struct ClusterState: Hashable, Sendable, Codable {
     private func refusal(term: Term, author: Incarnation) -> ControlState.Verdict? {
         guard term == self.term else { return .stale(expected: term.rawValue) }
         guard lead?.incarnation == author else {
-            return .rejected("its author, life \(author), does not lead term \(term)")
+            return .rejected("its author, incarnation \(author), does not lead term \(term)")
         }
         return nil
     }
@@ -228,7 +228,7 @@ package struct ClusterState: Hashable, Sendable, Codable {
     private mutating func lead(_ record: ClusterRecord.Lead) -> ControlState.Verdict {
         guard record.after == term, record.term == term + 1 else { return .stale(expected: record.after.rawValue) }
         guard let index = index(of: record.author) else {
-            return .rejected("life \(record.author) is not current")
+            return .rejected("incarnation \(record.author) is not current")
         }
         term = record.term
         lead = lives[index].node

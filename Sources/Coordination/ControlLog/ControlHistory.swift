@@ -127,7 +127,7 @@ package struct ControlHistory: Sendable {
             line.what =
                 "at \(join.description.cluster) with \(join.description.workers) workers"
                 + (join.description.zone.isEmpty ? "" : " in zone \(join.description.zone)")
-            line.why = join.after.map { "after life \($0)" } ?? "new"
+            line.why = join.after.map { "after incarnation \($0)" } ?? "new"
         case .admit(let admit):
             line.kind = "admit"
             line.what = name(admit.life, before)
@@ -182,7 +182,7 @@ package struct ControlHistory: Sendable {
     private func name(_ incarnation: Incarnation?, _ cluster: ClusterState) -> String {
         guard let incarnation else { return "" }
         let node = cluster.life(incarnation)?.node ?? cluster.past.first { $0.incarnation == incarnation }
-        return node.map { "\($0)" } ?? "life \(incarnation)"
+        return node.map { "\($0)" } ?? "incarnation \(incarnation)"
     }
 }
 

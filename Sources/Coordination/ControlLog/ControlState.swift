@@ -208,7 +208,7 @@ package struct ControlState: Sendable {
             if cluster.lives.isEmpty && cluster.past.isEmpty { return nil }
             return .rejected("a cluster has used this log, so only its nodes change it: run `dataprism node --listen`")
         }
-        return cluster.life(author) == nil ? .rejected("its author, life \(author), is not current") : nil
+        return cluster.life(author) == nil ? .rejected("its author, incarnation \(author), is not current") : nil
     }
 
     // MARK: Folded states

@@ -57,7 +57,15 @@ struct Action: StatementAction {
     }
 
     private func run(_ context: Context) async throws(SessionError) -> StatementResult {
-        do { return try await body(context) } catch { throw SessionError(any: error) }
+        do {
+            return try await body(context)
+        } catch let error as SessionError {
+            throw error
+        } catch let error as CoordinationError {
+            throw SessionError(error)
+        } catch {
+            throw SessionError(.execution, .internalError, "\(name) failed: \(error)")
+        }
     }
 }
 
