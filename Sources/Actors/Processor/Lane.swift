@@ -305,7 +305,7 @@ final class Lane {
     /// Gives up views that work on the step for longer than they may: it goes on without them, and its report names them. Also from within the
     /// work of an operator.
     ///
-    /// Those that sinks read stay, since a sink cannot begin anew, and so does the last view, which holds up nobody.
+    /// The last view stays, because it holds up nobody.
     func giveUpSlow() {
         guard looksForSlowAt < .max, MonotonicClock.nanoseconds >= looksForSlowAt,
             let limit = running?.plan.viewTime
@@ -322,10 +322,9 @@ final class Lane {
         for (name, _) in times.sorted(by: { ($1.value, $0.key) < ($0.value, $1.key) }) {
             let gone = worker.dependents(of: new.union([name]))
             let isRead = gone.contains { sinks[$0] != nil || shards.sinks[$0] != nil }
-            let others =
-                shards.views.keys.contains { !gone.contains($0) && !before.contains($0) } || !sinks.isEmpty
-                || !shards.sinks.isEmpty
-            if !isRead, others { new.insert(name) }
+            let all: [RelationID] = Array(shards.views.keys) + Array(sinks.keys) + Array(shards.sinks.keys)
+            let others: Bool = all.contains { !gone.contains($0) && !before.contains($0) }
+            if others, !isRead || running?.plan.resumesSinks == true { new.insert(name) }
         }
         // What they share with a sink or with the last view goes on, so giving them up must spare enough without that.
         var count = 0

@@ -38,6 +38,8 @@ package struct StepPlan: Hashable, Sendable, Codable {
     package var setAside: [SetAside]?
     /// Microseconds that one view may work on the step on a worker. Then it is given up for the others' sake; nil: as long as it takes.
     package var viewTime: Int64?
+    /// Whether that holds for views that sinks read, too. Older drivers do not say so.
+    package var resumesSinks: Bool?
     /// In a replay: sinks whose changes up to the end of this step are kept apart from later ones, with the epoch that
     /// ends there.
     package var cuts: [RelationID: Epoch]?

@@ -25,7 +25,7 @@ package final class News: Sendable {
     private let relays: [Task<Void, Never>]
 
     /// A safety net: no wait is longer, so an event that nobody announces cannot hang a statement.
-    package static let silenceMax: Duration = .seconds(3_600)
+    package static let silenceMax: Duration = .seconds(10)
 
     /// - Parameter others: the nodes whose status counts, too.
     init(_ kind: Kind, _ context: NodeContext, gap: Duration? = nil, others: [NodeID] = []) {

@@ -148,6 +148,7 @@ struct Pipeline: Sendable {
         plan.memoryLimits = memory.limits(fold)
         guard plan.lane == .main else { return }
         plan.viewTime = slowViews.viewTime(records: records, lane, fold)
+        if sinks.isResumable, !sinks.sinks.isEmpty { plan.resumesSinks = true }
         plan.watched = holds.watched
     }
 

@@ -1,0 +1,53 @@
+"""What statements answer when they wait for the driver, and when only a part of the pipeline can follow them."""
+
+import collections
+import json
+from pathlib import Path
+
+import pytest
+from support import until
+from users import User
+
+pytestmark = pytest.mark.seconds(10)
+
+
+def written(folder):
+    """The rows that the changes of a file sink add up to."""
+    counts = collections.Counter()
+    for path in folder.glob("*.ndjson"):
+        for row in map(json.loads, path.read_text().splitlines()):
+            weight = -1 if row.pop("_deleted", False) else 1
+            counts[tuple(row.values())] += weight
+    return {row: count for row, count in counts.items() if count}
+
+
+def test_a_release_in_a_transaction_needs_only_the_ownership_of_what_it_changes(bare):
+    bare.start().sql("CREATE USER ada IN ROLE deployer; CREATE USER bob IN ROLE deployer")
+    ada, bob = (User.keeper(bare).token(f"FOR {name}") for name in ("ada", "bob"))
+    ada.sql("CREATE TABLE t (id int); INSERT INTO t VALUES (1)")
+    ada.sql("GRANT SELECT ON t TO bob")
+    bob.sql("CREATE MATERIALIZED VIEW m AS SELECT id FROM t")
+    bob.sql("CREATE OR REPLACE MATERIALIZED VIEW m AS SELECT id + 1 AS id FROM t")
+    ada.sql("BEGIN; ALTER TABLE t ADD COLUMN note text; INSERT INTO t VALUES (2, 'new'); COMMIT")
+    until("both rows", lambda: bob.sql("SELECT id FROM m ORDER BY id") == [{"id": 2}, {"id": 3}])
+    assert "ownership of t" in bob.refusal("BEGIN; ALTER TABLE t ADD COLUMN other text; COMMIT")
+    bob.sql("GRANT SELECT ON m TO ada")
+    assert "ownership of m" in ada.refusal("BEGIN; CREATE OR REPLACE MATERIALIZED VIEW m AS SELECT id FROM t; COMMIT")
+
+
+def test_a_slow_view_with_a_sink_holds_up_no_other(bare, folder):
+    # A row has 160 KB to hash. No processor does that in the 0.1 ms that a view gets.
+    digest = "id::text"
+    for _ in range(20):
+        digest = f"md5(repeat(repeat({digest}, 16), 16))"
+    bare.workers = 1
+    bare.start().sql(f"""CREATE TABLE t (id int) WITH (partitions = 1);
+        CREATE MATERIALIZED VIEW total AS SELECT count(*) AS n FROM t;
+        CREATE MATERIALIZED VIEW slow AS SELECT id FROM t WHERE length({digest}) = 32 + id % 4000;
+        CREATE SINK s FROM slow WITH (connector = 'file', path = '{folder}', interval = '50 milliseconds');
+        INSERT INTO t VALUES (0)""")
+    until("the first row", lambda: written(folder))
+    token = bare.append("t", [{"id": n} for n in range(1, 16_000)])["token"]
+    assert until("the other view", lambda: bare.sql("TABLE total", after=token)) == [{"n": 16_000}]
+    assert "views take too long" in Path(bare.log_path).read_text()
+    until("each row once", lambda: written(folder) == {(n,): 1 for n in range(0, 16_000, 4000)})
