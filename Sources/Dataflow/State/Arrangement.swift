@@ -17,7 +17,7 @@ final class Arrangement {
     private(set) var links: UnsafeMutablePointer<Link>
     private var linkCapacity = 64
     /// Rows by their full contents. Insertions do not need this, so it is built when the first retraction comes.
-    private var index: (table: KeyTable, rowOfSlot: ContiguousArray<Int32>, slotOfRow: ContiguousArray<Int32>)?
+    private var index: ContentIndex?
     private var pace = ExpiryPace()
     /// For a join without keys that compares by order.
     private let ranges: RangeIndex?
@@ -121,7 +121,7 @@ final class Arrangement {
     var byteCount: Int {
         rows.byteCount + keys.byteCount + headCapacity * 4 + linkCapacity * MemoryLayout<Link>.stride
             + (isTallied ? linkCapacity * MemoryLayout<Tally>.stride : 0)
-            + (index.map { $0.table.byteCount + ($0.rowOfSlot.capacity + $0.slotOfRow.capacity) * 4 } ?? 0)
+            + (index?.byteCount ?? 0)
             + (ranges?.byteCount ?? 0)
     }
 
@@ -277,20 +277,10 @@ final class Arrangement {
         _ shown: UnsafeMutablePointer<UInt8>?
     ) {
         endGrowth()
-        if index == nil { buildIndex() }
-        guard let (table, storedRows, storedSlots) = index else { return }
-        index = nil
-        var rowOfSlot = storedRows
-        var slotOfRow = storedSlots
-        let exact = table.encoder.encode(delta.columns, count: delta.count)
-        var rowSlots = [Int32](repeating: 0, count: delta.count)
-        table.findOrInsert(exact, &rowSlots)
-        if rowOfSlot.count < Int(table.slotEnd) {
-            rowOfSlot.append(
-                contentsOf: repeatElement(-1, count: max(Int(table.slotEnd) - rowOfSlot.count, rowOfSlot.count)))
-        }
+        let index: ContentIndex = index ?? buildIndex()
+        var found: ContentIndex.Found = index.find(delta.columns, count: delta.count)
         // Rows that are probably new are stored together. A number that no row takes is given back.
-        let new = (0..<Int32(delta.count)).filter { rowOfSlot[Int(rowSlots[Int($0)])] < 0 }
+        let new = (0..<Int32(delta.count)).filter { found.stored[Int(found.groups[Int($0)])] < 0 }
         var ready = new
         new.withUnsafeBufferPointer { rows.insert(delta.columns, rows: $0, numbers: &ready) }
         grow()
@@ -299,18 +289,15 @@ final class Arrangement {
             numbers[Int(row)] = number
             links[Int(number)].weight = 0
         }
-        // Slots without rows are freed only after the batch, since its other rows may still refer to them.
-        var vacated: [Int32] = []
         for row in 0..<delta.count {
-            let rowSlot = Int(rowSlots[row])
+            let group = Int(found.groups[row])
             let weight = delta.weight(at: row)
-            let stored = rowOfSlot[rowSlot]
+            let stored: Int32 = found.stored[group]
             if weight == 0 || stored >= 0, numbers[row] >= 0 { rows.remove(numbers[row]) }
             if weight == 0 {
                 if let shown { shown[row] = 2 }
-                // Key and contents may be new. They are dropped after the batch unless other rows need them.
+                // The key may be new. It is dropped after the batch unless other rows need it.
                 emptied.append(slots[row])
-                vacated.append(Int32(rowSlot))
                 continue
             }
             if stored >= 0 {
@@ -320,8 +307,8 @@ final class Arrangement {
                 guard links[Int(stored)].weight == 0 else { continue }
                 unlink(stored)
                 drop(stored)
-                rowOfSlot[rowSlot] = -1
-                vacated.append(Int32(rowSlot))
+                index.remove(stored, hash: found.hashes[group])
+                found.stored[group] = -1
                 continue
             }
             if numbers[row] < 0 {
@@ -335,38 +322,29 @@ final class Arrangement {
                 tallies[Int(numbers[row])] = Tally(partners: partners[row])
                 shown[row] = partners[row] > 0 ? 1 : 0
             }
-            rowOfSlot[rowSlot] = numbers[row]
-            while slotOfRow.count <= Int(numbers[row]) { slotOfRow.append(-1) }
-            slotOfRow[Int(numbers[row])] = Int32(rowSlot)
+            index.insert(numbers[row], hash: found.hashes[group])
+            found.stored[group] = numbers[row]
         }
-        for slot in vacated where table.isLive(slot) && rowOfSlot[Int(slot)] < 0 { table.remove(slot) }
-        index = (table, rowOfSlot, slotOfRow)
     }
 
     /// Indexes all rows by their contents, and merges equal ones.
-    private func buildIndex() {
-        let table = KeyTable(encoder: KeyEncoder(types: types, equality: .exact))
-        var rowOfSlot = ContiguousArray<Int32>()
-        var slotOfRow = ContiguousArray<Int32>(repeating: -1, count: Int(rows.rowEnd))
-        let live = liveRows()
-        for start in stride(from: 0, to: live.count, by: Delta.rowsMax) {
-            let numbers = Array(live[start..<min(start + Delta.rowsMax, live.count)])
-            let columns = numbers.withUnsafeBufferPointer { rows.gather($0) }
-            var slots = [Int32](repeating: 0, count: numbers.count)
-            table.findOrInsert(table.encoder.encode(columns, count: numbers.count), &slots)
-            while rowOfSlot.count < Int(table.slotEnd) { rowOfSlot.append(-1) }
-            for (number, slot) in zip(numbers, slots) {
-                if rowOfSlot[Int(slot)] >= 0 {
-                    links[Int(rowOfSlot[Int(slot)])].weight += links[Int(number)].weight
+    private func buildIndex() -> ContentIndex {
+        let made = ContentIndex(rows)
+        TableRows.forEachBatch(of: liveRows()) { numbers in
+            var found: ContentIndex.Found = made.find(rows.gather(numbers), count: numbers.count)
+            for (number, group) in zip(numbers, found.groups) {
+                if found.stored[Int(group)] >= 0 {
+                    links[Int(found.stored[Int(group)])].weight += links[Int(number)].weight
                     unlink(number)
                     drop(number)
                 } else {
-                    rowOfSlot[Int(slot)] = number
-                    slotOfRow[Int(number)] = slot
+                    made.insert(number, hash: found.hashes[Int(group)])
+                    found.stored[Int(group)] = number
                 }
             }
         }
-        index = (table, rowOfSlot, slotOfRow)
+        index = made
+        return made
     }
 
     private func liveRows() -> [Int32] {
@@ -496,9 +474,7 @@ final class Arrangement {
         if keys.isTracked { expired.map { links[Int($0)].slot }.withUnsafeBufferPointer { willChange($0) } }
         // Backwards, so that the numbers are used again in ascending order.
         for place in expired.indices.reversed() {
-            if place >= 8, let slot = index?.slotOfRow[Int(expired[place - 8])] {
-                index?.table.prepareRemoval(of: slot)
-            }
+            if place >= 8 { index?.prepareRemoval(of: expired[place - 8]) }
             remove(expired[place])
         }
         removeEmptied()
@@ -522,8 +498,6 @@ final class Arrangement {
     private func remove(_ number: Int32) {
         unlink(number)
         drop(number)
-        guard let slot = index?.slotOfRow[Int(number)] else { return }
-        index?.rowOfSlot[Int(slot)] = -1
-        index?.table.remove(slot)
+        index?.remove(number)
     }
 }

@@ -25,6 +25,9 @@ package final class RowStore {
         var heapCapacity = 0
         var heapUsed = 0
         var heapDead = 0
+        /// For each length, where the heap has a gap of just that size; −1 for none. A gap begins with the place of the
+        /// next one. So rows that are replaced by similar ones do not let the heap grow. A small heap has no such list.
+        var gaps: UnsafeMutablePointer<Int>?
         /// Until then, `valid` is neither written nor read.
         var mayHaveNulls = false
         /// The rows with a wide number, each of which has its own block.
@@ -71,6 +74,9 @@ package final class RowStore {
         var length: Int { Int(size) }
     }
 
+    private static var gapLengths: Range<Int> { 8..<2_048 }
+    private static var gapsHeapMin: Int { 1 << 20 }
+
     package init(types: [DataType]) {
         self.types = types
         heapColumns = types.indices.filter { types[$0].storage == .bytes }
@@ -94,6 +100,7 @@ package final class RowStore {
             StateMemory.freeRaw(column.values, bytes: capacity * column.stride)
             StateMemory.free(column.valid, count: capacity)
             StateMemory.free(column.heap, count: column.heapCapacity)
+            column.gaps?.deallocate()
         }
     }
 
@@ -220,14 +227,22 @@ package final class RowStore {
             let places = columns[index].values.assumingMemoryBound(to: TextPlace.self)
             let heap = columns[index].heap
             var used = columns[index].heapUsed
+            let gaps: UnsafeMutablePointer<Int>? = columns[index].gaps
             for position in 0..<rows.count {
                 let row = Int(rows[position])
                 let start = Int(offsets[row])
                 let length = Int(offsets[row + 1]) - start
-                memcpy(heap + used, source + start, length)
-                places[Int(numbers[position])] = TextPlace(offset: used, length: length)
-                used += length
+                var offset: Int = used
+                if let gaps, Self.gapLengths.contains(length), gaps[length] >= 0 {
+                    offset = gaps[length]
+                    gaps[length] = UnsafeRawPointer(heap + offset).loadUnaligned(as: Int.self)
+                } else {
+                    used += length
+                }
+                memcpy(heap + offset, source + start, length)
+                places[Int(numbers[position])] = TextPlace(offset: offset, length: length)
             }
+            columns[index].heapDead -= needed - (used - columns[index].heapUsed)
             columns[index].heapUsed = used
         }
     }
@@ -252,6 +267,7 @@ package final class RowStore {
         for index in heapColumns {
             let places = columns[index].values.assumingMemoryBound(to: TextPlace.self)
             columns[index].heapDead += places[Int(number)].length
+            if columns[index].heapUsed >= Self.gapsHeapMin { keepGap(places[Int(number)], index) }
             places[Int(number)] = TextPlace(offset: 0, length: 0)
             if columns[index].heapDead > 1 << 16, columns[index].heapDead * 2 > columns[index].heapUsed {
                 packHeap(index)
@@ -259,7 +275,19 @@ package final class RowStore {
         }
     }
 
+    private func keepGap(_ place: TextPlace, _ index: Int) {
+        guard Self.gapLengths.contains(place.length) else { return }
+        let gaps: UnsafeMutablePointer<Int> = columns[index].gaps ?? .allocate(capacity: Self.gapLengths.upperBound)
+        if columns[index].gaps == nil {
+            gaps.initialize(repeating: -1, count: Self.gapLengths.upperBound)
+            columns[index].gaps = gaps
+        }
+        UnsafeMutableRawPointer(columns[index].heap + place.offset).storeBytes(of: gaps[place.length], as: Int.self)
+        gaps[place.length] = place.offset
+    }
+
     private func packHeap(_ index: Int) {
+        columns[index].gaps.take()?.deallocate()
         let places = columns[index].values.assumingMemoryBound(to: TextPlace.self)
         let live = columns[index].heapUsed - columns[index].heapDead
         let newCapacity = max(live + live / 2, 1024)

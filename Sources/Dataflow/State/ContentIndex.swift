@@ -1,0 +1,117 @@
+internal import CXXHash
+
+/// Finds the rows of a ``RowStore`` by their whole contents. It keeps only their hashes, and compares with the store.
+final class ContentIndex {
+    /// The different rows of a batch.
+    struct Found {
+        /// For each row of the batch. Equal rows have the same.
+        var groups: [Int32]
+        /// For each group, the number of the stored row; −1 for none.
+        var stored: [Int32]
+        var hashes: [UInt32]
+    }
+
+    private struct Place: BitwiseCopyable {
+        var row: Int32 = -1
+        var hash: UInt32 = 0
+    }
+
+    private let rows: RowStore
+    private let encoder: KeyEncoder
+    /// Open addressing with linear probing.
+    private var places: UnsafeMutablePointer<Place>
+    private var mask: Int = 15
+    private var count: Int = 0
+    /// By row number.
+    private var hashes: StateArray<UInt32> = StateArray()
+
+    /// It knows none of the rows yet.
+    init(_ rows: RowStore) {
+        self.rows = rows
+        encoder = KeyEncoder(types: rows.types, equality: .exact)
+        places = StateMemory.allocate(16)
+        places.initialize(repeating: Place(), count: 16)
+    }
+
+    deinit { StateMemory.free(places, count: mask + 1) }
+
+    var byteCount: Int { (mask + 1) * MemoryLayout<Place>.stride + hashes.capacity * 4 }
+
+    func find(_ columns: [Column], count: Int) -> Found {
+        let batch = KeyTable(encoder: encoder)
+        batch.reserve(count)
+        var groups: [Int32] = Array(repeating: 0, count: count)
+        batch.findOrInsert(encoder.encode(columns, count: count), &groups)
+        // The highest bits may tell the vnode, so they say little on one worker.
+        let wanted: [UInt32] = (0..<batch.slotEnd).map { UInt32(truncatingIfNeeded: batch.hash(of: $0)) }
+        var stored: [Int32] = Array(repeating: -1, count: wanted.count)
+        TableRows.forEachBatch(of: candidates(wanted)) { numbers in
+            var equals: [Int32] = Array(repeating: -1, count: numbers.count)
+            batch.find(encoder.encode(rows.gather(numbers), count: numbers.count), &equals)
+            for (number, group) in zip(numbers, equals) where group >= 0 { stored[Int(group)] = number }
+        }
+        return Found(groups: groups, stored: stored, hashes: wanted)
+    }
+
+    private func candidates(_ wanted: [UInt32]) -> [Int32] {
+        let (places, mask): (UnsafeMutablePointer<Place>, Int) = (places, mask)
+        var found: [Int32] = []
+        found.reserveCapacity(wanted.count)
+        for (index, hash) in wanted.enumerated() {
+            if index &+ 16 < wanted.count { cache_prefetch(places + Int(wanted[index &+ 16]) & mask) }
+            var position: Int = Int(hash) & mask
+            while places[position].row >= 0 {
+                if places[position].hash == hash { found.append(places[position].row) }
+                position = (position &+ 1) & mask
+            }
+        }
+        return found
+    }
+
+    func insert(_ row: Int32, hash: UInt32) {
+        if count * 8 >= mask * 5 { grow() }
+        hashes.grow(to: Int(rows.rowEnd), with: 0)
+        hashes[Int(row)] = hash
+        put(Place(row: row, hash: hash))
+        count += 1
+    }
+
+    @inline(__always)
+    private func put(_ place: Place) {
+        var position: Int = Int(place.hash) & mask
+        while places[position].row >= 0 { position = (position &+ 1) & mask }
+        places[position] = place
+    }
+
+    private func grow() {
+        let (old, size): (UnsafeMutablePointer<Place>, Int) = (places, mask + 1)
+        places = StateMemory.allocate(2 * size, isHot: true)
+        places.initialize(repeating: Place(), count: 2 * size)
+        mask = 2 * size - 1
+        for position in 0..<size where old[position].row >= 0 { put(old[position]) }
+        StateMemory.free(old, count: size)
+    }
+
+    /// Prefetches what ``remove(_:hash:)`` of this row will read.
+    func prepareRemoval(of row: Int32) { cache_prefetch(places + Int(hashes[Int(row)]) & mask) }
+
+    /// A caller that has the hash spares a wait for memory.
+    func remove(_ row: Int32, hash: UInt32? = nil) {
+        var gap: Int = Int(hash ?? hashes[Int(row)]) & mask
+        while places[gap].row != row {
+            precondition(places[gap].row >= 0, "the index has lost row \(row)")
+            gap = (gap &+ 1) & mask
+        }
+        // Entries whose search would end at the gap move into it.
+        var next: Int = (gap &+ 1) & mask
+        while places[next].row >= 0 {
+            if (next &- Int(places[next].hash)) & mask >= (next &- gap) & mask {
+                places[gap] = places[next]
+                gap = next
+            }
+            next = (next &+ 1) & mask
+        }
+        places[gap] = Place()
+        count -= 1
+    }
+}
