@@ -15,8 +15,8 @@ package struct TransportLimits: Sendable, Equatable {
     /// How long a graceful end waits for running calls and streams.
     package var drainTimeout: Duration = .seconds(10)
 
-    /// The most accepted connections. Further ones are closed at once.
-    package var connectionsMax = 1024
+    /// The most accepted connections: four for each node of the largest cluster. Further ones are closed at once.
+    package var connectionsMax = 4 * MembershipSettings.membersMax
     /// The most accepted connections that have not authenticated.
     package var strangersMax = 64
 
