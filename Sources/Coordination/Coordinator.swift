@@ -434,7 +434,7 @@ package import Logging
     /// Takes a membership message from another node.
     package func receiveGossip(_ bytes: [UInt8]) throws(CoordinationError) { try seat.receiveGossip(bytes) }
 
-    package func gossipFailed(sequence: UInt32) { seat.feed(.undeliverable(sequence: sequence)) }
+    package func gossipFailed(sequence: UInt32) { seat.pingFailed(sequence) }
 
     package func connectionClosed(_ name: NodeName) {
         generations.noteClosing(with: name)

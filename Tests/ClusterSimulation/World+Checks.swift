@@ -182,7 +182,7 @@ extension World {
     // MARK: C4, accurate
 
     mutating func checkRemoval(_ remove: ClusterRecord.Remove, _ before: ReferenceFold) {
-        guard remove.reason == "gossip considers it dead", let name = before.name(remove.life),
+        guard remove.reason.hasPrefix("gossip considers it dead"), let name = before.name(remove.life),
             let victim = machines.firstIndex(where: { $0.name.text == name })
         else { return }
         if let killed = killedAt.removeValue(forKey: victim) {

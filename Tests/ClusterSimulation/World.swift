@@ -221,7 +221,9 @@ package struct World {
         case .frame(let generation, _, let sender, let to, let life):
             receiveFrame(generation, sender: sender, to: to, life: life)
         case .undeliverable(let index, let boot, let sequence):
-            if machines[index].boot == boot { feed(index, .undeliverable(sequence: sequence)) }
+            guard machines[index].boot == boot else { break }
+            // In one seed of three, the hosts of ended processes say that their ports are closed.
+            feed(index, plan.seed % 3 == 0 ? .refused(sequence: sequence) : .undeliverable(sequence: sequence))
         case .closed(let index, let name): feed(index, .closed(name))
         case .processed(let index, let boot, let call):
             if machines[index].boot == boot { processed(index, call) }

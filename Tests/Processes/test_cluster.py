@@ -31,6 +31,14 @@ def test_each_event_counts_once_after_a_kill(cluster):
     survives_a_kill(cluster)
 
 
+def test_a_killed_node_is_known_by_its_closed_port(cluster):
+    members = cluster.start(2)
+    name = members[0].cluster()["coordinator"]
+    other, leader = sorted(members, key=lambda member: member.name == name)
+    other.kill()
+    until("the removal", lambda: b"its port is closed" in leader.request("GET", "/admin/v1/history")[2])
+
+
 @pytest.mark.seconds(15)
 def test_each_event_counts_once_after_a_kill_on_kafka(cluster, broker, folder):
     survives_a_kill(cluster)

@@ -1,8 +1,8 @@
 /// What a node thinks of a member.
 ///
 /// Claims about one life have an order: alive(r) < suspect(r) < dead(r) < alive(r + 1) < …, where r counts the member's
-/// objections. `left` ends a life. A node considers a member dead only after its own time-out. Other nodes can only
-/// make it suspect the member.
+/// objections. `left` ends a life. A node considers a member dead only after its own time-out, or if it is
+/// ``Member/isGone``. Other nodes can only make it suspect the member.
 ///
 /// ```
 /// alive ──probe failed──► suspect ──time-out──► dead
@@ -65,6 +65,9 @@ package struct Member: Sendable {
     package internal(set) var answered: Instant?
     /// When its last message arrived.
     package internal(set) var heard: Instant?
+    /// Whether it is dead because its process seems to have ended: it has answered before, now its port refuses this
+    /// node, and all members that were asked say that they cannot reach it either.
+    package internal(set) var isGone: Bool = false
     /// Present while it is suspect.
     var suspicion: Suspicion?
     /// How many more times the claim about it is passed on.

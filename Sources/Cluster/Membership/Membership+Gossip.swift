@@ -25,7 +25,7 @@ extension Membership {
         case .ack(let sequence):
             acknowledged(sequence, by: sender, now: now, into: &effects)
         case .nack(let sequence):
-            nacked(sequence)
+            nacked(sequence, now: now, into: &effects)
         case .pingRequest(let sequence, let target):
             relay(sequence, for: sender, target: target, now: now, into: &effects)
         case .exchange(let isRequest):

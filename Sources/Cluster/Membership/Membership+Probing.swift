@@ -77,9 +77,21 @@ extension Membership {
         members[sender].answered = now
     }
 
-    mutating func nacked(_ sequence: UInt32) {
+    mutating func nacked(_ sequence: UInt32, now: Instant, into effects: inout [Effect]) {
         guard let position = probes.firstIndex(where: { $0.sequence == sequence }) else { return }
         probes[position].nacks += 1
+        guard let target: Int = index(of: probes[position].target), showsEnd(probes[position], of: target) else {
+            return
+        }
+        fail(probes.remove(at: position), target, now: now, into: &effects)
+    }
+
+    /// See ``Member/isGone``.
+    private func showsEnd(_ probe: Probe, of target: Int) -> Bool {
+        probe.isRefused && probe.nacks >= probe.nacksExpected && members[target].answered != nil
+            && members[target].status < .dead
+            // A node that has nobody left to ask may be the one that is cut off.
+            && (probe.nacks > 0 || members.count == 2)
     }
 
     /// Probes on behalf of another member, unless too many such probes are running.
@@ -160,6 +172,11 @@ extension Membership {
 
     private mutating func fail(_ probe: Probe, _ target: Int, now: Instant, into effects: inout [Effect]) {
         counters.probesFailed += 1
+        if showsEnd(probe, of: target) {
+            counters.deaths += 1
+            members[target].isGone = true
+            return set(target, .dead, refutation: members[target].refutation, into: &effects)
+        }
         // Either those members did not answer, or there are none. Maybe this node itself is slow.
         if probe.nacks < probe.nacksExpected || probe.nacksExpected == 0 {
             counters.nacksMissed += probe.nacksExpected - probe.nacks

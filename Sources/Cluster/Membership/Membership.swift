@@ -14,15 +14,16 @@
 ///
 /// Differences from the papers: the log lists members, not gossip. A dead member is pinged again and again while the
 /// log lists it, so partitions heal. A closed connection causes a probe at once. A process that was held up moves its
-/// own deadlines instead of judging others by them.
+/// own deadlines instead of judging others by them. A member that is ``Member/isGone`` is dead without a time-out.
 package struct Membership: Sendable {
     package enum Event: Sendable, Equatable {
         /// The time ``Membership/deadline`` has come.
         case tick
         case received(MembershipMessage)
-        /// This node's message with this sequence number could not be delivered, because it was refused or the
-        /// connection broke.
+        /// This node's message with this sequence number could not be delivered.
         case undeliverable(sequence: UInt32)
+        /// The same, and the member's host has said that no process listens at its port.
+        case refused(sequence: UInt32)
         /// A connection with the member was closed by either side. That is a reason to probe it now.
         case closed(NodeName)
         /// Another part of this node wants to know now whether the member is there.
@@ -81,6 +82,7 @@ package struct Membership: Sendable {
         var sequence: UInt32
         var deadline: Instant
         var isIndirect = false
+        var isRefused: Bool = false
         var nacksExpected = 0
         var nacks = 0
     }
@@ -136,6 +138,9 @@ package struct Membership: Sendable {
 
     package subscript(name: NodeName) -> Member? { index(of: name).map { members[$0] } }
 
+    /// The member that this node probes with that sequence number. nil if there is no such probe.
+    package func target(ofProbe sequence: UInt32) -> NodeID? { probes.first { $0.sequence == sequence }?.target }
+
     /// When ``Event/tick`` is due.
     package var deadline: Instant {
         guard !members.isEmpty else { return .never }
@@ -162,6 +167,11 @@ package struct Membership: Sendable {
             noteStall(now)
             receive(message, now: now, using: &rng, into: &effects)
         case .undeliverable(let sequence):
+            undeliverable(sequence, now: now, using: &rng, into: &effects)
+        case .refused(let sequence):
+            if let position: Int = probes.firstIndex(where: { $0.sequence == sequence }) {
+                probes[position].isRefused = true
+            }
             undeliverable(sequence, now: now, using: &rng, into: &effects)
         case .closed(let name), .probe(let name):
             want(name)
@@ -311,6 +321,7 @@ package struct Membership: Sendable {
         let before = members[index].status
         members[index].status = status
         members[index].refutation = refutation
+        if status != .dead { members[index].isGone = false }
         if status != .suspect { members[index].suspicion = nil }
         suspects += (status == .suspect ? 1 : 0) - (before == .suspect ? 1 : 0)
         dead += (status == .dead ? 1 : 0) - (before == .dead ? 1 : 0)

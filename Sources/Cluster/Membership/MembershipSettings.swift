@@ -1,8 +1,7 @@
 /// The constants of the protocol. Times are in microseconds.
 ///
-/// With the defaults, if one of three nodes is killed, the others consider it dead after about 1.1 s. Its closed
-/// connections make both probe at once, their suspicions confirm each other, and the time-out falls to its minimum. For
-/// a node that just goes silent, it takes about 2 s.
+/// A node whose process has ended is dead at once (``Member/isGone``). With the defaults, one that just goes silent is
+/// dead after about 2 s.
 package struct MembershipSettings: Sendable, Equatable {
     /// The time between two probes in turn. Half of it would find silent nodes sooner, but double the idle traffic.
     package var probeInterval: Int64 = 500_000

@@ -36,6 +36,8 @@ package struct CallError: Error, Equatable, CustomStringConvertible {
     package var payload: [UInt8]
     /// Whether a connection could not be made, although the peer may still be there. It is not sent.
     package var mayPass: Bool = false
+    /// Whether the peer's host has said that no process listens at its port. It is not sent.
+    package var isPortClosed: Bool = false
 
     package init(_ status: CallStatus, _ message: String, payload: [UInt8] = []) {
         self.status = status

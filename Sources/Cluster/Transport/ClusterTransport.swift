@@ -303,7 +303,8 @@ package final class ClusterTransport: Sendable {
             throw error
         } catch {
             var failure = CallError(.unavailable, "cannot connect to \(endpoint): \(SocketFailure.text(error))")
-            failure.mayPass = !SocketFailure.isRefusal(error)
+            failure.isPortClosed = SocketFailure.isRefusal(error)
+            failure.mayPass = !failure.isPortClosed
             opened.fail(failure)
             throw failure
         }

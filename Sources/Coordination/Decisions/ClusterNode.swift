@@ -23,6 +23,8 @@ package struct ClusterNode: Sendable {
         case membership(MembershipMessage)
         /// One of this node's membership messages could not be delivered.
         case undeliverable(sequence: UInt32)
+        /// The same, because no process listens at the node's port.
+        case refused(sequence: UInt32)
         /// A connection to a node was closed.
         case closed(NodeName)
         /// The connector tasks that the catalog needs.
@@ -115,6 +117,7 @@ package struct ClusterNode: Sendable {
         case .asked(let term): decide(.asked(term: term), &turn, using: &rng)
         case .membership(let message): suggest(.received(message), &turn, using: &rng)
         case .undeliverable(let sequence): suggest(.undeliverable(sequence: sequence), &turn, using: &rng)
+        case .refused(let sequence): suggest(.refused(sequence: sequence), &turn, using: &rng)
         case .closed(let name): suggest(.closed(name), &turn, using: &rng)
         case .tasks(let tasks):
             self.tasks = tasks
@@ -264,7 +267,7 @@ extension Membership {
             views.append(
                 .init(
                     node: members[index].node, status: members[index].status,
-                    answered: members[index].answered))
+                    answered: members[index].answered, isGone: members[index].isGone))
         }
         return views
     }

@@ -69,11 +69,14 @@ package struct CoordinatorDecisions: Sendable {
             package var status: MemberStatus
             /// When it last answered a probe of this node itself. nil if it never did.
             package var answered: Instant?
+            /// Whether its process seems to have ended.
+            package var isGone: Bool
 
-            package init(node: NodeID, status: MemberStatus, answered: Instant?) {
+            package init(node: NodeID, status: MemberStatus, answered: Instant?, isGone: Bool = false) {
                 self.node = node
                 self.status = status
                 self.answered = answered
+                self.isGone = isGone
             }
         }
 
@@ -91,6 +94,8 @@ package struct CoordinatorDecisions: Sendable {
 
         package var cluster: ClusterState { fold.cluster }
 
+        func isGone(_ node: NodeID) -> Bool { members.contains { $0.isGone && $0.node == node } }
+
         func status(_ node: NodeID) -> MemberStatus? {
             for index in members.indices where members[index].node == node { return members[index].status }
             return nil
@@ -104,6 +109,8 @@ package struct CoordinatorDecisions: Sendable {
         package var leadSilence: Int64 = 1_000_000
         /// The time from a sign to the next question. It limits how much doubting nodes write.
         package var askInterval: Int64 = 500_000
+        /// Both of these times, if the coordinator's process seems to have ended.
+        package var goneSilence: Int64 = 200_000
         /// A coordinator checks at least this often, because no event tells it that nobody answers.
         package var leadLook: Int64 = 1_000_000
         /// Each younger member waits this much longer, so that only one proposes itself.
@@ -262,12 +269,15 @@ package struct CoordinatorDecisions: Sendable {
                 vacantSince = nil
                 return
             }
+            let isGone: Bool = facts.isGone(lead.node)
             guard let asked else {
                 vacantSince = nil
-                ask(facts.cluster.term, now: now, into: &effects)
+                ask(
+                    facts.cluster.term, every: isGone ? settings.goneSilence : settings.askInterval, now: now,
+                    into: &effects)
                 return
             }
-            let due = asked + settings.leadSilence
+            let due = asked + (isGone ? settings.goneSilence : settings.leadSilence)
             guard status >= .dead, now >= due else {
                 vacantSince = nil
                 if now < due { wake(at: due) }
@@ -296,8 +306,8 @@ package struct CoordinatorDecisions: Sendable {
     }
 
     /// Asks again if a question was lost.
-    private mutating func ask(_ term: Term, now: Instant, into effects: inout [Effect]) {
-        guard now - lastSign >= settings.askInterval else { return wake(at: lastSign + settings.askInterval) }
+    private mutating func ask(_ term: Term, every interval: Int64, now: Instant, into effects: inout [Effect]) {
+        guard now - lastSign >= interval else { return wake(at: lastSign + interval) }
         guard !waiting.contains(where: { $0.record == .ask(after: lastSign) }) else { return }
         waiting.append(Waiting(record: .ask(after: lastSign), retry: now + settings.appendTimeout))
         effects.append(.ask(term: term))
@@ -400,7 +410,7 @@ package struct CoordinatorDecisions: Sendable {
             switch facts.status(life.node) ?? .alive {
             case .dead:
                 guard life.isAdmitted || isCondemned(life.node, for: settings.joinTimeout, now: now) else { continue }
-                reason = "gossip considers it dead"
+                reason = "gossip considers it dead" + (facts.isGone(life.node) ? ": its port is closed" : "")
             case .left:
                 guard isCondemned(life.node, for: settings.leaveTimeout, now: now) else { continue }
                 reason = "it said goodbye but did not leave"

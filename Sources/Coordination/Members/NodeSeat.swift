@@ -343,6 +343,17 @@ internal import Logging
 
     // MARK: Messages
 
+    /// Finds out whether the member's port is closed. The probe does not wait for this beyond its time-out.
+    func pingFailed(_ sequence: UInt32) {
+        guard let cluster: ClusterSeat = context.cluster, let target: NodeID = membership?.target(ofProbe: sequence)
+        else { return feed(.undeliverable(sequence: sequence)) }
+        Task {
+            var isClosed: Bool = false
+            do throws(CallError) { _ = try await cluster.connectEdges(target) } catch { isClosed = error.isPortClosed }
+            feed(isClosed ? .refused(sequence: sequence) : .undeliverable(sequence: sequence))
+        }
+    }
+
     /// Takes a membership message from another node.
     func receiveGossip(_ bytes: [UInt8]) throws(CoordinationError) {
         let message: MembershipMessage

@@ -63,6 +63,37 @@ import Testing
         #expect(membership[b.name]?.status == .dead)
     }
 
+    /// No time passes. `b` is asked to probe `c`, whose port refuses this node.
+    @Test(arguments: [true, false], [true, false, nil] as [Bool?])
+    func aClosedPortIsDeathOnlyIfNobodyReachesIt(hasAnswered: Bool, isReachedByOther: Bool?) throws {
+        var (membership, rng) = (Membership(own: a, now: at(0)), Fixed())
+        /// Returns the ping to `c` that follows.
+        @discardableResult func handle(_ event: Membership.Event) -> UInt32? {
+            for case .send(let message, let to) in membership.handle(event, now: at(0), using: &rng) where to == c {
+                if case .ping(let sequence, _) = message.kind { return sequence }
+            }
+            return nil
+        }
+        func hear(_ kind: MembershipMessage.Kind, from sender: NodeID) {
+            handle(.received(MembershipMessage(sender: sender, vitals: Vitals(), kind: kind, claims: [])))
+        }
+        var ping = handle(.listed(Self.listed([a, b, c]), version: 9))
+        if hasAnswered {
+            hear(.ack(sequence: try #require(ping)), from: c)
+            ping = handle(.closed(c.name))
+        }
+        let sequence = try #require(ping)
+        handle(.refused(sequence: sequence))
+        if let isReachedByOther {
+            hear(isReachedByOther ? .ack(sequence: sequence) : .nack(sequence: sequence), from: b)
+        }
+        let isGone = hasAnswered && isReachedByOther == false
+        #expect(membership[c.name]?.status == (isGone ? MemberStatus.dead : MemberStatus.alive))
+        #expect(membership[c.name]?.isGone == isGone)
+        handle(claim(c, 1, .alive, by: c))
+        #expect(membership[c.name]?.isGone == false)
+    }
+
     @Test func confirmationsShortenASuspicion() {
         var (alone, rng) = machine([a, b, c])
         _ = alone.handle(claim(c, 0, .suspect, by: b), now: at(10), using: &rng)
