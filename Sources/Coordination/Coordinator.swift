@@ -116,6 +116,7 @@ package import Logging
             group.addTask { await self.pastReads.run() }
             group.addTask { await self.reports.runGauges() }
             group.addTask { await self.verifications.run() }
+            group.addTask { await self.compareCounterparts() }
             group.addTask { await self.deletion.run() }
             group.addTask { await self.runCommits() }
             let floors: Floors = Floors(context, control: control, generation: generation, appends: appends)

@@ -144,6 +144,7 @@ STATEMENTS = {
     "CREATE SINK {n} FROM teams WITH (connection = 'bus', topic = 't')": "", "DROP CONNECTION IF EXISTS nothing": EVERYBODY,
     "CHECK CONNECTOR out": "operator", "CHECK CONNECTOR WITH (connector = 'file', path = '/nowhere')": "",
     "CREATE SOURCE {n} WITH (connector = 'file', path = '/nowhere')": "",
+    "CREATE SOURCES FOR '*' WITH (connection = 'shop')": "", "VERIFY out": "", "VERIFY teams WITH REPAIR": "",
     "ALTER SOURCE clicks PAUSE": "operator", "ALTER SOURCE clicks RESET": "",
     "ALTER SINK out PAUSE": "operator", "ALTER SINK out RESUME": "operator", "ALTER SINK out SKIP": "operator",
     "ALTER SINK out SET FROM teams": "", "ALTER SINK out RESYNC": "", "ALTER SINK out RENAME TO gone": "", "DROP SINK gone": "",
@@ -162,6 +163,7 @@ STATEMENTS = {
 def test_every_statement_has_a_rule(admin, users, folder):
     admin.sql(f"CREATE SINK out FROM teams WITH (connector = 'file', path = '{folder}')")
     admin.sql("CREATE CONNECTION bus WITH (connector = 'kafka', brokers = '127.0.0.1:1')")
+    admin.sql(f"CREATE CONNECTION shop WITH (connector = 'postgres', host = '127.0.0.1', port = {admin.node.port}, database = 'd', user = 'u')")
     admin.sql("CREATE FUNCTION own() RETURNS text RETURN ''")
     # Whoever adds a statement must add it above.
     sources = "".join(path.read_text() for path in Path(ROOT, "Sources").glob("S*/**/*.swift"))

@@ -46,7 +46,7 @@ def test_it_names_the_keys_and_repairs_them(bare: Bare, shop: Database) -> None:
         ("t", "id = 7", True, True), ("back", "id = 0", False, True), ("back", "id = 1", True, True), ("back", "id = 2", True, False)]
     assert all(int(re.search(r"(\d+) rows were read", row["note"])[1]) < 1000 for row in found)
     assert bare.sql("SELECT differing_rows FROM dataprism.verifications WHERE name = 'back'") == [{"differing_rows": 4}]
-    assert results(bare, "WITH REPAIR") == {"t": "equal", "back": "equal"}
+    assert bare.command("verify", "--repair").count("rows were repaired") == 2
     for name in "tu":
         same(bare, shop, f"SELECT id, n, note FROM {name} ORDER BY id", "SELECT id, n, note FROM t ORDER BY id")
 

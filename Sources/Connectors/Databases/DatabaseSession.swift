@@ -26,6 +26,8 @@ protocol DatabaseSession: AnyObject {
     func read(_ select: String, into rows: RowEncoder, bytesMax: Int) throws(ConnectorError) -> Bool
     /// nil if there is no such table.
     func describe(_ name: String) throws(ConnectorError) -> RemoteTable?
+    /// The users' tables, with only their names. Partitions and views are left out.
+    func tables() throws(ConnectorError) -> [RemoteTable]
 
     func quoted(_ name: String) -> String
     /// An expression for the text that ``RowEncoder`` takes.

@@ -16,13 +16,15 @@ struct SinkTable: Sendable {
     /// Which values it may not hold exactly.
     private(set) var notes: [String] = []
 
+    static let marksName: String = "_dataprism_sinks"
+
     init(_ sink: SinkDefinition, named name: String, _ session: any DatabaseSession) throws(ConnectorError) {
         let (found, parts): (RemoteTable?, [String]) = (try session.describe(name), RemoteTable.parts(of: name))
         guard parts.count <= 2 else { throw ConnectorError("\(name) is no name of a table: write schema.table") }
         let schema: String = try parts.count == 2 ? parts[0] : session.standardSchema()
         (self.sink, exists) = (sink, found != nil)
         table = found ?? RemoteTable(schema: schema, name: parts[parts.count - 1])
-        let wanted: RemoteTable = RemoteTable(schema: table.schema, name: "_dataprism_sinks")
+        let wanted: RemoteTable = RemoteTable(schema: table.schema, name: Self.marksName)
         let present: RemoteTable? = try session.describe(session.name(of: wanted))
         (marks, hasMarks) = (present ?? wanted, present != nil)
         let key: [String] = sink.key.map { sink.columns[$0].name }

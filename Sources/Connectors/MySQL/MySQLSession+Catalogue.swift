@@ -10,6 +10,15 @@ extension MySQLSession {
         "\(schema) = \(literal(table.schema)) AND table_name = \(literal(table.name))"
     }
 
+    func tables() throws(ConnectorError) -> [RemoteTable] {
+        try query(
+            """
+            SELECT table_schema, table_name FROM information_schema.tables WHERE table_type IN ('BASE TABLE', 'SYSTEM VERSIONED')
+            AND table_schema NOT IN ('mysql', 'sys', 'performance_schema') ORDER BY 1, 2
+            """
+        ).map { RemoteTable(schema: $0[0] ?? "", name: $0[1] ?? "") }
+    }
+
     func describe(_ name: String) throws(ConnectorError) -> RemoteTable? {
         let parts: [String] = RemoteTable.parts(of: name)
         guard parts.count <= 2 else { return nil }

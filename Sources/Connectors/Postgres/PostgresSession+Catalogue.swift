@@ -15,6 +15,15 @@ extension PostgresSession {
         return "coalesce(to_regclass(\(exact)), to_regclass(\(folded)))::oid"
     }
 
+    func tables() throws(ConnectorError) -> [RemoteTable] {
+        try query(
+            """
+            SELECT nspname, relname FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+            WHERE relkind IN ('r', 'p') AND NOT relispartition AND nspname !~ '^(pg_|information_schema$)' ORDER BY 1, 2
+            """
+        ).map { RemoteTable(schema: $0[0] ?? "", name: $0[1] ?? "") }
+    }
+
     func describe(_ name: String) throws(ConnectorError) -> RemoteTable? {
         let found: [[String?]] = try query(
             """

@@ -8,6 +8,9 @@ package struct Holds: Sendable, Equatable {
     /// Why no sink runs at all, not even a new one.
     package var allSinks: String?
 
+    /// Only a drill holds all sinks.
+    var isDrill: Bool { allSinks != nil }
+
     package init() {}
 }
 

@@ -84,9 +84,12 @@ internal import Logging
             guard state.tables(of: group).contains(where: { served.serving?.activeSince[$0.id] != nil }) else {
                 continue
             }
-            let hold: String? = group.tables.lazy.compactMap { [state, holds] in
+            var hold: String? = group.tables.lazy.compactMap { [state, holds] in
                 state.catalog[$0].flatMap { holds.reasons[$0.sequence] }
             }.first
+            if holds.isDrill, group.members.contains(where: { context.connectors.copiesTables($0.schema) }) {
+                hold = "this log is a drill, so no source reads a database; to go on with it, restore without --drill"
+            }
             for index in 0..<group.taskCount where own?.contains(group.name(ofTask: index)) != false {
                 wanted[Key(source: group.id, index: index)] = Placed(group: group, hold: hold)
             }
@@ -95,7 +98,8 @@ internal import Logging
             let ids: Set<String> = Set(state.sourceGroups.map(\.id))
             watched = watched.filter { ids.contains($0.key) }
         }
-        if !generation.leads { left = [] }
+        // What a source has made on its other side belongs to the drill's original.
+        if !generation.leads || holds.isDrill { left = [] }
         for id in left {
             wanted[Key(source: id, index: 0)] = Placed(group: SourceGroup(id: id, members: [], taskCount: 1))
         }

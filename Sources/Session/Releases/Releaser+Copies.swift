@@ -82,7 +82,7 @@ extension Releaser {
         return notes
     }
 
-    /// On the driver: gives a source that names no columns those that its database's table has got.
+    /// On the driver: gives a source that names no columns those that its database's table has got or widened.
     ///
     /// - Parameter tried: what was tried with this catalog.
     fileprivate func addNewColumns(_ tried: inout (version: Int64, tables: Set<RelationID>)) async throws(SessionError)
@@ -103,7 +103,8 @@ extension Releaser {
             // What a sink writes must not change by itself.
             let versions: [ReleasePlan.Version] = try await compile(draft, catalog).versions
             let widened: Set<RelationID> = Set(
-                versions.filter { $0.old?.columns.count != $0.new.relation.columns.count }.compactMap(\.old?.id))
+                versions.filter { $0.old?.columns.map(\.typeName) != $0.new.relation.columns.map(\.typeName) }
+                    .compactMap(\.old?.id))
             guard
                 !versions.contains(where: {
                     $0.old?.kind == .sink && $0.old?.dependencies.contains(where: widened.contains) == true

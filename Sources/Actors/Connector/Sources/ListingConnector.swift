@@ -1,0 +1,30 @@
+package import Dataflow
+
+/// A table on a connector's other side.
+package struct ListedTable: Sendable {
+    /// Without its schema.
+    package let name: String
+    /// The ways to write it in the option `table`, the most exact first.
+    package let spellings: [String]
+
+    package init(name: String, spellings: [String]) { (self.name, self.spellings) = (name, spellings) }
+}
+
+/// A connector that can say which tables its other side has.
+package protocol ListingConnector: ConnectorKind {
+    /// In a pattern, `*` stands for any text.
+    func tables(like patterns: [String], except others: [String], _ options: OptionValues) async throws(ConnectorError)
+        -> [ListedTable]
+}
+
+extension ConnectorRegistry {
+    /// - Parameter draft: it has the options, with those of its connection.
+    package func tables(like patterns: [String], except others: [String], for draft: TableSchema)
+        async throws(ConnectorError) -> [ListedTable]
+    {
+        guard let kind = kind(named: draft.connector) as? any ListingConnector,
+            let source: ConnectorDescription.Source = description(of: draft.connector)?.source
+        else { throw ConnectorError("the connector \"\(draft.connector)\" has no tables") }
+        return try await kind.tables(like: patterns, except: others, OptionValues(draft, source))
+    }
+}

@@ -1,0 +1,31 @@
+internal import Actors
+internal import Dataflow
+internal import Glibc
+
+extension DatabaseConnector: ListingConnector {
+    func tables(like patterns: [String], except others: [String], _ options: OptionValues) async throws(ConnectorError)
+        -> [ListedTable]
+    {
+        try await DatabaseLink(access(options)).run { session throws(ConnectorError) in
+            let standard: String = try session.standardSchema()
+            func matches(_ table: RemoteTable, _ pattern: String, in schema: String) -> Bool {
+                let parts: [String] = RemoteTable.parts(of: pattern)
+                return (parts.count == 1 ? [schema] + parts : parts).elementsEqual([table.schema, table.name]) {
+                    (part: String, name: String) in fnmatch(part, name, 0) == 0
+                }
+            }
+            let all: [RemoteTable] = try session.tables().filter { $0.name != SinkTable.marksName }
+            for pattern in patterns where !all.contains(where: { matches($0, pattern, in: standard) }) {
+                throw ConnectorError("the database has no table like '\(pattern)', or the user may not see it")
+            }
+            return all.filter { table in
+                patterns.contains { matches(table, $0, in: standard) }
+                    && !others.contains { matches(table, $0, in: "*") }
+            }.map { table in
+                let isPlain: Bool = RemoteTable.parts(of: table.fullName) == [table.schema, table.name]
+                let full: String = isPlain ? table.fullName : session.name(of: table)
+                return ListedTable(name: table.name, spellings: table.schema == standard ? [full, table.name] : [full])
+            }
+        }
+    }
+}
