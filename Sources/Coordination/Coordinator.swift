@@ -229,6 +229,7 @@ package import Logging
     package func catalog() async -> (Catalog, version: Int64) {
         var catalog: Catalog = control.state.catalog
         catalog.numbersIDs = control.state.readsOperations
+        catalog.readingRules = readingRules
         return (catalog, control.state.catalogVersion)
     }
 

@@ -17,7 +17,7 @@ extension TableSchema {
 
 extension Coordinator {
     /// See ``Catalog/readingRules``.
-    package var readingRules: Int {
+    var readingRules: Int {
         control.state.member(below: WireVersions.exactRules) == nil ? ReadingRules.newest : ReadingRules.origins
     }
 }
