@@ -80,7 +80,7 @@ extension SQLSession {
             }
             group.addTask {
                 do {
-                    try await Task.sleep(until: deadline)
+                    try await Timeout.sleep(for: deadline - .now)
                 } catch { return .failure(.cancelled) }
                 return .failure(.late)
             }

@@ -56,7 +56,7 @@ package final class Doorbell: Sendable {
         await withTaskGroup(of: Void.self) { group in
             group.addTask {
                 do {
-                    try await Task.sleep(for: timeout)
+                    try await Timeout.sleep(for: timeout)
                     self.ring()
                 } catch {
                     // Cancelled, because the bell rang first.

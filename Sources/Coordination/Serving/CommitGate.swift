@@ -57,7 +57,7 @@ final class CommitGate: Sendable {
         return await withTaskGroup(of: Bool.self) { group in
             group.addTask { await self.wait(for: frontier) }
             group.addTask {
-                do { try await Task.sleep(for: timeout) } catch { return false }
+                do { try await Timeout.sleep(for: timeout) } catch { return false }
                 return false
             }
             let isCovered = await group.next() ?? false
