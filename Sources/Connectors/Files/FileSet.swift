@@ -201,14 +201,17 @@ package final class FileSet {
             let former: [Substring: [Int]] = Dictionary(grouping: positions.indices) {
                 FileNames.name(positions[$0].path)
             }
+            // The new list is recorded even if it brings no records.
+            if !isSame, !former.isEmpty { recordedCount = .max }
             var ids: Set<FoundFile.ID> = []
             for file in found where !isSame && ids.insert(file.id).inserted {
                 let place: Int = try place(of: file, among: former[FileNames.name(file.path)] ?? []) ?? positions.count
                 if place == positions.count {
-                    // Tasks list a new path on their own, and must agree.
+                    // Tasks list a new path on their own, and must agree even if the folder is moved later.
                     let partition: Int =
                         former.isEmpty
-                        ? place % partitionCount : Origin(name: file.path).partition(among: partitionCount)
+                        ? place % partitionCount
+                        : Origin(name: String(FileNames.name(file.path))).partition(among: partitionCount)
                     positions.append(FilePosition(path: file.path, partition: partition))
                 }
                 (positions[place].path, positions[place].id, positions[place].pattern) = (file.path, file.id, pattern)
@@ -222,12 +225,17 @@ package final class FileSet {
     /// The position of a file that a former `path` has found, perhaps before its folder was moved.
     private func place(of file: FoundFile, among namesakes: [Int]) throws(ConnectorError) -> Int? {
         if let same: Int = namesakes.first(where: { FoundFile(positions[$0].path)?.id == file.id }) { return same }
-        for place in namesakes where positions[place].pattern != pattern && FoundFile(positions[place].path) == nil {
-            guard FileNames.areRelated(positions[place].path, file.path) else { continue }
-            guard let layout: InputLayout = positions[place].layout else { return place }
+        let gone: [Int] = namesakes.filter {
+            FoundFile(positions[$0].path) == nil && FileNames.areRelated(positions[$0].path, file.path)
+        }
+        // A task knows only the texts of its own files, so among several the content must not choose the place.
+        for place in gone.prefix(share.count > 1 ? 1 : gone.count) {
+            guard let layout: InputLayout = positions[place].layout else { continue }
             if try text(file.path, layout).open().pass(to: positions[place].mark) == .same { return place }
         }
-        return nil
+        guard share.count > 1, let place: Int = gone.first else { return nil }
+        positions[place] = FilePosition(path: file.path, partition: positions[place].partition)
+        return place
     }
 
     private func findFiles() throws(ConnectorError) {
