@@ -173,7 +173,7 @@ def test_a_transaction_keeps_its_id_and_pg_dumpall_is_told_what_to_use(bare, db)
         assert txid() == first
     assert txid() > first
     assert db.execute("SELECT inet_server_port()").fetchone() == (db.info.port,)
-    ended = subprocess.run([PROGRAMS / "pg_dumpall", "-d", address(bare)], capture_output=True, text=True, timeout=PATIENCE_SECONDS, check=False)
+    ended = subprocess.run([PROGRAMS / "pg_dumpall", "-l", "dataprism", "-d", address(bare)], capture_output=True, text=True, timeout=PATIENCE_SECONDS, check=False)
     assert ended.returncode == 1 and all(way in ended.stderr for way in ["pg_dump writes", "dataprism backup"]), ended.stderr
 
 

@@ -81,7 +81,7 @@ extension ExpressionBinder {
                 .cannotCoerce, "cannot cast type \(bound.typeName) to tid\(isArray ? "[]" : "")", at: location)
         }
         let number: String =
-            "ltrim(split_part(a, ',', 1), '(')::bigint * 65536 + rtrim(split_part(a, ',', 2), ')')::integer"
+            "split_part(split_part(a, ',', 1), '(', 2)::bigint * 65536 + split_part(split_part(a, ',', 2), ')', 1)::integer"
         return Bound(expression: try .formula(number, text), location: location)
     }
 

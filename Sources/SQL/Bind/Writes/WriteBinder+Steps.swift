@@ -46,7 +46,7 @@ extension WriteBinder {
         let relation: Relation = try target(table.name, for: .update).relation
         try catalog.check(.read, relation.id, at: table.name.location)
         let own: FromSyntax = .relation(
-            NameSyntax(relation, at: table.name.location), AliasSyntax(name: table.tableName, columns: []))
+            NameSyntax(relation, at: table.name.location), table.alias(of: relation))
         let from: [FromSyntax] = [.join(syntax.source, own, .left, .on(syntax.condition), nil)]
         var columns: [Scope.Column] = try QueryBinder(catalog: catalog, mode: .adHoc).bind(
             QuerySyntax(items: [], from: from, within: table), isTop: true

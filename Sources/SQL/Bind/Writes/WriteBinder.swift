@@ -50,7 +50,7 @@ struct WriteBinder {
             qualifier: relation.schemaName, name: relation.localName, location: syntax.name.location)
         return QuerySyntax(
             items: items ?? [(ExpressionSyntax(.star(qualifier: syntax.tableName)), nil)],
-            from: [rows ?? .relation(name, AliasSyntax(name: syntax.tableName, columns: []))] + syntax.clauses.from,
+            from: [rows ?? .relation(name, syntax.alias(of: relation))] + syntax.clauses.from,
             where: syntax.clauses.condition, within: syntax)
     }
 
@@ -318,12 +318,19 @@ struct WriteBinder {
 extension TargetSyntax {
     /// What expressions call the table.
     var tableName: String { alias?.name ?? name.name }
+
+    /// nil if it keeps its own name, before which its schema may stand.
+    func alias(of table: Relation) -> AliasSyntax? {
+        tableName == table.localName ? nil : AliasSyntax(name: tableName, columns: [])
+    }
 }
 
 extension Relation {
     func scopeColumns(as table: String) -> [Scope.Column] {
         columns.map {
-            Scope.Column(table: table, name: $0.name, type: $0.type, isNullable: $0.isNullable, label: TypeLabel($0))
+            Scope.Column(
+                table: table, name: $0.name, type: $0.type, isNullable: $0.isNullable, label: TypeLabel($0),
+                schema: schemaName)
         }
     }
 

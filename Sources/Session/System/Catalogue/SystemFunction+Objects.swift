@@ -139,6 +139,12 @@ extension SystemFunction {
         },
         reading("pg_get_functiondef(oid) text") { seen, given in seen.routine(given[0].whole).flatMap(seen.definition)
         },
+        reading("pg_get_function_sqlbody(oid) text") { seen, given in
+            seen.routine(given[0].whole)?.function.flatMap { own -> String? in
+                guard let source: String = own.function?.source, seen.context.allows(.steer(own.id)) else { return nil }
+                return ["RETURN", "BEGIN"].contains(source.prefix(while: \.isLetter).uppercased()) ? source : nil
+            }
+        },
         plain("oidvectortypes(oidvector) text") { _, given in
             given[0].elements.map { CatalogueType.byOID[$0.whole]?.title ?? "\"any\"" }.joined(separator: ", ")
         },
@@ -153,7 +159,6 @@ extension SystemFunction {
         + [
             "triggerdef", "ruledef", "partkeydef", "partition_constraintdef", "statisticsobjdef",
             "statisticsobjdef_columns",
-            "function_sqlbody",
         ].map { constant("pg_get_\($0)(oid, bool?) text", .null) }
         + [
             constant("shobj_description(oid, name) text", .null), constant("pg_stat_get_numscans(oid) int8", .null),
