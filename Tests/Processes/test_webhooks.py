@@ -4,6 +4,7 @@ import base64
 import hmac
 import json
 import time
+import urllib.parse
 
 import pytest
 from support import until
@@ -55,3 +56,11 @@ def test_only_signed_pushes_count_and_each_delivery_once(bare):
     assert push("github", b'{"id":"b"}', signed("github", b'{"id":"b"}', "b"))[0] == 200
     assert push("github", b'{"id":"x"}', {})[0] == 401
     assert push("plain", b'{"id":"b"}', signed("github", b'{"id":"b"}', "b"))[0] == 401
+
+
+def test_an_event_in_a_form(bare):
+    bare.environment["DATAPRISM_SECRET_HOOK"] = SECRET
+    bare.start().sql("CREATE TABLE t (id text) WITH (webhook = 'github', webhook_secret = 'env:DATAPRISM_SECRET_HOOK')")
+    body = urllib.parse.urlencode({"payload": '{"id": "a + b & é"}'}).encode()
+    assert bare.request("POST", "/topics/t/records", body, signed("github", body, "1"))[0] == 200
+    assert until("the row", lambda: bare.sql("TABLE t")) == [{"id": "a + b & é"}]

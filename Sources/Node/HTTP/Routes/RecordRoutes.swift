@@ -46,7 +46,7 @@ struct RecordRoutes {
         let sent: [UInt8] = try await bodies.read(request, context, max: bytesMax, in: room)
         let delivery: Webhook.Delivery? = try signed?.check(sent, secrets)
         if let challenge: String = delivery?.challenge { return Response(["challenge": JSON(challenge)] as JSON) }
-        let body = try bodies.unpacked(sent, request, in: room)
+        let body = try delivery?.payload ?? bodies.unpacked(sent, request, in: room)
         // Senders change small things in a body when they try again.
         let key = try delivery?.key.map { AppendKey(key: $0, bodyHash: 0) } ?? Self.key(request, body)
         let tables: [TableSchema] = await coordinator.tables(of: topic)
