@@ -207,7 +207,8 @@ def test_a_restricted_update_never_overwrites_a_later_push(admin, rights):
         admin.append("orders", [{"id": 1, "tenant": "ada", "amount": 99}])
         with pytest.raises(psycopg.errors.SerializationFailure):
             db.execute("COMMIT")
-        assert db.execute("UPDATE orders SET amount = amount + 1 WHERE id = 1 RETURNING amount").fetchall() == [(100,)]
+        db.execute("UPDATE orders SET amount = amount + 1 WHERE id = 1")
+        assert db.execute("SELECT amount FROM orders WHERE id = 1").fetchall() == [(100,)]
 
 
 def test_subscribers_get_their_own_rows(admin, users):

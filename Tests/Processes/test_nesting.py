@@ -109,8 +109,9 @@ def test_planning_counts_against_the_budget(bare):
     with connect(bare.start()) as db:
         db.execute(TABLE)
         db.execute("CREATE VIEW wide AS SELECT x FROM t WHERE " + " OR ".join(f"x * {n} = x + {n}" for n in range(1000)))
-        for _ in range(3):
+        query = " UNION ALL ".join(["TABLE wide"] * 400)
+        for statement in (query, f"APPLY RELEASE $$ CREATE MATERIALIZED VIEW v AS {query} $$"):
             with pytest.raises(psycopg.errors.OutOfMemory, match="planning the statement"):
-                db.execute(" UNION ALL ".join(["TABLE wide"] * 400))
+                db.execute(statement)
         assert (2,) in db.execute("TABLE wide").fetchall()
     assert peak_megabytes(bare) < 400

@@ -33,8 +33,10 @@ extension Releaser {
         var whole: Catalog = catalog.with(SystemTable.objects)
         whole.refusal = nil
         let bytes: Int = draft.statements.reduce(0) { $0 + $1.text.utf8.count }
+        // A node must start, and finish what it has accepted, whatever queries hold.
+        let budget: MemoryBudget? = platform.caller.client.identity == .node ? nil : coordinator.memory
         do throws(SQLError) {
-            return try await SQLCompiler.inBackground(bytes: bytes) { [whole] () throws(SQLError) in
+            return try await SQLCompiler.inBackground(bytes: bytes, budget: budget) { [whole] () throws(SQLError) in
                 try ReleasePlan(draft, whole, connectors, by: act, owner: rights?.owner) { $0.limited(to: rights) }
             }
         } catch { throw SessionError(error) }
