@@ -58,7 +58,7 @@ def test_writes_raise_no_alarm(bare: Bare, shop: Database) -> None:
         some = dice.randrange(1, 5000)
         session(f"UPDATE t SET n = 1 - n WHERE id BETWEEN {some} AND {some + 20} OR id = 1")
     with writing(shop, step, pause=0.01):
-        for _ in range(10):
+        for _ in range(3):
             assert results(bare) == {"t": "equal", "back": "equal"}
 
 

@@ -1,5 +1,6 @@
 internal import ArgumentParser
 internal import AsyncHTTPClient
+internal import Coordination
 internal import Foundation
 internal import NIOCore
 internal import SQL
@@ -9,15 +10,20 @@ struct VerifyCommand: AsyncParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
         commandName: "verify", abstract: "Computes views anew, and compares their rows with those that are served.",
         discussion: """
+            Sources and sinks of databases are compared with their tables there.
             The cluster goes on meanwhile. The exit code is 4 if rows differ, and 5 if a view could not be compared.
 
             Examples:
               dataprism verify
               dataprism verify revenue
+              dataprism verify orders revenue_out --repair
             """)
 
-    @Argument(help: "Materialized views or tables with a key (default: all).")
+    @Argument(help: "Materialized views, tables with a key, or sinks (default: all).")
     var views: [String] = []
+
+    @Flag(help: "Mend the sources and sinks that differ from their other side.")
+    var repair: Bool = false
 
     @OptionGroup var flags: ClientFlags
 
@@ -28,7 +34,7 @@ struct VerifyCommand: AsyncParsableCommand {
         let watch: Task<Void, any Error> = Task { try await Self.tellProgress(node) }
         defer { watch.cancel() }
         let answer: NodeClient.Answer = try await node.long(
-            "VERIFY " + views.map(SQLText.relation).joined(separator: ", "))
+            "VERIFY " + views.map(SQLText.relation).joined(separator: ", ") + (repair ? " WITH REPAIR" : ""))
         watch.cancel()
         let rows: [OrderedRow] = answer.body.split(separator: "\n").compactMap { OrderedRow($0) }
         if flags.json { print(answer.body, terminator: "") } else { Self.show(rows) }
@@ -62,8 +68,14 @@ struct VerifyCommand: AsyncParsableCommand {
                 print("\(view): DIFFERS at epoch \(epoch), in \(first["differing_rows"] ?? "") rows\(note)")
                 let names: [String] = ["key", "served", "computed"]
                 let cells: [[String]] = own.map { row in names.map { row[$0] ?? "(no row)" } }
-                for line in TableText.lines(names, cells, isNumber: [false, false, false]) { print("  " + line) }
-                print("  hint: dataprism replay \(view) builds it again, while it goes on answering")
+                let isCopy: Bool = note.contains(Verification.counterpartNote)
+                for line in TableText.lines(
+                    isCopy ? ["key", "here", "there"] : names, cells, isNumber: [false, false, false])
+                { print("  " + line) }
+                print(
+                    isCopy
+                        ? "  hint: dataprism verify \(view) --repair mends it"
+                        : "  hint: dataprism replay \(view) builds it again, while it goes on answering")
             default: print("\(view): not compared\(note)")
             }
         }

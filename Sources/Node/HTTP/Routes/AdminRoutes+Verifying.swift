@@ -15,9 +15,7 @@ extension AdminRoute {
     ) { routes, request, context in
         try request.parameters.check(single: ["view"])
         let name: String? = request.parameters.get("view")
-        let views: [Relation] = await routes.coordinator.catalog().0.ordered.filter {
-            $0.hasShards && (name == nil || $0.name == name)
-        }
+        let views: [Relation] = await routes.coordinator.verifiable().filter { name == nil || $0.name == name }
         if let name, views.isEmpty {
             throw Failure(.notFound, "there is no materialized view or table with a key \"\(name.prefix(80))\"")
         }
