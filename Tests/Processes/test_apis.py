@@ -387,7 +387,7 @@ def test_cursors_empty_pages_and_quotas(bare):
     records.append({"id": 2, "at": f"{now - 900}.000200"})
     feed.extend([{"id": number} for number in range(2, 9)])
     has(bare, "times", [0, 1, 2])
-    fails(bare, "feed", "only its newest 3")
+    assert "only its newest 3" in until("the gap", lambda: bare.sql('SELECT message FROM "feed.dead"'))[0]["message"]
     has(bare, "pages", [1, 3])
     assert [request.path for request in server.requests].count("/pages") == 1
 

@@ -407,7 +407,7 @@ def test_nats_limits_and_subjects_without_a_stream(bare, folder):
 def test_redis_keys_stay_apart_and_risks_are_named(bare, folder):
     server = Redis(folder, "maxmemory 100mb\nmaxmemory-policy allkeys-lru").start()
     bare.start().sql("CREATE TABLE t (a text, b text, PRIMARY KEY (a, b)); INSERT INTO t VALUES ('x/y', 'z'), ('x', 'y/z')")
-    for name, key, words in (("apart", "{a}/{b}", "evicts"), ("joined", "{a}{b}", "where {a} ends"), ("half", "{a}", "lacks {b}")):
+    for name, key, words in (("apart", "{a}:{b}", "evicts"), ("joined", "{a}/{b}", "where {a} ends"), ("half", "{a}", "lacks {b}")):
         bare.sql(f"CREATE SINK {name} FROM t WITH ({server.options}, key = '{name}:{key}')")
         until(words, lambda name=name, words=words: words in str(bare.sql(f"SELECT notes FROM dataprism.tasks WHERE name = '{name}'")))
-    until("both keys", lambda: sorted(server.client().keys("apart:*")) == ["apart:x/y/z", "apart:x\\/y/z"])
+    until("both keys", lambda: sorted(server.client().keys("apart:*")) == ["apart:x/y:z", "apart:x:y/z"])

@@ -211,6 +211,7 @@ def test_copies_wait_for_their_truncation_and_files_at_rest_are_closed(bare, fol
     has(bare, "(SELECT count(*), min(id) FROM many) AS n", [(1101, -1)])
     bare.sql("DROP TABLE many")
     bare.kill()
+    (folder / "a.log").rename(folder / "a.log.0")
     write(folder / "a.log", '{"id": 3}\n')
     says(bare.start(), "t", "is a copy of")
     has(bare, "t", [(1,), (2,), (3,)])
@@ -228,12 +229,16 @@ def test_a_document_that_is_missing_or_unusable_keeps_its_rows(bare, folder):
     write(path, numbered([2]))
     says(bare, "log", "mode = ")
     has(bare, "t", [(2, "part 2")])
-    for text, words in (("", "the rows stay"), ("name,colour,size\na,b,c\n", "cannot be read"), ("<html>sorry</html>", "no record with")):
+    for text, words in (("\n", "is empty"), ("name,colour,size\na,b,c\n", "cannot be read"), ("<html>sorry</html>", "no record with")):
         write(path, text)
         says(bare, "t", words)
         has(bare, "t", [(2, "part 2")])
     write(path, numbered([]))
     has(bare, "t", [])
+    write(path, "id,name,size\n1,nut,7\n")
+    has(bare, "t", [(1, "nut")])
+    bare.sql("ALTER TABLE t ADD COLUMN size int")
+    has(bare, "t", [(1, "nut", 7)])
 
 
 def test_rows_of_nulls_come_back_from_csv(bare, folder):

@@ -193,13 +193,21 @@ final class PolledSplit {
             let isFull: Bool = records.count >= options.text("page_size").flatMap { Int($0) } ?? .max
             let isByCursor: Bool = hasCursor && pages.paging == "none"
             let isNewestFirst: Bool = orders.first ?? 0 > orders.last ?? 0
-            flaw = flaw ?? self.flaw(of: answer, records, isLast: next == nil && !isByCursor)
-            if isByCursor, isNewestFirst, isFull || pages.hasMore(answer) == true,
+            flaw = flaw ?? self.flaw(of: answer, records, isLast: next == nil)
+            if isByCursor, isNew, isNewestFirst, isFull || pages.hasMore(answer) == true,
                 orders.min() ?? 0 > place.cursor ?? .min
             {
                 let text: String =
-                    "gives only its newest \(records.count) records, so older ones may be missing: set paging"
-                if place.cursor == nil { task.note("\(APIClient.shown(url)) \(text)") } else { flaw = flaw ?? text }
+                    "\(APIClient.shown(url)) gives only its newest \(records.count) records, so older ones may be missing: set paging"
+                task.note(text)
+                if place.cursor != nil { batch.refuse(because: text, in: table) }
+            }
+            // Only the cursor leads past a full answer, even if the API's clock is ahead.
+            if isByCursor, isFull, !isNewestFirst,
+                let last: Int64 = orders.filter({ !isAhead($0, by: Self.day) }).max(),
+                isAhead(orders[orders.count / 2])
+            {
+                place.nextCursor = last
             }
             guard
                 records.isEmpty
@@ -251,7 +259,7 @@ final class PolledSplit {
             return
                 "has no record with the table's key: \(String(decoding: first.bytes.prefix(200).filter { $0 != 0 }, as: UTF8.self))"
         }
-        guard isLast, pages.hasMore(answer) == true else { return nil }
+        guard isLast, isState || pages.paging != "none", pages.hasMore(answer) == true else { return nil }
         return "says that it has more records, but no next page is found. Check the options of paging"
     }
 

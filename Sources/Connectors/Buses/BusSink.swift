@@ -28,11 +28,17 @@ actor BusSink: SinkTarget {
     init(_ sink: SinkDefinition, _ format: RoutedFormat, _ access: BrokerAccess, _ connector: any BusConnector) {
         retains = sink.options["retain"] == "true"
         var keyed: SinkDefinition = sink
-        if retains, !format.route.columns.isEmpty { keyed.key = format.route.columns }
+        // Among several tasks, one could clear a route that another has just filled.
+        if retains, sink.tasks == 1, !format.route.columns.isEmpty { keyed.key = format.route.columns }
         (self.sink, self.format, self.access, self.connector) = (keyed, format, access, connector)
     }
 
     deinit { heart?.cancel() }
+
+    func notes() -> [String] {
+        guard retains, !format.route.columns.allSatisfy(sink.key.contains) else { return [] }
+        return ["with several tasks, a row that moves to another topic may stay in its old one: set tasks = 1"]
+    }
 
     nonisolated var knowsArrival: Bool { false }
 

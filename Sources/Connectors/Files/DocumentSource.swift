@@ -6,7 +6,7 @@ internal import Reading
 /// Keeps a table with a key equal to files that are replaced as a whole. After a change it reads them again, and then
 /// removes the rows that did not come again.
 ///
-/// Its position is the number of files, and a hash of their listing.
+/// Its position is the number of files, and a hash of their listing and of how the table reads them.
 struct DocumentSource: SplitSource {
     private let table: FedTable
     private let files: TableFiles
@@ -37,9 +37,12 @@ struct DocumentSource: SplitSource {
         }
     }
 
-    private static func position(_ found: ArraySlice<FoundFile>) -> [UInt8] {
+    private func position(_ found: ArraySlice<FoundFile>) -> [UInt8] {
         let listing: String = found.map { "\($0.id.inode) \($0.size) \($0.time) \($0.path)\n" }.joined()
-        return Array("\(found.count) \(Origin(name: listing).id)".utf8)
+        let reading: [String] =
+            table.schema.columns.map(\.name) + table.schema.options.map { "\($0.key)=\($0.value)" }.sorted()
+        let all: String = listing + reading.joined(separator: "\n")
+        return Array("\(found.count) \(Origin(name: all).id)".utf8)
     }
 
     private func list() throws(ConnectorError) -> [FoundFile] {
@@ -68,16 +71,27 @@ struct DocumentSource: SplitSource {
         }
     }
 
+    private func open(_ file: FoundFile) throws(ConnectorError) -> FileCursor {
+        let (text, isWhole) = try FileLook.beginning(of: file.path, in: files.folders, .bytes)
+        guard isWhole, text.isEmpty || files.format.description.isText && text.allSatisfy({ $0 <= 0x20 }) else {
+            return try files.cursor(file.path)
+        }
+        throw ConnectorError(
+            "\"\(file.path)\" is empty, so the rows stay. For no rows, write only a header or []", isFinal: true)
+    }
+
     /// Returns false if the files have changed meanwhile.
     private func read(_ found: [FoundFile], _ task: SourceTask) async throws(ConnectorError) -> Bool {
         // A disk that is not mounted, or an export that has failed, must not empty the table.
-        guard found.contains(where: { $0.size > 0 }) else {
-            throw ConnectorError("no file with any text matches \"\(options.path)\", so the rows stay", isMissing: true)
+        if let obstacle: String = found.isEmpty
+            ? "no file matches \"\(options.path)\"" : FilePattern.obstacle(to: options.path)
+        {
+            throw ConnectorError("\(obstacle), so the rows stay", isMissing: true)
         }
         let stored: [UInt8] = try await task.positions()[Self.split] ?? []
         let count: Int = Int(String(decoding: stored.prefix { $0 != 0x20 }, as: UTF8.self)) ?? 0
         // Files behind the known ones take nothing back.
-        let kept: Int = Self.position(found.prefix(count)) == stored ? count : 0
+        let kept: Int = position(found.prefix(count)) == stored ? count : 0
         guard kept < found.count else { return true }
         let ends: [Int64] = try await task.ends(of: table)
         let placement: KeyPlacement = KeyPlacement(table.schema, partitionCount: table.partitionCount)
@@ -87,7 +101,7 @@ struct DocumentSource: SplitSource {
             while cursor?.isAtEnd != true || cursor?.hasRest == true {
                 guard !Task.isCancelled else { throw .cancelled }
                 do throws(ConnectorError) {
-                    if cursor == nil { cursor = try files.cursor(file.path) }
+                    if cursor == nil { cursor = try open(file) }
                     let records: RecordSet = try cursor?.next() ?? RecordSet()
                     hasKey = hasKey || placement.hashes(of: records).contains { $0 != 0 }
                     guard hasKey || records.count == 0 else {
@@ -109,7 +123,7 @@ struct DocumentSource: SplitSource {
         }
         guard try list().starts(with: found) else { return false }
         if kept == 0 { batch.sweep(table, below: ends) }
-        batch.set(Self.split, to: Self.position(found[...]))
+        batch.set(Self.split, to: position(found[...]))
         try await task.append(batch)
         return true
     }

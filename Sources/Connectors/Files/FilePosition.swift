@@ -25,6 +25,10 @@ struct FilePosition: Codable, Sendable, Equatable {
     var isPast = false
     /// A hash of the option `path` that has found it. nil if it was not kept.
     var pattern: UInt32?
+    /// The path at which the text was found, once it has another.
+    var firstPath: String?
+    /// Whether it is read by ``ReadingRules/exact``, which the hashes depend on. nil for no.
+    var isExact: Bool?
 
     var id: FoundFile.ID {
         get { FoundFile.ID(device: device, inode: inode) }

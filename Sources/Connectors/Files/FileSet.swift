@@ -55,13 +55,16 @@ package final class FileSet {
         _ files: TableFiles, _ options: FileOptions, partitionCount: Int, recorded: [UInt8]?,
         share: TaskShare = .whole
     ) throws(ConnectorError) {
-        self.files = files
         self.options = options
         self.partitionCount = partitionCount
         marks = OriginMarks(files.schema)
         positions = try FilePosition.decode(recorded)
         recordedCount = positions.count
         self.share = share
+        // A table that goes on with the positions of a dropped one must read as that did.
+        var schema: TableSchema = files.schema
+        if positions.contains(where: { $0.isExact == nil }) { schema.rules = min(schema.rules, ReadingRules.origins) }
+        self.files = TableFiles(schema, format: files.format, in: files.folders)
         pattern = UInt32(truncatingIfNeeded: Origin(name: options.path).id)
         if share.count > 1, options.isFollowed {
             positions = FilePosition.followed(positions, by: share, partitionCount: partitionCount)
@@ -71,6 +74,13 @@ package final class FileSet {
     /// The position before the first record, with the files that are there now.
     func listed() throws(ConnectorError) -> [UInt8] {
         try listOnce()
+        return try encoded()
+    }
+
+    private func encoded() throws(ConnectorError) -> [UInt8] {
+        for place in positions.indices where files.schema.rules >= ReadingRules.exact {
+            positions[place].isExact = true
+        }
         return try FilePosition.encode(positions, rules: files.schema.rules)
     }
 
@@ -110,7 +120,7 @@ package final class FileSet {
         (step.notes, notes) = (notes, [])
         step.marks = marks.takeRest()
         if !step.records.isEmpty || positions.count + Self.deletedMax < recordedCount {
-            step.position = try FilePosition.encode(positions, rules: files.schema.rules)
+            step.position = try encoded()
             recordedCount = positions.count
         }
         return step
@@ -202,7 +212,11 @@ package final class FileSet {
                 FileNames.name(positions[$0].path)
             }
             // The new list is recorded even if it brings no records.
-            if !isSame, !former.isEmpty { recordedCount = .max }
+            if !former.isEmpty, files.schema.rules >= ReadingRules.lenient { recordedCount = .max }
+            if isSame, let new: String = paths.subtracting(positions.map(\.path)).min() {
+                notes.append(
+                    "\(new): it is not read, because it did not match at first: set follow = 'true' for new files")
+            }
             var ids: Set<FoundFile.ID> = []
             for file in found where !isSame && ids.insert(file.id).inserted {
                 let place: Int = try place(of: file, among: former[FileNames.name(file.path)] ?? []) ?? positions.count
@@ -296,6 +310,9 @@ package final class FileSet {
             // If it matches the pattern, the error comes again when it is added.
             do { guard try text(file.path, layout).first() == first else { return false } } catch { return false }
         }
+        if file.path != positions[place].path, positions[place].firstPath == nil {
+            positions[place].firstPath = positions[place].path
+        }
         positions[place].path = file.path
         return true
     }
@@ -325,14 +342,18 @@ package final class FileSet {
     }
 
     private func forgetPast() {
-        // Without its original, a copy would look new.
+        // Without its original, a copy would look new. So would the files of a former `path` that comes back.
         let copied: Set<UInt64?> = Set(doubts.values.map(\.first))
-        let past = positions.count { $0.isPast && !copied.contains($0.first) }
+        func isNeeded(_ position: FilePosition) -> Bool {
+            copied.contains(position.first)
+                || position.pattern ?? pattern != pattern && FoundFile(position.path)?.id == position.id
+        }
+        let past = positions.count { $0.isPast && !isNeeded($0) }
         guard past > Self.pastMax || positions.contains(where: { $0.isPast && $0.mark.records == 0 }) else { return }
         var surplus = past - Self.pastMax
         var kept: [(place: Int, position: FilePosition)] = []
         for (place, position) in positions.enumerated() {
-            if position.isPast, surplus > 0 && !copied.contains(position.first) || position.mark.records == 0 {
+            if position.isPast, surplus > 0 && !isNeeded(position) || position.mark.records == 0 {
                 surplus -= 1
                 continue
             }
@@ -407,14 +428,17 @@ package final class FileSet {
             if comparison == .same, isGone(place) {
                 guard file.isInPlace else { return }
                 (position.mark, position.samples, position.spread) = (other.mark, other.samples, other.spread)
-                position.partition = other.partition
+                (position.partition, position.firstPath) = (other.partition, other.firstPath ?? other.path)
                 forget(place)
                 // In the original's place, its rest is read before the newer texts.
                 (positions[place], doubts[file.path]) = (position, nil)
                 return
             }
             waits = waits || other.mark.records > 0 && known == nil
-            guard FileNames.isRotated(file.path, from: other.path) else { continue }
+            guard
+                [other.path, other.firstPath ?? other.path].contains(where: { FileNames.isRotated(file.path, from: $0) }
+                )
+            else { continue }
             if isGone(place) {
                 if try own.isBeginning(of: other) { doubt.original = other.path }
                 continue

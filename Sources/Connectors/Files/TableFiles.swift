@@ -40,7 +40,7 @@ package struct TableFiles: Sendable {
 
     /// Finds a file's first records, or its columns if the table has none.
     func look(at path: String, samplesMax: Int, _ findings: inout Findings) throws(ConnectorError) {
-        if schema.formatName != "raw" {
+        if schema.rules >= ReadingRules.exact, schema.formatName != "raw" {
             findings.given += FileNames.values(in: objectName ?? path).keys.sorted().map {
                 ColumnSchema(name: $0, type: .text)
             }

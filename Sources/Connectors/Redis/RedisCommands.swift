@@ -11,8 +11,6 @@ struct RedisCommands: RecordFormat {
     private let valueColumn: Int?
     /// In milliseconds.
     private let expiry: [UInt8]?
-    /// Whether a text in a key also escapes the character that follows it there. Earlier releases escaped only colons.
-    var escapesSeparators: Bool = true
 
     init(_ options: [String: String], columns: [ColumnSchema], key own: [Int], format: any RecordFormat)
         throws(OptionProblem)
@@ -57,7 +55,7 @@ struct RedisCommands: RecordFormat {
         for (index, separator) in zip(key.columns, separators) where separator != UInt8(ascii: ":") {
             let column: ColumnSchema = sink.columns[index]
             let isPlain: Bool = [.smallint, .integer, .bigint, .boolean, .date, .uuid].contains(column.type)
-            if separator != nil, isPlain || column.type == .text && escapesSeparators { continue }
+            if separator != nil, isPlain { continue }
             return "\(start) does not show where {\(column.name)} ends: put a colon behind it"
         }
         return nil
@@ -98,13 +96,11 @@ struct RedisCommands: RecordFormat {
         private let inner: any RowWriter
         private let names: [[UInt8]]
         private let escapes: Bool
-        private let separators: [UInt8?]
         private var key: [UInt8] = []
         private var value: [UInt8] = []
 
         init(_ commands: RedisCommands, _ inner: any RowWriter, names: [[UInt8]]) {
             (self.commands, self.inner, self.names, escapes) = (commands, inner, names, commands.key.columns.count > 1)
-            separators = commands.escapesSeparators ? commands.separators : []
         }
 
         func append(_ columns: [Column], row: Int, isRemoved: Bool, to bytes: inout [UInt8]) {
@@ -150,22 +146,17 @@ struct RedisCommands: RecordFormat {
             TextFormat.append(column, row: row, to: &value)
         }
 
-        /// No two rows get the same key by where their separators or NULLs are.
+        /// No two rows get the same key by where their colons or NULLs are.
         private func setKey(_ columns: [Column], _ row: Int) {
             var key: [UInt8] = exchange(&self.key, with: [])
             key.removeAll(keepingCapacity: true)
-            var place: Int = 0
             commands.key.append(to: &key) { column, key in
-                let separator: UInt8? = place < separators.count ? separators[place] : nil
-                place += 1
                 guard !columns[column].isNull(row) else { return key.append(contentsOf: "\\N".utf8) }
                 setValue(columns[column], row)
                 let isText: Bool = columns[column].type == .text
                 guard escapes && isText || value.elementsEqual("\\N".utf8) else { return key.append(contentsOf: value) }
                 for byte in value {
-                    if byte == separator || byte == UInt8(ascii: ":") || byte == UInt8(ascii: "\\") {
-                        key.append(UInt8(ascii: "\\"))
-                    }
+                    if byte == UInt8(ascii: ":") || byte == UInt8(ascii: "\\") { key.append(UInt8(ascii: "\\")) }
                     key.append(byte)
                 }
             }

@@ -15,8 +15,6 @@ actor RedisSink: SinkTarget {
         /// How many of them Redis has.
         var arrived: Int = 0
 
-        /// See ``RedisCommands/escapesSeparators``. The keys of a series never change.
-        var escapesSeparators: Bool { series.first == "+" }
         var text: String { "\(series),\(number),\(slices),\(arrived)" }
     }
 
@@ -24,7 +22,7 @@ actor RedisSink: SinkTarget {
     private let sink: SinkDefinition
     private let rowKey: [Int]
     private var findings: [String] = []
-    private var commands: RedisCommands
+    private let commands: RedisCommands
     private let access: BrokerAccess
     private let marker: String
     private let rowsMax: Int
@@ -89,7 +87,6 @@ actor RedisSink: SinkTarget {
     }
 
     func open(_ record: SinkRecord?) async throws(ConnectorError) -> Bool {
-        commands.escapesSeparators = Self.mark(record?.note)?.escapesSeparators ?? true
         var rows: SinkDefinition = sink
         rows.key = rowKey
         link = nil
@@ -109,14 +106,13 @@ actor RedisSink: SinkTarget {
             before = try await watched(try await connected()).flatMap { $0.arrived == $0.slices ? $0 : nil }
         }
         let slices: Int = max(SinkText.sliceCount(batch.rowCount, rowsMax: rowsMax), batch.byteCount / Self.bytesMax)
-        let new: Substring = "+\(String(UInt64.random(in: 0...UInt64.max), radix: 36))"
+        let new: Substring = String(UInt64.random(in: 0...UInt64.max), radix: 36)[...]
         return Mark(series: before?.series ?? new, number: (before?.number ?? 0) + 1, slices: slices).text
     }
 
     func publish(_ batch: SinkBatch) async throws(ConnectorError) {
         guard var mark: Mark = Self.mark(batch.record.note) else { throw ConnectorError("a batch was not prepared") }
         let link: RedisLink = try await connected()
-        commands.escapesSeparators = mark.escapesSeparators
         let text: SinkText = SinkText(batch, of: sink, commands, slices: mark.slices, isMessages: true)
         while mark.arrived < mark.slices {
             mark.arrived = try await arrived(of: mark, link)

@@ -10,6 +10,7 @@ extension TableSchema {
     /// Whether a build before ``WireVersions/exactRules`` would make other records of the table's input.
     var needsExactRules: Bool {
         if connector == "file", options["mode"] == "document" { return true }
+        if connector == "api", options["error_field"] != nil { return true }
         return rules >= ReadingRules.exact
             && (options["path"] != nil || ["avro", "protobuf"].contains(options["format"]))
     }

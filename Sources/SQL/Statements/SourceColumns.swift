@@ -122,7 +122,8 @@ extension StatementBinder {
             connectors)
         return TableSchema(
             name: name.text, topic: options.topic ?? TopicName.of(name, options, catalog), columns: [],
-            format: options.logForm, connector: options.connector, options: options.options, rules: ReadingRules.newest)
+            format: options.logForm, connector: options.connector, options: options.options, rules: catalog.readingRules
+        )
     }
 
     /// The same for a source that is only tried.

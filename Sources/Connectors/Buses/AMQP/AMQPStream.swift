@@ -1,6 +1,7 @@
 internal import Actors
 internal import CRabbitMQ
 internal import CXXHash
+internal import Log
 
 /// A consumer's place in one of RabbitMQ's stream queues. The broker keeps none.
 ///
@@ -10,8 +11,8 @@ struct AMQPStream {
     private var last: (offset: Int64, hash: UInt64)?
     /// Each consumer gets all messages, so only the first one of a queue takes them.
     private let isFirstConsumer: Bool
-    /// An earlier release has read the queue, and has kept no offset.
-    private let wasRead: Bool
+    /// Earlier releases kept no offset. After them, reading begins at this time, in seconds since 1970.
+    private let since: UInt64?
     private var isChecked: Bool = false
     private let began: ContinuousClock.Instant = .now
 
@@ -19,22 +20,26 @@ struct AMQPStream {
     static let offsetName: String = "x-stream-offset"
 
     init(_ queue: String, at position: [UInt8]?, isFirstConsumer: Bool) {
-        (self.queue, self.isFirstConsumer, wasRead) = (queue, isFirstConsumer, position == [1])
+        (self.queue, self.isFirstConsumer) = (queue, isFirstConsumer)
         let words: [Substring] = String(decoding: position ?? [], as: UTF8.self).split(separator: " ")
+        since = position == [1] ? UInt64(WallClock.microseconds / 1_000_000) : words.count == 1 ? UInt64(words[0]) : nil
         if words.count == 2, let offset: Int64 = Int64(words[0]), let hash: UInt64 = UInt64(words[1]) {
             last = (offset, hash)
         }
     }
 
-    var position: [UInt8] { last.map { Array("\($0.offset) \($0.hash)".utf8) } ?? [wasRead ? 1 : 2] }
+    var position: [UInt8] {
+        last.map { Array("\($0.offset) \($0.hash)".utf8) } ?? since.map { Array("\($0)".utf8) } ?? [2]
+    }
 
     /// Other brokers than RabbitMQ may ignore the argument, so only a message shows that the queue is a stream.
     var hasOffsets: Bool { isChecked }
 
     func start(_ link: AMQPLink) -> amqp_field_value_t {
         if let last { return .init(kind: UInt8(ascii: "l"), value: .init(i64: last.offset)) }
+        if let since { return .init(kind: UInt8(ascii: "T"), value: .init(u64: since)) }
         return .init(
-            kind: UInt8(ascii: "S"), value: .init(bytes: link.bytes(wasRead || !isFirstConsumer ? "next" : "first")))
+            kind: UInt8(ascii: "S"), value: .init(bytes: link.bytes(isFirstConsumer ? "first" : "next")))
     }
 
     private func replaced(isFinal: Bool) -> ConnectorError {

@@ -53,7 +53,9 @@ struct MQTTConnector: BusConnector {
 
     @Sendable private static func check(_ table: TableSchema) throws(OptionProblem) {
         try BusPart.check(table)
-        guard table.rules >= ReadingRules.exact, !BusSource.hasIDs(table.options) else { return }
+        guard table.rules >= ReadingRules.exact, table.primaryKey.isEmpty, !BusSource.hasIDs(table.options) else {
+            return
+        }
         let filters: [String] = BusSource.list(table.options["topics"])
         for (index, filter) in filters.enumerated() {
             guard let other: String = filters[..<index].first(where: { MQTTBus.overlap($0, filter) }) else { continue }
