@@ -91,6 +91,18 @@ def test_wider_columns_and_keys(bare: Bare, pg: Database) -> None:
     follows(bare, pg, "t")
 
 
+@pytest.mark.long
+def test_keys_that_came_before_their_column_was_widened_replay_alike(bare: Bare, pg: Database) -> None:
+    pg("CREATE TABLE t (id int, code varchar(2), PRIMARY KEY (id, code))", "INSERT INTO t VALUES (-2147483648, 'éé')")
+    capture(bare, "t", partitions="4")
+    follows(bare, pg, "t")
+    pg("ALTER TABLE t ALTER id TYPE bigint, ALTER code TYPE text;"
+       "INSERT INTO t SELECT 2147483646::bigint + n, 'a' FROM generate_series(1, 9) n UNION ALL SELECT n, 'abc' FROM generate_series(1, 9) n")
+    says(bare, "t", "now wide enough")
+    follows(bare, pg, "t")
+    assert [row["result"] for row in bare.sql("VERIFY t")] == ["equal"]
+
+
 def test_a_restored_server_is_told_from_one_that_has_crashed(bare: Bare, pg: Database) -> None:
     pg("CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (0)")
     capture(bare, "t")

@@ -130,6 +130,9 @@ struct TableBinding: Sendable, Equatable, Codable {
         let place: Int
         let remote: RemoteColumn
         let isKey: Bool
+
+        /// Such a column cannot be widened, because its records would then belong to other partitions.
+        var roundsKey: Bool { isKey && KeyLimit(own) == nil && remote.schema().isWider(than: own) }
     }
 
     init(_ table: RemoteTable, to schema: TableSchema) {
@@ -195,15 +198,18 @@ struct TableBinding: Sendable, Equatable, Codable {
         fields(of: schema).compactMap { field in
             var wide: ColumnSchema = field.remote.schema(isKey: field.isKey)
             wide.name = field.own.name
-            return wide.isWider(than: field.own) ? wide : nil
+            return wide.isWider(than: field.own) && !field.roundsKey ? wide : nil
         }
     }
 
     /// How our table may come to differ from this one, and what to do.
     func warnings(for schema: TableSchema) -> [String] {
-        let narrow: [String] = widened(of: schema).map {
+        var narrow: [String] = widened(of: schema).map {
             "\"\($0.name)\" is wider in \(table.fullName), so values may be rounded or become dead letters: "
                 + "run ALTER TABLE \(schema.name) ALTER COLUMN \"\($0.name)\" TYPE \($0.typeName)"
+        }
+        narrow += fields(of: schema).filter(\.roundsKey).map {
+            "\"\($0.own.name)\" is wider in \(table.fullName), so keys may be rounded or refused: create the source anew"
         }
         guard !schema.primaryKey.isEmpty, !table.key.isEmpty || wasUnique == true, !hasUniqueKey(of: schema) else {
             return narrow

@@ -36,6 +36,8 @@ final class RowEncoder {
     private(set) var hasKey: Bool = false
     private var columns: [Column] = []
     private var names: [UInt8] = []
+    /// Of the key's fields whose values may not fit.
+    private var limits: [(index: Int, limit: KeyLimit)] = []
     private var buffer: UnsafeMutablePointer<UInt8> = malloc(1).assumingMemoryBound(to: UInt8.self)
     private var capacity: Int = 1
     private(set) var size: Int = 0
@@ -70,6 +72,10 @@ final class RowEncoder {
         cells.initialize(repeating: .null, count: fields.count)
         former.initialize(repeating: .null, count: fields.count)
         (self.fields, hasKey, columns, names) = (fields, fields.contains(where: \.isKey), [], [])
+        limits = fields.enumerated().compactMap { index, field in
+            guard field.isKey, field.remote.schema().isWider(than: field.own) else { return nil }
+            return KeyLimit(field.own).map { (index, $0) }
+        }
         for field in fields {
             let start: Int = names.count
             Array(field.own.name.utf8).withUnsafeBufferPointer { JSONFormat.appendString($0, to: &names) }
@@ -138,6 +144,16 @@ final class RowEncoder {
     }
 
     private func add(_ row: UnsafeMutablePointer<Cell>, onlyKey: Bool) {
+        for (index, limit) in limits where !limit.admits(row[index].bytes) {
+            let (start, own): (Mark, ColumnSchema) = (mark, fields[index].own)
+            encode(row, onlyKey: true)
+            return addRefusal(
+                take(from: start).bytes, because: "the key does not fit \"\(own.name)\", which is \(own.typeName)")
+        }
+        encode(row, onlyKey: onlyKey)
+    }
+
+    private func encode(_ row: UnsafeMutablePointer<Cell>, onlyKey: Bool) {
         let (columns, names): ([Column], [UInt8]) = (columns, names)
         var (values, keeps): (Int, Bool) = (0, false)
         for index in columns.indices where !onlyKey || columns[index].isKey {
