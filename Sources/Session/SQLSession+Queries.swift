@@ -31,7 +31,7 @@ extension SQLSession {
     /// It sees tables with the `own` rows of its transaction.
     func query(
         _ plan: QueryPlan, _ relations: [RelationID], isExplained: Bool, isLookUp: Bool = false,
-        own: [RelationID: OwnRows] = [:]
+        own: [RelationID: OwnRows] = [:], pin: PinnedEpoch? = nil
     ) async throws(SessionError) -> (result: StatementResult, statistics: [OperatorStatistics]) {
         let deadline = deadline
         let (plan, loan): (QueryPlan, FunctionLoan?) = try await filled(plan)
@@ -52,8 +52,9 @@ extension SQLSession {
         var read: ViewRead
         let isNewest: Bool
         do throws(SessionError) {
-            let point: ReadPoint? = try await readPoint(
+            var point: ReadPoint? = try await readPoint(
                 for: relations, needsClock: plan.readsClock, timeout: min(settings.waitLimit, deadline - .now))
+            if let pin { point = .pinned(pin) }
             isNewest = point == nil
             read = try await platform.read(
                 relations.filter { own[$0]?.replacesAll != true }, for: asked,

@@ -46,6 +46,8 @@ struct TransactionWork {
     /// What COMMIT must check.
     var deferred: [KeyCheck] = []
     var deferredBytes: Int = 0
+    /// The constraints that it has added to tables without a key.
+    var validated: [(TableSchema, CatalogOperation)] = []
     /// What SET CONSTRAINTS has said, by name. nil stands for all.
     var deferrals: [String?: Bool] = [:]
     /// For each table that it has written, the constraints that it knew then.

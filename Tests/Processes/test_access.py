@@ -180,6 +180,12 @@ def test_every_statement_has_a_rule(admin, users, folder):
             assert {role for role in ROLES if found[role] != 403} == {"admin", *roles.split()}, (text, found)
 
 
+def test_a_reader_s_foreign_key_does_not_bind_the_owner(admin):
+    admin.sql("CREATE TABLE p (id int PRIMARY KEY); INSERT INTO p VALUES (1); GRANT SELECT ON p TO ada; GRANT CREATE ON SCHEMA public TO ada")
+    admin.token("FOR ada").sql("CREATE TABLE c (p int REFERENCES p); INSERT INTO c VALUES (1)")
+    assert admin.sql("DELETE FROM p RETURNING id") == [{"id": 1}]
+
+
 def test_each_write_needs_its_own_right(admin):
     ada = admin.token("FOR ada")
     writes = {"INSERT": "SET duplicate_keys = 'error'; INSERT INTO staff VALUES (7)", "UPDATE": "UPDATE staff SET team = ''",

@@ -158,15 +158,32 @@ TABLE r
 """
 
 
+STEPS = """
+CREATE TABLE kid (p int); CREATE TABLE mum (id int UNIQUE); ALTER TABLE kid ADD FOREIGN KEY (p) REFERENCES mum (id) ON DELETE CASCADE ON UPDATE CASCADE
+CREATE SEQUENCE ids
+WITH n AS (SELECT nextval('ids') FROM generate_series(1, 2)), m AS (INSERT INTO mum TABLE n) INSERT INTO kid TABLE n
+MERGE INTO mum USING (VALUES (1), (2)) s (i) ON id = i WHEN MATCHED AND id = 2 THEN DELETE WHEN MATCHED THEN UPDATE SET id = 2
+TABLE kid
+WITH batch AS (SELECT ctid FROM kid LIMIT 1), gone AS (DELETE FROM kid WHERE ctid IN (TABLE batch) RETURNING p) TABLE gone
+CREATE TABLE tree (id int PRIMARY KEY, up int REFERENCES tree); INSERT INTO tree VALUES (1)
+BEGIN; WITH same AS (UPDATE tree SET up = 1 RETURNING id) DELETE FROM tree WHERE id IN (TABLE same); DELETE FROM tree
+COMMIT
+ALTER TABLE tree RENAME id TO number
+INSERT INTO tree VALUES (1, 2)
+CREATE VIEW stays AS SELECT 1 AS a; CREATE TEMP TABLE own (a int); CREATE OR REPLACE VIEW stays AS TABLE own; TABLE public.stays
+CREATE FUNCTION day_of(t timestamptz) RETURNS date RETURN t::date; SET LOCAL TimeZone = 'America/Lima'; SELECT day_of('2024-01-01 01:00+00')
+"""
+
+
 def test_answers_and_constraints(db, postgres):
     with beside(db, postgres) as both:
-        both.run(ANSWERS + UNIQUE + FOREIGN)
+        both.run(ANSWERS + UNIQUE + FOREIGN + STEPS)
         both.ask("detail", lambda connection: connection.exec_(b"INSERT INTO l VALUES (2)").error_message)
     with pytest.raises(errors.ForeignKeyViolation), db.cursor().copy("COPY l FROM STDIN") as copy:
         copy.write("2\n")
     db.execute("CREATE TABLE loose (a int REFERENCES p NOT ENFORCED, enforced int REFERENCES p ENFORCED)")
-    db.execute("ALTER TABLE loose ADD b int")
-    db.execute("INSERT INTO loose VALUES (1)")
+    db.execute("ALTER TABLE loose ADD b int REFERENCES p (up)")
+    db.execute("INSERT INTO loose VALUES (1, NULL, 1)")
     with pytest.raises(errors.ForeignKeyViolation):
         db.execute("INSERT INTO loose VALUES (1, 1)")
 
@@ -216,6 +233,16 @@ def test_writers_at_once_leave_no_orphan(bare):
         two.execute("ALTER TABLE l ADD CHECK (n > 0)")
         with pytest.raises(errors.SerializationFailure):
             one.execute("COMMIT")
+        one.execute("BEGIN; ALTER TABLE l ADD UNIQUE (n)")
+        two.execute("INSERT INTO l VALUES (1), (1)")
+        with pytest.raises(errors.UniqueViolation):
+            one.execute("COMMIT")
+        one.execute("CREATE TABLE e (id int PRIMARY KEY, boss int REFERENCES e); INSERT INTO e VALUES (1)")
+        one.execute("BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE e")
+        two.execute("DELETE FROM e")
+        with pytest.raises(errors.SerializationFailure):
+            one.execute("INSERT INTO e VALUES (2, 1)")
+        one.execute("ROLLBACK")
 
 
 SEQUENCES = """
@@ -242,8 +269,8 @@ COMMENT ON TABLE books IS 'on the shelf';
 INSERT INTO books (title, facts) VALUES ('Emma', 'null'), ('Kim', NULL), ('Gone', DEFAULT);
 INSERT INTO desk.loans (book, days) VALUES (1, 7), (2, 14), (3, 1);
 DELETE FROM books WHERE id = 3;
-CREATE FUNCTION weeks(days int) RETURNS int LANGUAGE sql IMMUTABLE AS 'SELECT days / 7';
-CREATE VIEW lent AS SELECT title, days FROM books JOIN desk.loans ON book = books.id;
+CREATE FUNCTION weeks(days int) RETURNS int LANGUAGE sql IMMUTABLE RETURN days / 7;
+CREATE VIEW lent AS SELECT title, days, weeks(days) FROM books JOIN desk.loans ON book = books.id;
 CREATE MATERIALIZED VIEW total AS SELECT sum(days) AS days FROM lent;
 """
 

@@ -73,6 +73,7 @@ package struct ReleasePlan: Sendable {
                 exclusion ?? waiting.firstIndex { item in
                     item.statement?.position == nil && item.old?.kind != .sink
                         && item.old?.dependencies.contains(where: open.contains) == false
+                        && item.old?.refers(toOthersOf: open) == false
                 } ?? waiting.firstIndex { CreateText($0.statement?.text ?? "")?.kind != "SINK" } ?? 0
             try compile(waiting.remove(at: next), owner: owner, limit)
         }
@@ -263,6 +264,10 @@ extension Release {
 }
 
 extension Relation {
+    fileprivate func refers(toOthersOf tables: Set<RelationID>) -> Bool {
+        (constraints ?? []).compactMap(\.target).contains { $0 != id && tables.contains($0) }
+    }
+
     /// A file does not say what has become of the columns that a table no longer has.
     fileprivate func fates(ofColumnsOf old: Relation) -> [String] {
         guard let lineage: Lineage = schema?.lineage else { return [] }

@@ -32,7 +32,7 @@ extension Catalog {
         table.columns.compactMap(\.sequence).compactMap { self[$0] }.filter(\.isOwnedSequence)
     }
 
-    func tables(using sequence: RelationID) -> [Relation] {
+    package func tables(using sequence: RelationID) -> [Relation] {
         ordered.filter { $0.standby == nil && $0.columns.contains { $0.sequence == sequence } }
     }
 

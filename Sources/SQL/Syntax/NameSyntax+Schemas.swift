@@ -108,7 +108,7 @@ extension Constraint {
         if let check { return "CHECK (\(check))" + validity }
         let hasNulls: Bool = kind == .primaryKey && table.schema?.hasNullKeys == true
         var words: [String?] = [hasNulls ? "UNIQUE NULLS NOT DISTINCT" : kind.rawValue, list(columns, table)]
-        if let other: Relation = target.flatMap({ catalog[$0] }) {
+        if let other: Relation = target.flatMap({ $0 == table.id ? table : catalog[$0] }) {
             words.append("REFERENCES \(catalog.typed(other))\(list(targetColumns, other))")
         }
         words += [onUpdate.map { "ON UPDATE \($0)" }, onDelete.map { "ON DELETE \($0)" }, deferral]

@@ -42,13 +42,15 @@ extension KeyedCopy {
         for (place, column) in table.columns.enumerated() where column.identity != nil {
             numbers[place] = try await session.draw(NumberDraw(table: table.id, column: column.name, span: 0))
         }
-        let end: Frontier = try await end(context.coordinator)
+        let end: Frontier
         do throws(SessionError) {
             try await session.execute(create)
             try await noteOrigin(context.coordinator)
             let written: [StatementResult] = try await session.execute(
                 "INSERT INTO \(name) OVERRIDING SYSTEM VALUE SELECT * FROM \(own)")
             guard case .inserted(let count)? = written.first?.effect else { preconditionFailure("an INSERT inserts") }
+            end = try await self.end(context.coordinator)
+            if let schema: TableSchema = table.schema { try await context.coordinator.catchUp(beforeAmending: schema) }
             // A row has replaced another one that has its key.
             if try await hasRow(where: "(SELECT count(*) FROM \(name)) <> \(count)") {
                 throw SessionError(
@@ -78,17 +80,40 @@ extension KeyedCopy {
         }
         if release == nil { try await session.execute(grants.joined(separator: "; ")) }
         if let keyed: Relation = await context.coordinator.catalog().0[named: table.name] {
-            for (place, next) in numbers { try await session.setNumber(of: place, in: keyed, to: next, isUsed: false) }
+            for (place, next) in numbers {
+                let later: Int64? = try await session.draw(
+                    NumberDraw(table: table.id, column: table.columns[place].name, span: 0))
+                try await session.setNumber(of: place, in: keyed, to: later ?? next, isUsed: false)
+            }
         }
-        if release != nil, !end.covers(try await self.end(context.coordinator)) {
-            throw SessionError(
-                .execution, .objectInUse,
-                "\"\(table.name)\" has its key, but lacks the rows that were written meanwhile",
-                hint: "They are in topic \"\(table.schema?.topic ?? "")\". Create a table over it, and copy them.")
-        }
+        if release != nil { try await copyRows(behind: end, session, context.coordinator) }
         return StatementResult(
             .session("ALTER TABLE"),
             notice: "the rows of \"\(table.name)\" were copied to the new topic \"\(topic)\"; pushes must go there now")
+    }
+
+    /// Rows may have come while the views were built. The former version still has them.
+    private func copyRows(behind copied: Frontier, _ session: SQLSession, _ coordinator: Coordinator)
+        async throws(SessionError)
+    {
+        let last: Frontier = try await end(coordinator)
+        guard !copied.covers(last), let schema: TableSchema = table.schema else { return }
+        let ranges: String = last.offsets.map { "_partition = \($0.key.partition) AND _offset >= \(copied[$0.key])" }
+            .joined(separator: " OR ")
+        do throws(SessionError) {
+            try await coordinator.catchUp(beforeAmending: schema)
+            guard let former: Relation = await coordinator.catalog().0[table.id] else {
+                throw SQLSession.concurrent("its former version was dropped")
+            }
+            try await session.execute(
+                "SET duplicate_keys = error; INSERT INTO \(SQLText.typed(table)) OVERRIDING SYSTEM VALUE SELECT * FROM \(SQLText.typed(former)) WHERE \(ranges)"
+            )
+        } catch {
+            throw SessionError(
+                .execution, .objectInUse,
+                "\"\(table.name)\" has its key, but lacks the rows that were written meanwhile: \(error.message)",
+                hint: "They are in topic \"\(schema.topic)\". Create a table over it, and copy them.")
+        }
     }
 
     private func end(_ coordinator: Coordinator) async throws(SessionError) -> Frontier {

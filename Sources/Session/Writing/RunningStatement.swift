@@ -1,13 +1,18 @@
+internal import Coordination
 internal import Dataflow
 internal import SQL
 
 /// What the writes of one statement share.
 final class RunningStatement {
+    typealias Removal = (key: ForeignKey, action: String?, values: [Delta])
+
     let open: Transaction
     /// Its place among the transaction's statements that write, from 1.
     let number: Int32
     /// For a statement of several steps: the transaction's own rows when it began.
     var before: [RelationID: OwnRows]?
+    /// The epoch that its steps read, if several read one relation.
+    var pin: PinnedEpoch?
     /// The rows that its steps have returned, with their places.
     var given: [RelationID: [Delta]] = [:]
     /// Whether it is an error to meet a row that it has changed.
@@ -15,7 +20,7 @@ final class RunningStatement {
     /// The offsets of the rows that it has changed in tables without a key, by partition.
     var amended: [RelationID: [Int: Set<Int64>]] = [:]
     /// The values that have left tables which foreign keys refer to.
-    var removals: [(key: ForeignKey, action: String?, values: [Delta])] = []
+    var removals: [Removal] = []
     var checks: [KeyCheck] = []
 
     init(in open: Transaction) {

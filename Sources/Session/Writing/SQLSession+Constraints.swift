@@ -25,7 +25,8 @@ struct KeyCheck {
 extension SQLSession {
     /// Does the actions of foreign keys, which may cause more, and then checks all keys.
     func enforceKeys(after statement: RunningStatement, in open: Transaction) async throws(SessionError) {
-        while let (key, action, values) = statement.removals.popLast() {
+        var removals: ArraySlice<RunningStatement.Removal> = statement.removals[...]
+        while let (key, action, values) = removals.popFirst() {
             try await takeTurn(toCheck: key.child.table, in: open)
             let check: KeyCheck = KeyCheck(key.child, values, areRemoved: true, mayWait: action == nil)
             if action != "CASCADE", action != "SET NULL" { statement.checks.append(check) }
@@ -36,7 +37,7 @@ extension SQLSession {
             let caused: RunningStatement = RunningStatement(in: open)
             caused.given[WritePlan.given] = values.withPlaces
             _ = try await write(part: plan, of: caused)
-            statement.removals += caused.removals
+            removals += caused.removals
             statement.checks += caused.checks
         }
         try await run(statement.checks, in: open)
@@ -103,16 +104,21 @@ extension SQLSession {
 
     /// Later reads see all that is committed to the table now, although others may go on writing to it.
     private func readNewest(of table: Relation, in open: Transaction) async throws(SessionError) {
-        guard let schema: TableSchema = table.schema, isPushed(schema), !isPrivate(table.id, in: open),
-            open.turn?.frontier(of: schema.topic) == nil
-        else { return }
+        guard let schema: TableSchema = table.schema, isPushed(schema), !isPrivate(table.id, in: open) else { return }
+        if let held: Frontier = open.turn?.frontier(of: schema.topic) {
+            return try await requireUnchanged(table: table.id, upTo: held)
+        }
         let end: Frontier
         do throws(CoordinationError) { end = try await platform.coordinator.end(of: schema) } catch {
             throw SessionError(error)
         }
+        try await see(table.id, upTo: end)
+    }
+
+    private func see(_ table: RelationID, upTo end: Frontier) async throws(SessionError) {
         let lasting: Frontier = await platform.coordinator.lasting(end, isOneAppend: false)
         seen = seen.merging(lasting)
-        try await requireUnchanged(table: table.id, upTo: end)
+        try await requireUnchanged(table: table, upTo: end)
     }
 
     /// Fails if rows break a constraint or a unique index that these operations have added.
@@ -127,16 +133,33 @@ extension SQLSession {
             case .index(let table, _, let index?): (id, name) = (table, index.name)
             default: continue
             }
-            guard let table: Relation = catalog[id], table.schema != nil,
+            guard let table: Relation = catalog[catalog.serving(for: id)], table.schema != nil,
                 let check: ReleaseDraft.Check = table.check(of: name, catalog)
             else { continue }
             let parent: Relation? = table.constraints?.first { $0.name == name }?.target.flatMap { catalog[$0] }
             for case let read? in [parent, table] { try await takeTurn(toCheck: read, in: open) }
+            if let schema: TableSchema = table.schema, table.key.isEmpty {
+                open.work.validated.append((schema, operation))
+            }
             guard let found: Delta = try await first(check.query, []) else { continue }
             var error: SessionError = SessionError(.statement, check.code, check.message)
             error.detail = "Failing row contains (\(WriteTarget.text(found.columns, 0)))."
             (error.schema, error.table, error.constraint) = (table.schemaName, table.localName, name)
             throw error
+        }
+    }
+
+    /// Writers of a table without a key take no turn. So COMMIT checks its new constraints again if rows have come.
+    func validateAgain(in open: Transaction) async throws(SessionError) {
+        for (table, operation) in exchange(&open.work.validated, with: []) {
+            guard let held: Frontier = open.turn?.frontier(of: table.topic) else { continue }
+            let end: Frontier
+            do throws(CoordinationError) { end = try await platform.coordinator.end(of: table) } catch {
+                throw SessionError(error)
+            }
+            guard !held.covers(end) else { continue }
+            try await see(table.id, upTo: end)
+            try await validate([operation], in: open)
         }
     }
 

@@ -173,8 +173,9 @@ extension SQLSession {
             let slots: [Int32] = keys.slots(of: batch)
             let old: Delta = batch.kept { row in
                 let mark: Int32 = keys.marks[Int(slots[row])]
+                guard mark != Mark.absent, mark != write.number else { return false }
                 keys.marks[Int(slots[row])] = deletes || removesFirst ? Mark.absent : write.number
-                return mark != Mark.absent && mark != write.number
+                return true
             }
             var rows: Delta =
                 deletes

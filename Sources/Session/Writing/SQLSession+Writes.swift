@@ -21,6 +21,9 @@ extension SQLSession {
         for part in plan.steps + [plan] where part.form == nil {
             let target: WriteTarget = part.targets[0]
             if !target.relation.isTemporary { try refuseIfReadOnly(part.verb.rawValue, in: open) }
+            if target.schema.primaryKey.isEmpty, part.verb != .insert, !isPrivate(target.schema.id, in: open) {
+                try await platform.coordinator.catchUp(beforeAmending: target.schema)
+            }
             if statement.isMerge && isPushed(target.schema) || !target.schema.primaryKey.isEmpty {
                 try await takeTurn(on: target.schema, in: open)
             }
@@ -28,6 +31,16 @@ extension SQLSession {
         var before: [RelationID: OwnRows] = [:]
         for query in plan.queries { before.merge(try await prepare(toRead: query.relations, for: query.plan)) { $1 } }
         statement.before = before
+        let catalog: Catalog = await catalogForRows()
+        let read: [RelationID] = plan.queries.flatMap(\.relations).filter {
+            catalog[$0] != nil && !isPrivate($0, in: open)
+        }
+        guard readsNewest, Set(read).count < read.count else { return statement }
+        do throws(CoordinationError) {
+            statement.pin = try await platform.coordinator.pin(
+                after: settings.after.merging(seen), needsClock: false,
+                timeout: min(settings.waitLimit, deadline - .now))
+        } catch { throw SessionError(error) }
         return statement
     }
 
@@ -164,7 +177,9 @@ extension SQLSession {
         for (id, rows) in all where relations.contains(id) {
             own[id] = OwnRows(keyless, changes: rows, replacesAll: true)
         }
-        let answer: StatementResult = try await query(source.plan, relations, isExplained: false, own: own).result
+        let answer: StatementResult = try await query(
+            source.plan, relations, isExplained: false, own: own, pin: statement?.pin
+        ).result
         guard let rows: Rows = answer.rows else { preconditionFailure("a query without rows") }
         return rows
     }
@@ -184,9 +199,14 @@ extension SQLSession {
     {
         let open: Transaction = statement.open
         open.work.awaitsReaders = true
-        for table in plan.targets.map(\.relation) + plan.operations.deployments.map(\.relation)
-        where plan.restartsNumbers && !table.isTemporary {
-            for sequence in await catalogForRows().ownedSequences(of: table) { open.work.numbers[sequence.id] = [:] }
+        let catalog: Catalog = await catalogForRows()
+        let tables: [Relation] = plan.targets.map(\.relation) + plan.operations.deployments.map(\.relation)
+        for target in plan.targets where !target.references.isEmpty {
+            try await takeTurn(on: target.schema, in: open, readsRows: false)
+        }
+        for sequence in tables.filter({ plan.restartsNumbers && !$0.isTemporary }).flatMap(catalog.ownedSequences)
+        where Set(catalog.tables(using: sequence.id).map(\.id)).isSubset(of: tables.map(\.id)) {
+            open.work.numbers[sequence.id] = [:]
         }
         for empty in plan.operations.deployments where !plan.restartsNumbers {
             try await continueNumbers(in: empty, open)

@@ -68,14 +68,14 @@ struct RuleOracleTests {
     /// The rule about the value `null` of jsonb, which has a test of its own.
     private static let nullRule = 11
 
-    @Test("in an INSERT, as in a record, the jsonb value null is NULL")
+    @Test("an INSERT keeps the jsonb value null")
     func jsonNull() throws {
         let postgres = try PostgresOracle()
         try postgres.run("CREATE TABLE t (a jsonb); INSERT INTO t VALUES ('null'), (NULL), ('[null]')")
         #expect(
             RowTexts.rows(try postgres.query("SELECT a FROM t"), ordered: true) == ["null", RowTexts.null, "[null]"])
         let rows = try Self.inserted("CREATE TABLE t (a jsonb)", "INSERT INTO t VALUES ('null'), (NULL), ('[null]')")
-        #expect(rows == [[.null], [.null], [.jsonb("[null]")]])
+        #expect(rows == [[.jsonb("null")], [.null], [.jsonb("[null]")]])
     }
 
     /// The rows that an INSERT appends.
@@ -93,7 +93,7 @@ struct RuleOracleTests {
                 statement, catalog: catalog, connectors: ConnectorRegistry.shared.descriptions)
         else { throw OracleError(message: "not an INSERT: \(insert)") }
         return (plan.rewrite?.values ?? []).map { row in
-            row.compactMap { if case .literal(let datum, _) = $0 { datum.isJSONNull ? .null : datum } else { nil } }
+            row.compactMap { if case .literal(let datum, _) = $0 { datum } else { nil } }
         }
     }
 

@@ -59,6 +59,7 @@ extension ExpressionBinder {
     private func label(ofComputed syntax: ExpressionSyntax) -> TypeLabel {
         switch syntax.kind {
         case .cast(_, let type): return Self.label(of: type)
+        case .input(let index): return scope.columns[index].label
         case .collated(let operand), .nullIf(let operand, _): return label(of: operand)
         case .element(let base, _): return label(of: base).ofElements
         case .subquery, .arrayOf: return subqueryLabels[syntax.location] ?? TypeLabel()

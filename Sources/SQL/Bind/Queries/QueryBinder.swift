@@ -441,7 +441,7 @@ final class QueryBinder {
     }
 
     /// Binds the statement of a view or a function with its own names and its own time zone. In a query, a plain view
-    /// reads only its constants in that zone, and computes in its reader's.
+    /// or a function reads only its constants in that zone, and computes in its reader's.
     func inlining<Result>(_ relation: Relation, at location: Int, _ body: () throws(Failure) -> Result) throws(Failure)
         -> Result
     {
@@ -460,7 +460,7 @@ final class QueryBinder {
                 throw Failure(
                     .invalidParameterValue, "time zone \"\(zone)\" not recognized", hint: "Install this node's tzdata.")
             }
-            let followsReader: Bool = mode == .adHoc && relation.node == nil && relation.function == nil
+            let followsReader: Bool = mode == .adHoc && relation.node == nil
             let style: TextStyle = followsReader ? TextStyle.current ?? .standard : relation.style
             return try Coercion.$literalStyle.withValue(relation.style) {
                 Swift.Result { () throws(Failure) in try style.apply(body) }

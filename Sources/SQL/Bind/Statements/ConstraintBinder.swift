@@ -7,6 +7,8 @@ struct ConstraintBinder {
     let catalog: Catalog
     /// The statement.
     let text: String
+    /// The columns of the UNIQUE constraints in its CREATE TABLE, which may come after a foreign key to them.
+    var declared: [Set<String>] = []
 
     private static let countMax: Int = 200
 
@@ -16,6 +18,7 @@ struct ConstraintBinder {
     ) throws(Failure) {
         deployment.relation.schemaName = create.name.qualifier ?? Namespace.standard
         var binder: ConstraintBinder = ConstraintBinder(table: deployment.relation, catalog: catalog, text: text)
+        binder.declared = create.constraints.filter { $0.constraint.kind == .unique }.map { Set($0.columns) }
         if var key: Constraint = create.constraints.first(where: { $0.constraint.kind == .primaryKey })?.constraint,
             !key.name.isEmpty, key.name != binder.table.primaryKeyName
         {
@@ -138,7 +141,22 @@ struct ConstraintBinder {
             return first != .json
                 && (Coercion.isPossible(from: first, to: second) || Coercion.isPossible(from: second, to: first))
         }
-        if areComparable, syntax.isEnforceable, !saysNotEnforced(syntax) { key.isEnforced = true }
+        guard areComparable, syntax.isEnforceable, !saysNotEnforced(syntax) else { return }
+        if let old: Relation = catalog.replaced.flatMap({ catalog[$0] }),
+            let same: Constraint = old.constraints?.first(where: { [name = key.name] own in
+                own.kind == .foreignKey
+                    && (name.isEmpty ? own.columns.map { old.columns[$0].name } == syntax.columns : own.name == name)
+            })
+        {
+            key.isEnforced = same.isEnforced
+            return
+        }
+        let wanted: Set<Int?> = Set(key.targetColumns.map { $0 })
+        let isUnique: Bool =
+            target.uniqueKeys.contains { $0.predicate == nil && Set($0.expressions.map(\.columnIndex)) == wanted }
+            || isOwn && declared.contains(Set(syntax.targetColumns))
+        // It keeps others from deleting, so the right to read is not enough.
+        if isUnique, isOwn || catalog.refusal?(.write, target.id) == nil { key.isEnforced = true }
     }
 
     private func saysNotEnforced(_ syntax: ConstraintSyntax) -> Bool {

@@ -25,6 +25,8 @@ extension StatementBinder {
         let created: BoundStatement = try StatementBinder(catalog: after, connectors: connectors, text: plain)
             .create(view)
         guard case .create(var new, _) = created else { return created }
+        // A view over a temporary table is temporary, and replaces no other.
+        guard new.relation.isTemporary == old.isTemporary else { return created }
         try Self.check(new.relation.columns, follow: old.columns)
         if all.contains(where: { $0.kind != .view || $0.standby != nil || $0.function != nil }) {
             return release(of: old, tag: "CREATE VIEW")

@@ -7,7 +7,8 @@ extension WriteBinder {
         var steps: [WritePlan] = []
         let rest: WriteSyntax = try syntax.changingTables { tables, recursive throws(Failure) in
             var known: [CommonTableSyntax] = []
-            for var table in tables {
+            let lastWrite: Int = tables.lastIndex { $0.write != nil } ?? -1
+            for case (let place, var table) in tables.enumerated() {
                 if let write: WriteSyntax = table.write.take() {
                     if case .merge = write { throw .unsupported("MERGE in WITH", at: table.location) }
                     let step: WritePlan = try plan(
@@ -18,6 +19,14 @@ extension WriteBinder {
                     table.query = QuerySyntax(given: WritePlan.rows(ofStep: steps.count), step.columns ?? [])
                     steps.append(step)
                     if step.returning == nil { continue }
+                } else if place < lastWrite {
+                    // Several parts may read it, and all must get the same rows.
+                    var all: QuerySyntax = QuerySyntax(
+                        NameSyntax(name: table.name, location: table.location), where: nil)
+                    (all.with, all.recursive) = (known + [table], recursive)
+                    let step: WritePlan = try keep(all)
+                    table.query = QuerySyntax(given: WritePlan.rows(ofStep: steps.count), step.columns ?? [])
+                    steps.append(step)
                 }
                 known.append(table)
             }
@@ -40,6 +49,15 @@ extension WriteBinder {
             form: .query)
     }
 
+    /// A query for later steps. Values such as a `ctid` stay as they are, and are not printed.
+    private func keep(_ query: QuerySyntax) throws(Failure) -> WritePlan {
+        let binder: QueryBinder = QueryBinder(catalog: catalog, mode: .adHoc)
+        let (rows, read, _): (QueryPlan, [RelationID], Lowering) = try ViewBinder.plan(
+            try binder.bind(query, isTop: true), of: binder)
+        return WritePlan(
+            verb: .insert, targets: [], returning: WritePlan.Query(plan: rows, relations: read), form: .query)
+    }
+
     /// The first step joins the source with the table. Each clause is then a write of its share of these rows.
     func merge(_ syntax: MergeSyntax) throws(Failure) -> WritePlan {
         let table: TargetSyntax = syntax.target
@@ -53,7 +71,7 @@ extension WriteBinder {
         ).scope.columns
         var plan: WritePlan = WritePlan(verb: .insert, targets: [], form: .merge)
         plan.steps = [
-            try select(
+            try keep(
                 QuerySyntax(
                     items: columns.indices.map { (ExpressionSyntax(.input($0)), nil) }, from: from, within: table))
         ]
