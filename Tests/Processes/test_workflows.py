@@ -5,6 +5,8 @@ import json
 from pathlib import Path
 
 import pytest
+from postgres_client import connect
+from snapshots import order
 from support import until
 from users import User
 
@@ -21,6 +23,27 @@ def written(folder):
     return {row: count for row, count in counts.items() if count}
 
 
+def test_a_switch_succeeds_although_a_sink_cannot_follow(bare, folder):
+    view = "VIEW v{} AS SELECT id % 2 AS id, count(*) AS n FROM t WHERE id < {} GROUP BY 1"
+    db, notices = connect(bare.start()), []
+    db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    db.execute("CREATE TABLE t (id int PRIMARY KEY) WITH (partitions = 1); INSERT INTO t VALUES (1), (3)")
+    for n in range(3):
+        (folder / f"s{n}").mkdir()
+        db.execute(f"CREATE {view.format(n, 9)}; CREATE SINK s{n} FROM v{n} WITH (connector = 'file', path = '{folder}/s{n}', interval = '50 milliseconds')")
+        until("the first batch", lambda: written(folder / f"s{n}"))
+    # The sinks do not see this row, so all snapshots are later than their last batches.
+    db.execute("INSERT INTO t VALUES (10)")
+    for _ in range(3):
+        order(bare, "snapshots/create")
+    order(bare, "topics/t/trim?partition=0&below=3")
+    db.execute(f"STAGE RELEASE $$CREATE {view.format(0, 2)}$$")
+    for n, statement in enumerate(["SWITCH RELEASE", f"CREATE OR REPLACE {view.format(1, 2)}", f"BEGIN; CREATE OR REPLACE {view.format(2, 2)}; COMMIT"]):
+        db.execute(statement)
+        assert db.execute(f"TABLE v{n}").fetchall() == [(1, 1)]
+        assert f"ALTER SINK s{n} RESYNC" in " ".join(notices)
+
+
 def test_a_release_in_a_transaction_needs_only_the_ownership_of_what_it_changes(bare):
     bare.start().sql("CREATE USER ada IN ROLE deployer; CREATE USER bob IN ROLE deployer")
     ada, bob = (User.keeper(bare).token(f"FOR {name}") for name in ("ada", "bob"))
@@ -30,7 +53,7 @@ def test_a_release_in_a_transaction_needs_only_the_ownership_of_what_it_changes(
     bob.sql("CREATE OR REPLACE MATERIALIZED VIEW m AS SELECT id + 1 AS id FROM t")
     ada.sql("BEGIN; ALTER TABLE t ADD COLUMN note text; INSERT INTO t VALUES (2, 'new'); COMMIT")
     until("both rows", lambda: bob.sql("SELECT id FROM m ORDER BY id") == [{"id": 2}, {"id": 3}])
-    assert "ownership of t" in bob.refusal("BEGIN; ALTER TABLE t ADD COLUMN other text; COMMIT")
+    assert "lacks the ownership" in bob.refusal("BEGIN; ALTER TABLE t ADD COLUMN other text; COMMIT")
     bob.sql("GRANT SELECT ON m TO ada")
     assert "ownership of m" in ada.refusal("BEGIN; CREATE OR REPLACE MATERIALIZED VIEW m AS SELECT id FROM t; COMMIT")
 
@@ -51,3 +74,21 @@ def test_a_slow_view_with_a_sink_holds_up_no_other(bare, folder):
     assert until("the other view", lambda: bare.sql("TABLE total", after=token)) == [{"n": 16_000}]
     assert "views take too long" in Path(bare.log_path).read_text()
     until("each row once", lambda: written(folder) == {(n,): 1 for n in range(0, 16_000, 4000)})
+
+
+def test_any_node_learns_that_the_tasks_of_a_source_have_paused(cluster, folder):
+    members = [cluster.add() for _ in range(2)]
+    for member in members:
+        member.start()
+    cluster.settle()
+    (folder / "in.ndjson").write_text('{"id": 1}\n')
+    members[0].sql(f"CREATE SOURCE f (id int) WITH (connector = 'file', path = '{folder}/*.ndjson', storage = 'stored', follow = 'true', tasks = 2)")
+
+    def state(member):
+        return json.loads(member.request("GET", "/status")[2])["connectors"]["f"]["state"]
+
+    for member in members:
+        until("the tasks", lambda member=member: state(member) == "running")
+        assert "have not ended" not in str(member.sql("ALTER SOURCE f PAUSE"))
+        assert state(member) == "paused"
+        member.sql("ALTER SOURCE f RESUME")

@@ -53,8 +53,10 @@ struct DeadLetterOrders: Sendable {
         plan.dismissed = exchange(&dismissed, with: [:])
     }
 
-    /// Whether dead letters were dismissed that queries may still see.
+    /// Whether dead letters were dismissed that queries may still see. Only an epoch ends that.
     func hasDismissals(committed: Epoch, _ fold: ControlState) -> Bool {
-        version != fold.catalogVersion || !dismissed.isEmpty || dismissedAt > committed
+        var next: DeadLetterOrders = self
+        _ = next.readDismissals(fold)
+        return !next.dismissed.isEmpty || dismissedAt > committed
     }
 }
