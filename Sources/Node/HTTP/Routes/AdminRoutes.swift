@@ -76,7 +76,7 @@ struct AdminRoutes {
             answer: "The control log has it."
         ) { try await $0.perform(.drain(try $0.name($2), false), $1) },
         .act(
-            "nodes/{node}/remove", "remove", "Ends the life of a dead node; with force of any.",
+            "nodes/{node}/remove", "remove", "Removes a dead node; with force, any node.",
             [.init(name: "force", schema: ["type": "boolean"]), reason], answer: "The control log has it."
         ) { routes, request, context in
             let isForced = try flag("force", request)
