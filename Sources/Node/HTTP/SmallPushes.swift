@@ -86,7 +86,8 @@ final class SmallPushes: Sendable {
             Self.answer(taken, records, receipt, topic, tables) { $0.outlook(forecast, receipt, requests) }
         }
         // The next group is written meanwhile, unless the forecast must see this one first.
-        if tables.contains(where: { $0.lateTime != nil }) { answer() } else { Task { answer() } }
+        let isAlone: Bool = group.count == 1 && waiting.withLock { $0[topic]?.isEmpty != false }
+        if isAlone || tables.contains(where: { $0.lateTime != nil }) { answer() } else { Task { answer() } }
     }
 
     /// nil unless the body is plain text with records, each of which goes to one partition.
