@@ -268,3 +268,15 @@ def test_indexes_that_a_start_has_sorted_find_the_same_rows(bare):
     # A row that is not in its place cannot be taken out.
     bare.sql("DELETE FROM t WHERE id > 1")
     assert [bare.sql(query) for query in queries[::2]] == [[{"id": 1}]] * len(keys)
+
+
+def test_statements_without_a_time_limit_leave_no_memory(db, bare):
+    def kilobytes_after(statements):
+        for number in range(statements):
+            db.execute(f"SELECT {number}")
+        with open(f"/proc/{bare.process.pid}/status") as status:
+            return next(int(line.split()[1]) for line in status if line.startswith("RssAnon"))
+
+    # Heaps grow in steps until they fit the work. A timer that stays would add 800 bytes for each statement.
+    db.execute("SET statement_timeout = 0")
+    until("2,000 statements that take no memory", lambda: -kilobytes_after(2000) + kilobytes_after(2000) < 400)
