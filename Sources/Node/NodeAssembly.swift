@@ -93,7 +93,7 @@ struct NodeAssembly {
                 logger: logger)
             let postgres: PostgresService?
             do {
-                postgres = try await PostgresService(sessions, coordinator, api.gate, settings)
+                postgres = try await PostgresService(sessions, coordinator, api.gate, settings, logger)
             } catch {
                 await log.close()
                 throw error

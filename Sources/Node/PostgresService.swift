@@ -1,5 +1,7 @@
 internal import Cluster
 internal import Coordination
+internal import Logging
+internal import NIOCore
 internal import Postgres
 internal import ServiceLifecycle
 internal import Session
@@ -32,14 +34,17 @@ struct PostgresService: Service {
     let address: String
 
     /// Takes the port at once, so that a node that cannot serve does not join its cluster. nil if the port is off.
-    init?(_ sessions: Sessions, _ coordinator: Coordinator, _ gate: Gate, _ settings: NodeSettings) async throws {
+    init?(_ sessions: Sessions, _ coordinator: Coordinator, _ gate: Gate, _ settings: NodeSettings, _ logger: Logger)
+        async throws
+    {
         guard let wanted: PostgresAddress = settings.postgres else { return nil }
         let door: PostgresDoor = PostgresDoor(gate: gate, coordinator: coordinator, settings: settings)
         server = PostgresServer(sessions, memory: coordinator.memory, door: door)
         // The node's other ports are not taken yet.
         let ports: [Int] = wanted.ports.filter { $0 == 0 || $0 != settings.port && $0 != settings.cluster?.listen.port }
         do {
-            address = wanted.text(port: try await server.listen(host: wanted.host, ports: ports))
+            address = wanted.text(
+                port: try await server.listen(host: wanted.host, ports: ports) { AcceptWatch(logger) })
         } catch {
             throw CommandFailure(
                 "cannot serve on \(wanted.text(port: wanted.ports.lowerBound)): \(error.whyNotBound(flag: "--postgres"))"

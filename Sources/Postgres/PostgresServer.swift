@@ -1,6 +1,6 @@
 package import Dataflow
 internal import Glibc
-internal import NIOCore
+package import NIOCore
 internal import NIOPosix
 package import Session
 internal import Synchronization
@@ -50,8 +50,11 @@ package final class PostgresServer: Sendable {
         (sessionsMax, startingMax) = (min(4096, files / 2), min(1024, files / 8))
     }
 
-    /// Begins to take connections, and returns the port. It takes the first of `ports` that is free.
-    package func listen(host: String, ports: [Int]) async throws -> Int {
+    /// Begins to take connections, and returns the port. It takes the first of `ports` that is free. The handler from
+    /// `pace` may let clients wait.
+    package func listen(
+        host: String, ports: [Int], pace: @escaping @Sendable () -> any ChannelHandler
+    ) async throws -> Int {
         let bootstrap: ServerBootstrap = ServerBootstrap(group: Self.loops)
             .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
             .serverChannelOption(.backlog, value: 1024)
@@ -64,8 +67,8 @@ package final class PostgresServer: Sendable {
             .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
             .serverChannelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
-                    try channel.pipeline.syncOperations.addHandler(
-                        AcceptBackoffHandler(shouldForwardIOErrorCaught: false))
+                    try channel.pipeline.syncOperations.addHandlers(
+                        pace(), AcceptBackoffHandler(shouldForwardIOErrorCaught: false))
                 }
             }
             .childChannelInitializer { channel in channel.eventLoop.makeCompletedFuture { try self.accept(channel) } }

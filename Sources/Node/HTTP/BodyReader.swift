@@ -55,7 +55,7 @@ struct BodyReader: Sendable {
         try await withThrowingTaskGroup(of: [UInt8]?.self) { group in
             group.addTask { try await collect() }
             group.addTask {
-                try await Task.sleep(for: time)
+                try await Timeout.sleep(for: time)
                 return nil
             }
             guard let first = try await group.next(), let bytes = first else { throw Self.late(time) }

@@ -29,13 +29,8 @@ enum HTTPServer {
                 address: .hostname(api.settings.host, port: api.settings.port), serverName: name),
             onServerRunning: { channel in
                 channel.eventLoop.execute {
-                    let watch = AcceptWatch { error in
-                        reports.error(
-                            "new connections have to wait, because the process may not open more files; raise its limit (ulimit -n, LimitNOFILE=)",
-                            metadata: ["error": "\(error)"])
-                    }
                     do {
-                        try channel.pipeline.syncOperations.addHandler(watch, position: .first)
+                        try channel.pipeline.syncOperations.addHandler(AcceptWatch(reports), position: .first)
                     } catch {
                         reports.debug("nobody watches refused connections", metadata: ["error": "\(error)"])
                     }
