@@ -210,7 +210,11 @@ def test_cursors_that_are_null_too_high_or_gone(bare: Bare, pg: Database) -> Non
     pg("CREATE TABLE t (id int PRIMARY KEY, at timestamp, version bigint)", "INSERT INTO t VALUES (1, now(), 5000), (2, now() + interval '2 hours', 1e15)")
     for cursor in ("at", "version"):
         bare.sql(f"CREATE SOURCE by_{cursor} WITH (connection = 'shop', table = 't', cursor = '{cursor}', interval = '50 milliseconds')")
-    for change in ("SELECT", "INSERT INTO t VALUES (3, now(), 5001)", "INSERT INTO t VALUES (4)", "DELETE FROM t; INSERT INTO t VALUES (5, '2001-01-01', 1)"):
+    for change in ("SELECT", "INSERT INTO t VALUES (3, now(), 5001)", "INSERT INTO t VALUES (4)"):
         pg(change)
         for cursor in ("at", "version"):
             same(bare, pg, "SELECT * FROM t ORDER BY id", f"SELECT * FROM by_{cursor} ORDER BY id")
+    pg("DELETE FROM t; INSERT INTO t VALUES (5, '2001-01-01', 1)")
+    for cursor in ("at", "version"):
+        same(bare, pg, "SELECT generate_series(1, 5)", f"SELECT id FROM by_{cursor} ORDER BY id")
+        says(bare, f"by_{cursor}", "stay here")

@@ -116,6 +116,19 @@ def test_a_table_with_rules_of_its_own(bare: Bare, target: Database) -> None:
     assert target("SELECT * FROM words") == [("may", 1)]
 
 
+@pytest.mark.long
+def test_a_null_key_keeps_rows_that_have_come_to_refer_to_it(bare: Bare, target: Database) -> None:
+    target("CREATE TABLE counts (id serial PRIMARY KEY, kind int UNIQUE, n bigint)")
+    target.name_in(bare.start())
+    bare.sql("CREATE TABLE t (kind int); INSERT INTO t VALUES (NULL); CREATE MATERIALIZED VIEW counts AS SELECT kind, count(*) AS n FROM t GROUP BY kind")
+    sink(bare, "counts")
+    arrives(bare, target, "SELECT kind, n FROM counts")
+    target("CREATE TABLE remarks (id serial, FOREIGN KEY (id) REFERENCES counts (id) ON DELETE CASCADE)", "INSERT INTO remarks SELECT id FROM counts")
+    bare.sql("INSERT INTO t VALUES (NULL)")
+    arrives(bare, target, "SELECT kind, n FROM counts")
+    assert target("SELECT n FROM remarks JOIN counts USING (id)") == [(2,)]
+
+
 def test_a_target_that_was_emptied_or_restored(bare: Bare) -> None:
     with database("postgres") as pg:
         pg.name_in(bare.start())

@@ -46,7 +46,7 @@ def test_it_names_the_keys_and_repairs_them(bare: Bare, shop: Database) -> None:
         ("t", "id = 7", True, True), ("back", "id = 0", False, True), ("back", "id = 1", True, True), ("back", "id = 2", True, False)]
     assert all(int(re.search(r"(\d+) rows were read", row["note"])[1]) < 1000 for row in found)
     assert bare.sql("SELECT differing_rows FROM dataprism.verifications WHERE name = 'back'") == [{"differing_rows": 4}]
-    assert bare.command("verify", "--repair").count("rows were repaired") == 2
+    assert bare.command("verify", "t", "back", "--repair").count("rows were repaired") == 2
     for name in "tu":
         same(bare, shop, f"SELECT id, n, note FROM {name} ORDER BY id", "SELECT id, n, note FROM t ORDER BY id")
 
@@ -75,6 +75,9 @@ def test_other_inputs_and_the_background(bare: Bare, shop: Database) -> None:
     shop("DELETE FROM t WHERE id = 5")
     assert results(bare, "polled WITH REPAIR") == {"polled": "equal"}
     assert bare.sql("SELECT id FROM polled WHERE id = 5") == []
+    bare.sql("CREATE TABLE more (id int PRIMARY KEY); INSERT INTO more VALUES (-1); CREATE SINK beside FROM more WITH (connection = 'shop', table = 'u')")
+    assert results(bare, "beside, back WITH REPAIR") == {"beside": "equal", "back": "equal"}
+    assert shop("SELECT count(*) FROM u") == [(5000,)]
     bare.sql("DROP SOURCE polled")
     bare.kill()
     shop("DELETE FROM u WHERE id = 6")

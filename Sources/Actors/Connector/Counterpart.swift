@@ -27,7 +27,7 @@ package struct Differences: Sendable {
     package init() {}
 }
 
-/// A connector that can read its other side.
+/// A connector that can read its other side. A final error says that this source or sink can never be compared.
 package protocol ComparingConnector: ConnectorKind {
     /// - Parameter columns: how many of the table's columns count. The others are those of another version.
     func counterpart(of table: FedTable, columns: Int, positions: [String: [UInt8]]) async throws(ConnectorError)

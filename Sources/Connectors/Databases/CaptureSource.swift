@@ -188,7 +188,11 @@ private final class Capture {
                     + "over, stop the other and resume this source. To run both, create the sources with a new connection",
                 isFinal: true)
         }
-        let loss: String? = try await stream.open(at: start, server: server) { loss in
+        let loss: String? = try await stream.open(at: start, server: server) { (loss) async throws(ConnectorError) in
+            // After a crash, the old position must not seem to fit the new slot.
+            var void: TaskBatch = TaskBatch()
+            void.set(CaptureSource.streamName, to: [])
+            try await task.append(void)
             // A new slot waits for the server's open transactions.
             let text: String = known == nil ? "waiting for the database's open transactions" : loss
             for table in all { task.show(text, of: table.fed) }
@@ -257,7 +261,8 @@ private final class Capture {
             table.state?.copy?.after = chunk.end
             guard chunk.end == nil else { continue }
             if table.rows.hasKey { batch.sweep(table.fed, below: table.state?.copy?.ends ?? []) }
-            table.state?.copy = nil
+            let repeats: Bool = table.state?.copy?.repeats == true
+            table.state?.copy = repeats ? CaptureState.Copy() : nil
             table.copy = nil
         }
     }

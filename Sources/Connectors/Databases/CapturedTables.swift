@@ -12,6 +12,8 @@ struct CaptureState: Sendable, Equatable, Codable {
         var rows: Int64 = 0
         /// Where our partitions ended before the first chunk.
         var ends: [Int64]?
+        /// Whether another copy must follow.
+        var repeats: Bool?
     }
 
     var server: String
@@ -167,6 +169,12 @@ final class CapturedTables {
         table.copyAgain(because: reason)
     }
 
+    /// For what may happen all the time: a copy that is under way ends first, or none ever would.
+    func copyAgainSoon(_ table: CapturedTable, because reason: String) {
+        guard table.rows.hasKey, table.state?.copy?.ends != nil else { return copyAgain(table, because: reason) }
+        table.state?.copy?.repeats = true
+    }
+
     func note(_ text: String, of table: CapturedTable) { task.note(text, of: table.fed) }
 
     // MARK: Descriptions
@@ -236,6 +244,7 @@ final class CapturedTables {
             }
             return stop(table, obstacle)
         }
+        table.warnings = try binding.warnings(for: schema) + [found.caveat, stream.caveat()].compactMap { $0 }
         if found == old?.binding.table, inclusion == old?.inclusion, table.since != .max, renamed.isEmpty { return }
 
         let end: UInt64 = try stream.end()
@@ -250,7 +259,6 @@ final class CapturedTables {
         (state.binding, state.hasGap, state.columns) = (binding, false, schema.columnMarks)
         let narrow: [String] = binding.widened(of: schema).map(\.name)
         (state.inclusion, state.narrow, state.since) = (inclusion, narrow, min(state.since, end))
-        table.warnings = binding.warnings(for: schema) + [found.caveat].compactMap { $0 }
         (table.state, table.since, table.trouble) = (state, state.since, nil)
         if old?.binding != binding { table.copy = nil }
         table.rows.use(binding.fields(of: schema))

@@ -17,7 +17,7 @@ extension DatabaseConnector: ComparingConnector {
         }
         guard interval ?? .zero <= Self.pollIntervalMax else {
             throw ConnectorError(
-                "it polls less often than every \(Self.pollIntervalMax), so changes would look like differences")
+                "it polls less often than every \(Self.pollIntervalMax), so changes would look like differences", isFinal: true)
         }
         let state: CaptureState? = try StoredJSON.value(positions[CapturedTable.positionName(table)])
         let link: DatabaseLink = DatabaseLink(try access(options))
@@ -78,7 +78,7 @@ private struct ComparedTable: Counterpart {
         throws(ConnectorError)
     {
         for (place, column) in columns.enumerated() where !fields.contains(where: { $0.place == place }) {
-            throw ConnectorError("\(table.fullName) has no column for \"\(column.name)\"")
+            throw ConnectorError("\(table.fullName) has no column for \"\(column.name)\"", isFinal: true)
         }
         // Without modifiers, a value that our column has rounded differs.
         schema = TableSchema(

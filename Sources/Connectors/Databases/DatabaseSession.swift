@@ -74,8 +74,8 @@ protocol DatabaseSession: AnyObject {
     ///
     /// - Parameter keyCount: how many columns the key has, if this is one of them. Otherwise 0.
     func typeName(for column: ColumnSchema, keyCount: Int) -> String
-    /// - Parameter key: the names of the sink's key.
-    func traits(of table: RemoteTable, key: [String]) throws(ConnectorError) -> TargetTraits
+    /// It gets the names of the sink's key, and of its other columns.
+    func traits(of table: RemoteTable, key: [String], others: [String]) throws(ConnectorError) -> TargetTraits
     /// What follows the rows of an `INSERT`, so that they replace those with the same key, and no others.
     func upsertClause(key: [String], others: [String], in table: RemoteTable) -> String
     /// Deletes one of the rows for which a condition holds.
@@ -128,8 +128,8 @@ extension DatabaseSession {
 struct TargetTraits: Sendable {
     /// Whether an index keeps just the key unique, so that a row can be changed in place.
     var upserts: Bool = false
-    /// A foreign key that changes other rows when a row is deleted, and that a session cannot turn off.
-    var cascade: String?
+    /// A foreign key that keeps a row from being deleted and inserted again.
+    var referrer: String?
     /// The columns whose values the database computes with each write.
     var computed: [String] = []
     /// For each column that takes different texts for equal, an expression that does not.
@@ -170,8 +170,8 @@ protocol ChangeStream: AnyObject {
     func hasOtherOwner(beyond offset: UInt64?) async throws(ConnectorError) -> Bool
     /// Begins at a position, and returns nil. If it cannot, it begins at the log's end, and returns why.
     ///
-    /// - Parameter willWait: called with that reason before it waits for a new beginning.
-    func open(at position: StreamPosition?, server: String, willWait: (String) -> Void) async throws(ConnectorError)
+    /// - Parameter willWait: called with that reason before it gives up what the server has kept, and waits for a new beginning.
+    func open(at position: StreamPosition?, server: String, willWait: (String) async throws(ConnectorError) -> Void) async throws(ConnectorError)
         -> String?
     /// The same place in the log of this server, if that is a replica of the position's. Otherwise nil.
     func find(_ other: StreamPosition, on server: String) throws(ConnectorError) -> StreamPosition?
@@ -193,6 +193,8 @@ protocol ChangeStream: AnyObject {
     /// Has the server log a table's changes. It must never make a statement of the database's users fail.
     /// Returns a text that stays the same as long as the server does so without a gap.
     func include(_ table: RemoteTable) throws(ConnectorError) -> String
+    /// Which changes of any table the log may lack.
+    func caveat() throws(ConnectorError) -> String?
     /// The ids of the tables whose updates the server refuses until they are included anew.
     func tablesWithoutIdentity() throws(ConnectorError) -> [UInt32]
     /// Undoes ``include(_:)`` for all other tables.

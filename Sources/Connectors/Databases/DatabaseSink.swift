@@ -87,7 +87,7 @@ actor DatabaseSink: SinkTarget {
             session.name(of: table.marks), SQLSpelling.quoted(table.sink.name, by: "'")
         )
         let (full, resync): (String, String) = (table.table.fullName, "resync the sink, with ALTER SINK … RESYNC")
-        // A second row says how many rows the table must at least have.
+        // A second row says how many rows the table must at least have, or −1 if others take them away.
         let counter: String = mark.sink + " rows"
         try session.query(session.isMySQL ? "BEGIN" : "BEGIN; SET CONSTRAINTS ALL DEFERRED")
         // This also waits for a transaction of an earlier try.
@@ -117,12 +117,13 @@ actor DatabaseSink: SinkTarget {
                 "\(full) has only \(done.batch) of the \(mark.batch - 1) batches that were written: its server was restored "
                     + "or replaced. Empty the table, and \(resync)")
         }
-        let least: Int64 = read(counter)?.written ?? 0
+        // A node of an earlier release does not keep it up.
+        let least: Int64 = read(counter).flatMap { $0.batch == done.batch || $0.written < 0 ? $0.written : nil } ?? 0
         let staying: Int64 = max(least - Int64(write.removedCount), 0)
         if staying > 0, try isEmpty() {
             // A job may take a stream's rows away on purpose. So that is said once, and the next try goes on.
             if table.sink.isAppendOnly, table.sink.key.isEmpty {
-                try store(counter, 0)
+                try store(counter, -1)
                 try session.query("COMMIT")
             }
             throw ConnectorError(
@@ -136,7 +137,7 @@ actor DatabaseSink: SinkTarget {
                 // Another task may delete this one's rows, and a trigger may put them elsewhere.
                 var count: Int64 = table.sink.task == nil ? max(staying, Int64(write.addedCount)) : 0
                 if staying == 0, count > 0, try isEmpty() { count = 0 }
-                if count != least { try store(counter, count) }
+                if least >= 0, count > 0 || least > 0 { try store(counter, count) }
                 try session.query("COMMIT")
                 return nil
             }

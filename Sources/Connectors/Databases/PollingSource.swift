@@ -91,7 +91,12 @@ struct PollingSource: SplitSource {
             position.passed == nil ? false : try session.query("\(past) AND \(name) >= \(start) LIMIT 1").isEmpty
         // The rows that do not change lack a new column.
         let lacksColumns: Bool = stored.fed.map { !Set($0).isSuperset(of: position.fed ?? []) } ?? false
-        if hasGoneBack || lacksColumns || stored.table ?? table.id != table.id {
+        if !lacksColumns, hasGoneBack || stored.table ?? table.id != table.id {
+            // Its owner may delete rows because we have them, as from an outbox. So ours stay.
+            (position.passed, position.after) = (nil, nil)
+            task.note(
+                "\(table.fullName) was emptied, replaced or restored, and is read again. The rows that it has lost stay here until the source is reset", of: fed)
+        } else if lacksColumns {
             try await task.flush()
             (position.passed, position.after, position.ends, known) = (nil, nil, try await task.ends(of: fed), [])
         }

@@ -28,7 +28,7 @@ struct SinkTable: Sendable {
         let present: RemoteTable? = try session.describe(session.name(of: wanted))
         (marks, hasMarks) = (present ?? wanted, present != nil)
         let key: [String] = sink.key.map { sink.columns[$0].name }
-        traits = exists ? try session.traits(of: table, key: key) : TargetTraits()
+        traits = exists ? try session.traits(of: table, key: key, others: sink.columns.map(\.name).filter { !key.contains($0) }) : TargetTraits()
         format = SQLRowFormat(spelling: type(of: session).spelling)
         for own in sink.columns {
             guard let column: RemoteColumn = table[own.name] else { continue }
@@ -52,7 +52,7 @@ struct SinkTable: Sendable {
     }
 
     func missing(_ session: any DatabaseSession) throws(ConnectorError) -> [String] {
-        var problems: [String] = sink.columns.filter { own in
+        let problems: [String] = sink.columns.filter { own in
             exists
                 && !table.columns.contains {
                     session.isMySQL ? $0.name.lowercased() == own.name.lowercased() : $0.name == own.name
@@ -60,12 +60,6 @@ struct SinkTable: Sendable {
         }.map {
             "\(table.fullName) has no column \"\($0.name)\": run ALTER TABLE \(session.name(of: table)) "
                 + "ADD COLUMN \(session.quoted($0.name)) \(session.typeName(for: $0, keyCount: 0))"
-        }
-        if !sink.key.isEmpty, !traits.upserts, let cascade: String = traits.cascade {
-            let key: String = sink.key.map { session.quoted(sink.columns[$0].name) }.joined(separator: ", ")
-            problems.append(
-                "changed rows would be deleted first, which sets off the foreign key \(cascade): "
-                    + "run CREATE UNIQUE INDEX ON \(session.name(of: table)) (\(key))")
         }
         return try problems + session.missing(toWrite: table, exists: exists)
             + session.missing(toWrite: marks, exists: hasMarks)

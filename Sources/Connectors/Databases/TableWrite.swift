@@ -64,7 +64,7 @@ struct TableWrite {
             key: key.map { names[$0] }, others: names.indices.filter { !key.contains($0) }.map { names[$0] },
             in: target.table)
         func hasNull(_ row: Row) -> Bool { text[row.condition.lowerBound] == SQLRowFormat.nullMark }
-        let mayReplace: Bool = added.count > 1 && target.traits.cascade == nil
+        let mayReplace: Bool = added.count > 1
         if mayReplace { try session.query("SAVEPOINT upsert") }
         do throws(ConnectorError) {
             try replace(added.filter(hasNull))
@@ -73,13 +73,21 @@ struct TableWrite {
             guard mayReplace, session.hasMetDuplicate else { throw error }
             // The server checks row by row, so rows that swap unique values must all make way first.
             try session.query("ROLLBACK TO SAVEPOINT upsert")
-            try replace(added)
+            try replace(added, orElse: clause)
         }
     }
 
     /// Deletes the rows of these keys, and inserts the new ones. The table's other columns keep their values.
-    private func replace(_ rows: [Row]) throws(ConnectorError) {
+    ///
+    /// - Parameter clause: of the upsert that has failed. If rows cannot be replaced, it lets the server refuse them.
+    private func replace(_ rows: [Row], orElse clause: String? = nil) throws(ConnectorError) {
         guard !rows.isEmpty else { return }
+        // Its owner may have added columns or foreign keys since the sink was opened.
+        let target: SinkTable = try SinkTable(self.target.sink, named: name, session)
+        if let referrer: String = target.traits.referrer {
+            guard let clause, session.isMySQL else { return try update(rows, referredToBy: referrer) }
+            return try insert(rows, clause: clause)
+        }
         let written: [String] = target.sink.columns.compactMap { target.table[$0.name]?.name } + target.traits.computed
         let others: [RemoteColumn] = target.table.columns.filter { !written.contains($0.name) }
         var kept: [String] = Array(repeating: String(repeating: ",DEFAULT", count: others.count), count: rows.count)
@@ -98,6 +106,17 @@ struct TableWrite {
         try delete(rows)
         if session.isMySQL { try session.query("SET foreign_key_checks = DEFAULT") }
         try insert(rows, others: others.isEmpty ? nil : (others.map { session.quoted($0.name) }, kept))
+    }
+
+    private func update(_ rows: [Row], referredToBy referrer: String) throws(ConnectorError) {
+        guard !session.isMySQL else {
+            throw ConnectorError(
+                "rows of \(target.table.fullName) cannot be changed in place, and the foreign key \(referrer) refers to values that may change: let it refer to the key")
+        }
+        for row in rows {
+            try session.query("UPDATE \(name) SET (\(names.joined(separator: ", "))) = ROW\(string(row.values)) WHERE \(string(row.condition))")
+            if session.changedCount == 0 { try insert([row]) }
+        }
     }
 
     private func delete(_ rows: [Row]) throws(ConnectorError) {

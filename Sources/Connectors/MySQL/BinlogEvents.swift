@@ -302,7 +302,7 @@ final class BinlogEvents {
         guard statement.names(state.binding.table) else {
             guard statement.writes else { return }
             if statement.reaches(state.binding.table, through: programs ?? []) {
-                return tables.copyAgain(
+                return tables.copyAgainSoon(
                     table, because: "a logged statement may have changed it through a trigger, view or routine")
             }
             return tables.note(
@@ -313,6 +313,7 @@ final class BinlogEvents {
             if try tables.touch(table, at: position.offset) { table.rows.addTruncation() }
             return
         }
+        if statement.writes { return tables.copyAgainSoon(table, because: "a session has logged a statement instead of its rows") }
         let alters: Bool = statement.alters(state.binding.table)
         guard alters || statement.mayChangeRows(of: state.binding.table) else { return }
         try tables.look(at: table, renamed: alters ? statement.renamed : [:])

@@ -61,7 +61,7 @@ final class BinlogStream: ChangeStream {
         ![1045, 1227].contains(try ask(session, file: "none", place: 4, id: 0))
     }
 
-    func open(at known: StreamPosition?, server: String, willWait: (String) -> Void) async throws(ConnectorError)
+    func open(at known: StreamPosition?, server: String, willWait: (String) async throws(ConnectorError) -> Void) async throws(ConnectorError)
         -> String?
     {
         events.foldsNames = try session.row("SELECT @@lower_case_table_names", count: 1)[0] != "0"
@@ -121,13 +121,15 @@ final class BinlogStream: ChangeStream {
     func end() throws(ConnectorError) -> UInt64 { try session.endOfLog() }
 
     func fingerprints(of names: [String]) throws(ConnectorError) -> [String] {
-        Array(repeating: try session.unloggedReplication() ?? "", count: names.count)
+        Array(repeating: try session.unloggedReplication().map { "\($0)" } ?? "", count: names.count)
     }
 
     func include(_ table: RemoteTable) throws(ConnectorError) -> String {
         guard let problem: String = try session.whyUnlogged(table) else { return "" }
         throw ConnectorError(problem)
     }
+
+    func caveat() throws(ConnectorError) -> String? { try session.unloggedReplication()?.problem }
 
     // The server keeps nothing for a replica.
     func confirm(_ offset: UInt64) {}

@@ -108,11 +108,11 @@ struct LoggedStatement {
             || has("INDEX", amongFirst: 5) && names(table, after: ["ON"])
     }
 
-    /// Whether the table's rows may change without an event for each.
+    /// For a statement that defines something: whether the table's rows may change without an event for each.
     ///
     /// - Parameter table: as it is after the statement.
     func mayChangeRows(of table: RemoteTable) -> Bool {
-        if writes || dropsDatabase(of: table) { return true }
+        if dropsDatabase(of: table) { return true }
         return switch keyword(at: 0) {
         case "RENAME", "REPAIR": true
         case "DROP": ["TABLE", "TABLES"].contains(keyword(at: 1))

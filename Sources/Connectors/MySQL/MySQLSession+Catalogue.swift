@@ -215,18 +215,24 @@ extension MySQLSession {
         if !lists[0].isEmpty && !lists[0].contains(table.schema[...]) || lists[1].contains(table.schema[...]) {
             return "the binary log leaves out \(table.schema): change binlog_do_db or binlog_ignore_db"
         }
-        return try unloggedReplication()
+        return try unloggedReplication().flatMap { $0.isFiltered ? nil : $0.problem }
     }
 
-    func unloggedReplication() throws(ConnectorError) -> String? {
+    /// With filters, a table may be one that only this server writes.
+    func unloggedReplication() throws(ConnectorError) -> (problem: String, isFiltered: Bool)? {
         let word: String = !isMariaDB && mysql_get_server_version(handle) >= 80_026 ? "replica" : "slave"
         guard ["0", "OFF"].contains(try row("SELECT @@log_\(word)_updates", count: 1)[0]) else { return nil }
-        let follows: Bool =
-            isMariaDB
-            ? try row("SHOW GLOBAL STATUS LIKE 'Slaves_running'", count: 2)[1] != "0"
-            : try query("SHOW \(word) STATUS").contains { $0.dropFirst(11).first == "Yes" }
-        return follows
-            ? "the server is a replica that does not log its primary's changes: start it with log_\(word)_updates" : nil
+        let filters: [String?]
+        if isMariaDB {
+            guard try row("SHOW GLOBAL STATUS LIKE 'Slaves_running'", count: 2)[1] != "0" else { return nil }
+            filters = try query("SHOW GLOBAL VARIABLES WHERE variable_name RLIKE '^replicate_.*(do|ignore)_'").map { $0[1] }
+        } else {
+            guard let status: [String?] = try query("SHOW \(word) STATUS").first(where: { $0.count > 17 && $0[11] == "Yes" }) else { return nil }
+            filters = Array(status[12...17])
+        }
+        return (
+            "the server is a replica that does not log its primary's changes: start it with log_\(word)_updates",
+            filters.contains { $0?.isEmpty == false })
     }
 
     func missing(toWrite table: RemoteTable, exists: Bool) throws(ConnectorError) -> [String] {

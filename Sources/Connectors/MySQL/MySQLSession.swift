@@ -334,7 +334,7 @@ final class MySQLSession: DatabaseSession {
         }
     }
 
-    func traits(of table: RemoteTable, key: [String]) throws(ConnectorError) -> TargetTraits {
+    func traits(of table: RemoteTable, key: [String], others: [String]) throws(ConnectorError) -> TargetTraits {
         var traits: TargetTraits = TargetTraits()
         traits.upserts = table.uniques?.contains { Set($0) == Set(key.compactMap { table[$0]?.name }) } == true
         for row in try query(
@@ -353,6 +353,13 @@ final class MySQLSession: DatabaseSession {
             if row[2] == "1" { traits.exact[name] = "convert(\(quoted(name)) USING utf8mb4) COLLATE \(exactCollation)" }
             traits.casts[name] = row[3]
         }
+        // A session can turn foreign keys off, which does no harm to those that refer to values which stay.
+        traits.referrer = try query(
+            """
+            SELECT constraint_name, referenced_column_name FROM information_schema.key_column_usage
+            WHERE referenced_table_schema = \(literal(table.schema)) AND referenced_table_name = \(literal(table.name))
+            """
+        ).first { row in others.contains { table[$0]?.name == row[1] } }?[0]
         return traits
     }
 

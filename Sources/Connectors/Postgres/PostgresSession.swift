@@ -313,7 +313,7 @@ final class PostgresSession: DatabaseSession {
         return column.type == .character ? "bpchar" : "bpchar[]"
     }
 
-    func traits(of table: RemoteTable, key: [String]) throws(ConnectorError) -> TargetTraits {
+    func traits(of table: RemoteTable, key: [String], others: [String]) throws(ConnectorError) -> TargetTraits {
         var traits: TargetTraits = TargetTraits()
         let ids: String = key.compactMap { table[$0]?.id }.map { "\($0)" }.joined(separator: ",")
         traits.upserts = try !query(
@@ -322,8 +322,8 @@ final class PostgresSession: DatabaseSession {
             AND indisunique AND indimmediate AND indisvalid AND indpred IS NULL AND key @> '{\(ids)}' AND key <@ '{\(ids)}'
             """
         ).isEmpty
-        traits.cascade = try query(
-            "SELECT conname FROM pg_constraint WHERE confrelid = \(table.id) AND confdeltype IN ('c', 'n', 'd')"
+        traits.referrer = try query(
+            "SELECT conname FROM pg_constraint WHERE confrelid = \(table.id)"
         ).first?[0]
         for row in try query(
             """

@@ -88,7 +88,7 @@ final class PostgresStream: ChangeStream {
         return found == (last.offset >= kept ? last : nil) ? nil : restored
     }
 
-    func open(at known: StreamPosition?, server: String, willWait: (String) -> Void) async throws(ConnectorError)
+    func open(at known: StreamPosition?, server: String, willWait: (String) async throws(ConnectorError) -> Void) async throws(ConnectorError)
         -> String?
     {
         if let publication, try session.query("SELECT FROM pg_publication WHERE pubname = \(listedNames)").isEmpty {
@@ -118,7 +118,7 @@ final class PostgresStream: ChangeStream {
         try await release()
         let loss: String? = try loss(at: known)
         if let loss {
-            willWait(loss)
+            try await willWait(loss)
             try await dropSlot()
             try sender.query("CREATE_REPLICATION_SLOT \(slot) LOGICAL pgoutput NOEXPORT_SNAPSHOT")
             position = StreamPosition(
@@ -220,6 +220,8 @@ final class PostgresStream: ChangeStream {
             + ["ALTER PUBLICATION \(wanted) ADD TABLE ONLY \(session.name(of: table))"]
         try session.query(changes.joined(separator: "; "))
     }
+
+    func caveat() -> String? { nil }
 
     func tablesWithoutIdentity() throws(ConnectorError) -> [UInt32] {
         publication == nil

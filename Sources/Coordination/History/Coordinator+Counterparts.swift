@@ -33,6 +33,15 @@ extension Coordinator {
         return input
     }
 
+    /// Whether another sink may write to the same table. Servers and schemas have many names, so they are not compared.
+    private func sharesTarget(_ relation: Relation) -> Bool {
+        func target(_ sink: SinkDefinition) -> [String?] {
+            [sink.connector, sink.options["table"]?.split(separator: ".").last?.lowercased().filter { $0 != "\"" && $0 != "`" }]
+        }
+        guard let own: SinkDefinition = SinkDefinition(relation, control.state.catalog) else { return false }
+        return control.state.sinks.contains { $0.id != own.id && target($0) == target(own) }
+    }
+
     /// On the driver: compares one source or sink after the other, until the task is cancelled.
     func compareCounterparts() async {
         guard let interval: Duration = context.configuration.verifyInterval else { return }
@@ -42,13 +51,18 @@ extension Coordinator {
             let all: [Relation] = control.state.catalog.ordered.filter { hasCounterpart($0) }
             guard served.isReady, generation.leads, !all.isEmpty else { continue }
             let (relation, began): (Relation, ContinuousClock.Instant) = (all[turn % all.count], .now)
+            if await copyStates(of: [relation.id])[relation.id]?.isComplete == false {
+                turn += 1
+                continue
+            }
             verifications.keep(await compareWithCounterpart(relation, repairs: false), of: relation.id)
             // The other side is somebody's production.
             (turn, pause) = (turn + 1, max(interval, (.now - began) * 10))
         }
     }
 
-    func compareWithCounterpart(_ relation: Relation, repairs: Bool) async -> Verification {
+    /// - Parameter replayed: the answer for a source that can never be compared.
+    func compareWithCounterpart(_ relation: Relation, repairs: Bool, orElse replayed: Verification? = nil) async -> Verification {
         var found: Verification = Verification(view: relation.name)
         do {
             guard let keeper: Relation = keeper(ofRowsOf: relation) else {
@@ -80,6 +94,10 @@ extension Coordinator {
                 )
             }
         } catch {
+            if var replayed, (error as? ConnectorError)?.isFinal == true, !repairs {
+                replayed.note = "its other side was not read: \(error)"
+                return replayed
+            }
             if found.result != .differs { found.result = .unchecked }
             found.note = (error as? CoordinationError)?.message ?? "\(error)"
         }
@@ -100,6 +118,11 @@ extension Coordinator {
         }
         let first: Differences = try await other.differences(from: own.rows, limit: Self.differingRowsMax)
         var (different, steady): ([Delta], Int) = (first.rows, 0)
+        let isShared: Bool = sharesTarget(relation)
+        if isShared {
+            let comparison: RowComparison = RowComparison(key: relation.key)
+            different = comparison.rows(different, among: comparison.digests(of: different.filter { $0.weight(at: 0) > 0 }))
+        }
         for _ in 0..<Self.roundsMax where !different.isEmpty && steady < Self.steadyRounds {
             try await catchUp(relation, with: other, log)
             own = try await verifications.servedRows(of: keeper)
@@ -116,6 +139,7 @@ extension Coordinator {
             "\(Verification.counterpartNote), of which \(first.readCount) rows were read"
             + (first.unfitCount > 0 ? "; \(first.unfitCount) of them do not fit the columns here" : "")
             + (first.isWhole ? "" : "; it stopped after \(Self.differingRowsMax) rows that differed or changed")
+        if isShared { found.note?.append("; another sink writes there too, so only this one's keys count") }
         return different
     }
 

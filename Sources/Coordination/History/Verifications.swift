@@ -15,12 +15,13 @@ extension Coordinator {
         }
         let replayed: Verification? = relation.hasShards ? try await verifications.verify(id) : nil
         if let replayed, replayed.result == .differs { return replayed }
-        var found: Verification = await compareWithCounterpart(relation, repairs: repairs)
+        var found: Verification = await compareWithCounterpart(relation, repairs: repairs, orElse: replayed)
         guard !Task.isCancelled else { throw CoordinationError(.timeout, "nobody waits for the comparison any more") }
         if let replayed, let note: String = replayed.note {
             found.note = (found.note.map { $0 + "; " } ?? "") + note
             found.snapshot = replayed.snapshot
         }
+        if replayed?.result == .unchecked, found.result == .equal { found.result = .unchecked }
         verifications.keep(found, of: id)
         return found
     }

@@ -1,3 +1,4 @@
+internal import Actors
 internal import Coordination
 internal import Dataflow
 internal import Log
@@ -19,6 +20,7 @@ struct Verify: OwnStatement {
         if !parser.isAtEnd, !parser.sees("WITH") { repeat { names.append(try parser.name()) } while parser.take(",") }
         repairs = parser.take("WITH")
         if repairs { try parser.expect("REPAIR") }
+        if repairs, names.isEmpty { throw Failure(.syntaxError, "a repair may delete rows: name the sources and sinks to repair") }
     }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
@@ -33,7 +35,10 @@ struct Verify: OwnStatement {
             needs.append(repairs || relation.kind == .sink ? .own(relation.id) : .steer(relation.id))
             if relation.kind == .sink { needs += relation.dependencies.map { .read($0) } }
         }
-        var action: Action = Action(name: "VERIFY", needs: needs, isReadOnly: !repairs) { [named] context in
+        var action: Action = Action(name: "VERIFY", needs: needs, isReadOnly: !repairs) { [named, catalog = binder.catalog] context in
+            for sink in named.compactMap({ SinkDefinition($0, catalog) }) {
+                try await context.caller.require(context.caller.reach(sink.connector, sink.options), context.rights, in: catalog, for: "verify \(sink.name)")
+            }
             var rows: [[Datum]] = []
             for view in named.isEmpty ? await context.coordinator.verifiable() : named {
                 rows += Self.rows(of: try await verify(view, context))
