@@ -3,7 +3,7 @@ internal import Dataflow
 internal import Reading
 
 /// What the connectors of buses share: their sources, sinks and probes differ only in the library.
-protocol BusConnector: ConnectorKind {
+protocol BusConnector: ConsumingConnector {
     /// The sink's option with the routing key, topic or subject.
     static var routeOption: String { get }
 

@@ -17,7 +17,8 @@ extension DatabaseConnector: ComparingConnector {
         }
         guard interval ?? .zero <= Self.pollIntervalMax else {
             throw ConnectorError(
-                "it polls less often than every \(Self.pollIntervalMax), so changes would look like differences", isFinal: true)
+                "it polls less often than every \(Self.pollIntervalMax), so changes would look like differences",
+                isFinal: true)
         }
         let state: CaptureState? = try StoredJSON.value(positions[CapturedTable.positionName(table)])
         let link: DatabaseLink = DatabaseLink(try access(options))

@@ -4,7 +4,7 @@ internal import Log
 internal import Reading
 
 /// Tables of a relational database: their changes as sources, and their rows as the target of sinks.
-struct DatabaseConnector: ConnectorKind {
+struct DatabaseConnector: ConsumingConnector {
     let description: ConnectorDescription
     let kind: any (DatabaseSession & SendableMetatype).Type
     let reach: Reach

@@ -171,7 +171,8 @@ protocol ChangeStream: AnyObject {
     /// Begins at a position, and returns nil. If it cannot, it begins at the log's end, and returns why.
     ///
     /// - Parameter willWait: called with that reason before it gives up what the server has kept, and waits for a new beginning.
-    func open(at position: StreamPosition?, server: String, willWait: (String) async throws(ConnectorError) -> Void) async throws(ConnectorError)
+    func open(at position: StreamPosition?, server: String, willWait: (String) async throws(ConnectorError) -> Void)
+        async throws(ConnectorError)
         -> String?
     /// The same place in the log of this server, if that is a replica of the position's. Otherwise nil.
     func find(_ other: StreamPosition, on server: String) throws(ConnectorError) -> StreamPosition?

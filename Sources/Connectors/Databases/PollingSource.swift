@@ -95,7 +95,8 @@ struct PollingSource: SplitSource {
             // Its owner may delete rows because we have them, as from an outbox. So ours stay.
             (position.passed, position.after) = (nil, nil)
             task.note(
-                "\(table.fullName) was emptied, replaced or restored, and is read again. The rows that it has lost stay here until the source is reset", of: fed)
+                "\(table.fullName) was emptied, replaced or restored, and is read again. The rows that it has lost stay here until the source is reset",
+                of: fed)
         } else if lacksColumns {
             try await task.flush()
             (position.passed, position.after, position.ends, known) = (nil, nil, try await task.ends(of: fed), [])

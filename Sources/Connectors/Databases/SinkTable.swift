@@ -28,7 +28,10 @@ struct SinkTable: Sendable {
         let present: RemoteTable? = try session.describe(session.name(of: wanted))
         (marks, hasMarks) = (present ?? wanted, present != nil)
         let key: [String] = sink.key.map { sink.columns[$0].name }
-        traits = exists ? try session.traits(of: table, key: key, others: sink.columns.map(\.name).filter { !key.contains($0) }) : TargetTraits()
+        traits =
+            exists
+            ? try session.traits(of: table, key: key, others: sink.columns.map(\.name).filter { !key.contains($0) })
+            : TargetTraits()
         format = SQLRowFormat(spelling: type(of: session).spelling)
         for own in sink.columns {
             guard let column: RemoteColumn = table[own.name] else { continue }

@@ -111,10 +111,13 @@ struct TableWrite {
     private func update(_ rows: [Row], referredToBy referrer: String) throws(ConnectorError) {
         guard !session.isMySQL else {
             throw ConnectorError(
-                "rows of \(target.table.fullName) cannot be changed in place, and the foreign key \(referrer) refers to values that may change: let it refer to the key")
+                "rows of \(target.table.fullName) cannot be changed in place, and the foreign key \(referrer) refers to values that may change: let it refer to the key"
+            )
         }
         for row in rows {
-            try session.query("UPDATE \(name) SET (\(names.joined(separator: ", "))) = ROW\(string(row.values)) WHERE \(string(row.condition))")
+            try session.query(
+                "UPDATE \(name) SET (\(names.joined(separator: ", "))) = ROW\(string(row.values)) WHERE \(string(row.condition))"
+            )
             if session.changedCount == 0 { try insert([row]) }
         }
     }

@@ -313,7 +313,9 @@ final class BinlogEvents {
             if try tables.touch(table, at: position.offset) { table.rows.addTruncation() }
             return
         }
-        if statement.writes { return tables.copyAgainSoon(table, because: "a session has logged a statement instead of its rows") }
+        if statement.writes {
+            return tables.copyAgainSoon(table, because: "a session has logged a statement instead of its rows")
+        }
         let alters: Bool = statement.alters(state.binding.table)
         guard alters || statement.mayChangeRows(of: state.binding.table) else { return }
         try tables.look(at: table, renamed: alters ? statement.renamed : [:])

@@ -61,7 +61,8 @@ final class BinlogStream: ChangeStream {
         ![1045, 1227].contains(try ask(session, file: "none", place: 4, id: 0))
     }
 
-    func open(at known: StreamPosition?, server: String, willWait: (String) async throws(ConnectorError) -> Void) async throws(ConnectorError)
+    func open(at known: StreamPosition?, server: String, willWait: (String) async throws(ConnectorError) -> Void)
+        async throws(ConnectorError)
         -> String?
     {
         events.foldsNames = try session.row("SELECT @@lower_case_table_names", count: 1)[0] != "0"

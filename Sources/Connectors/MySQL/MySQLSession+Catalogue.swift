@@ -225,14 +225,21 @@ extension MySQLSession {
         let filters: [String?]
         if isMariaDB {
             guard try row("SHOW GLOBAL STATUS LIKE 'Slaves_running'", count: 2)[1] != "0" else { return nil }
-            filters = try query("SHOW GLOBAL VARIABLES WHERE variable_name RLIKE '^replicate_.*(do|ignore)_'").map { $0[1] }
+            filters = try query("SHOW GLOBAL VARIABLES WHERE variable_name RLIKE '^replicate_.*(do|ignore)_'").map {
+                $0[1]
+            }
         } else {
-            guard let status: [String?] = try query("SHOW \(word) STATUS").first(where: { $0.count > 17 && $0[11] == "Yes" }) else { return nil }
+            guard
+                let status: [String?] = try query("SHOW \(word) STATUS").first(where: {
+                    $0.count > 17 && $0[11] == "Yes"
+                })
+            else { return nil }
             filters = Array(status[12...17])
         }
         return (
             "the server is a replica that does not log its primary's changes: start it with log_\(word)_updates",
-            filters.contains { $0?.isEmpty == false })
+            filters.contains { $0?.isEmpty == false }
+        )
     }
 
     func missing(toWrite table: RemoteTable, exists: Bool) throws(ConnectorError) -> [String] {

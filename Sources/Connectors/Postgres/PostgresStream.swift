@@ -88,7 +88,8 @@ final class PostgresStream: ChangeStream {
         return found == (last.offset >= kept ? last : nil) ? nil : restored
     }
 
-    func open(at known: StreamPosition?, server: String, willWait: (String) async throws(ConnectorError) -> Void) async throws(ConnectorError)
+    func open(at known: StreamPosition?, server: String, willWait: (String) async throws(ConnectorError) -> Void)
+        async throws(ConnectorError)
         -> String?
     {
         if let publication, try session.query("SELECT FROM pg_publication WHERE pubname = \(listedNames)").isEmpty {

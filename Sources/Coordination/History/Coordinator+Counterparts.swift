@@ -36,7 +36,10 @@ extension Coordinator {
     /// Whether another sink may write to the same table. Servers and schemas have many names, so they are not compared.
     private func sharesTarget(_ relation: Relation) -> Bool {
         func target(_ sink: SinkDefinition) -> [String?] {
-            [sink.connector, sink.options["table"]?.split(separator: ".").last?.lowercased().filter { $0 != "\"" && $0 != "`" }]
+            [
+                sink.connector,
+                sink.options["table"]?.split(separator: ".").last?.lowercased().filter { $0 != "\"" && $0 != "`" },
+            ]
         }
         guard let own: SinkDefinition = SinkDefinition(relation, control.state.catalog) else { return false }
         return control.state.sinks.contains { $0.id != own.id && target($0) == target(own) }
@@ -62,7 +65,9 @@ extension Coordinator {
     }
 
     /// - Parameter replayed: the answer for a source that can never be compared.
-    func compareWithCounterpart(_ relation: Relation, repairs: Bool, orElse replayed: Verification? = nil) async -> Verification {
+    func compareWithCounterpart(_ relation: Relation, repairs: Bool, orElse replayed: Verification? = nil) async
+        -> Verification
+    {
         var found: Verification = Verification(view: relation.name)
         do {
             guard let keeper: Relation = keeper(ofRowsOf: relation) else {
@@ -121,7 +126,8 @@ extension Coordinator {
         let isShared: Bool = sharesTarget(relation)
         if isShared {
             let comparison: RowComparison = RowComparison(key: relation.key)
-            different = comparison.rows(different, among: comparison.digests(of: different.filter { $0.weight(at: 0) > 0 }))
+            different = comparison.rows(
+                different, among: comparison.digests(of: different.filter { $0.weight(at: 0) > 0 }))
         }
         for _ in 0..<Self.roundsMax where !different.isEmpty && steady < Self.steadyRounds {
             try await catchUp(relation, with: other, log)

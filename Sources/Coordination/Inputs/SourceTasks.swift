@@ -87,8 +87,13 @@ internal import Logging
             var hold: String? = group.tables.lazy.compactMap { [state, holds] in
                 state.catalog[$0].flatMap { holds.reasons[$0.sequence] }
             }.first
-            if holds.isDrill, group.members.contains(where: { context.connectors.copiesTables($0.schema) }) {
-                hold = "this log is a drill, so no source reads a database; to go on with it, restore without --drill"
+            if holds.isDrill,
+                group.members.contains(where: {
+                    context.connectors.kind(named: $0.schema.connector) is any ConsumingConnector
+                })
+            {
+                hold =
+                    "this log is a drill, so no source reads a database or a bus; to go on with it, restore without --drill"
             }
             for index in 0..<group.taskCount where own?.contains(group.name(ofTask: index)) != false {
                 wanted[Key(source: group.id, index: index)] = Placed(group: group, hold: hold)

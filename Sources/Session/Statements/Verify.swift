@@ -20,7 +20,9 @@ struct Verify: OwnStatement {
         if !parser.isAtEnd, !parser.sees("WITH") { repeat { names.append(try parser.name()) } while parser.take(",") }
         repairs = parser.take("WITH")
         if repairs { try parser.expect("REPAIR") }
-        if repairs, names.isEmpty { throw Failure(.syntaxError, "a repair may delete rows: name the sources and sinks to repair") }
+        if repairs, names.isEmpty {
+            throw Failure(.syntaxError, "a repair may delete rows: name the sources and sinks to repair")
+        }
     }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
@@ -35,9 +37,12 @@ struct Verify: OwnStatement {
             needs.append(repairs || relation.kind == .sink ? .own(relation.id) : .steer(relation.id))
             if relation.kind == .sink { needs += relation.dependencies.map { .read($0) } }
         }
-        var action: Action = Action(name: "VERIFY", needs: needs, isReadOnly: !repairs) { [named, catalog = binder.catalog] context in
+        var action: Action = Action(name: "VERIFY", needs: needs, isReadOnly: !repairs) {
+            [named, catalog = binder.catalog] context in
             for sink in named.compactMap({ SinkDefinition($0, catalog) }) {
-                try await context.caller.require(context.caller.reach(sink.connector, sink.options), context.rights, in: catalog, for: "verify \(sink.name)")
+                try await context.caller.require(
+                    context.caller.reach(sink.connector, sink.options), context.rights, in: catalog,
+                    for: "verify \(sink.name)")
             }
             var rows: [[Datum]] = []
             for view in named.isEmpty ? await context.coordinator.verifiable() : named {
