@@ -100,9 +100,9 @@ def check_releases(site: Site, world: World, standing: list[dict]) -> None:
 def check_rights(site: Site, world: World, user: str, standing: list[dict]) -> None:
     allowed = {each.name: world.reads(user, each) for each in world.relations.values() if each.kind != SINK}
     for each in standing:
-        relation = world.find(each["name"])
-        if relation and not (each["owner"] in world.roles(user) or world.has_released(user, relation)):
-            allowed[f"{each['schema']}.{relation.name}"] = False
+        named = [relation for relation in world.relations.values() if each["name"] in {relation.name, *relation.former_names}]
+        if named and not (each["owner"] in world.roles(user) or any(world.has_released(user, relation) for relation in named)):
+            allowed[f"{each['schema']}.{each['name']}"] = False
     with site.connect(user) as connection:
         for name, is_allowed in allowed.items():
             answer = connection.run(f"TABLE {name}")

@@ -215,6 +215,7 @@ class Rename(Step):
         world.excuse(not world.has(self.user, CREATE), "no right to create")
         world.disturb([relation.tag], "a relation was renamed")
         claim(world, self.to)
+        relation.former_names.add(relation.name)
         relation.name = self.to
 
     def sql(self, world: World) -> str:

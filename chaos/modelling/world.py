@@ -80,6 +80,8 @@ class Relation:
     is_paused: bool = False
     # A sink keeps it for its files.
     first_name: str | None = None
+    # Its other versions keep them.
+    former_names: set[str] = field(default_factory=set)
     releasers: set[str] = field(default_factory=set)
 
     def person(self, number: int) -> str:
