@@ -1,4 +1,4 @@
-"""A web site's events of about 470 bytes, and views with texts and with state, on Dataprism, Flink and DuckDB."""
+"""A web site's events of about 440 bytes, and views with texts and with state, on Dataprism, Flink and DuckDB."""
 
 from functools import partial
 

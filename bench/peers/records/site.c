@@ -1,4 +1,4 @@
-// A day of a web site's events, as JSON of about 470 bytes: site FOLDER RECORDS FILES
+// A day of a web site's events, as JSON of about 440 bytes: site FOLDER RECORDS FILES
 #include "records.h"
 
 static const char *SECTIONS[] = {"products", "Products", "articles", "categories", "orders", "users", "help", "api/v2/cart"};
