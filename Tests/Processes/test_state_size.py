@@ -32,6 +32,10 @@ def test_a_join_does_not_grow_when_its_rows_are_replaced(bare):
         write(dice.sample(range(ACCOUNTS), 1000))
         # The figure includes room that is not used yet, which may double once.
         assert state_bytes(bare) < 2.1 * before
+    # The texts that stay are packed, and new ones must not take the places of former gaps.
+    bare.sql("DELETE FROM accounts WHERE id % 3 > 0")
+    rows = {key: row for key, row in rows.items() if key % 3 == 0}
+    write(range(2000))
     bare.sql("INSERT INTO shops SELECT generate_series(0, 499)")
     for relation in ("accounts", "joined"):
         assert sorted(repr(tuple(row.values())) for row in bare.sql(f"SELECT shop, note FROM {relation}")) == sorted(map(repr, rows.values()))
