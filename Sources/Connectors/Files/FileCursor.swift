@@ -287,6 +287,8 @@ final class FileCursor {
                 if case .success(let count) = outcome { used = count }
             }
         }
+        // Many files wait at their end.
+        if pending.isEmpty { pending = [] }
         return try outcome.get() > 0
     }
 }
