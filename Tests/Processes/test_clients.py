@@ -322,7 +322,8 @@ duck = duckdb.connect(config={"autoinstall_known_extensions": False})
 extension, = pathlib.Path(sys.prefix).rglob("*.duckdb_extension")
 duck.execute(f"LOAD '{extension}'; ATTACH '{sys.argv[1]}' AS far (TYPE postgres); USE far")
 duck.execute("UPDATE orders SET amount = 0 WHERE id > 200; DELETE FROM orders WHERE id <= 100")
-duck.execute("CREATE TABLE seen AS SELECT count(*) AS n, sum(amount) AS total, (SELECT count(*) FROM revenue) AS customers FROM orders")
+customers, = duck.execute("SELECT count(*) FROM revenue").fetchone()
+duck.execute(f"CREATE TABLE seen AS SELECT count(*) AS n, sum(amount) AS total, {customers} AS customers FROM orders")
 """
 
 

@@ -35,6 +35,7 @@ SELECT ctid FROM a, b
 INSERT INTO b VALUES (6, 1), (6, 1), (7, 1); DELETE FROM b x USING b y WHERE x.m = y.m AND x.ctid > y.ctid
 SELECT m FROM b WHERE ctid::text::tid = ctid ORDER BY 1
 CREATE TABLE many AS SELECT generate_series(1, 1000) AS n
+SELECT count(DISTINCT ctid), max(rtrim(split_part(ctid::text, ',', 2), ')')::int) < 32768 FROM many
 SELECT (SELECT count(*) FROM many TABLESAMPLE SYSTEM (100) REPEATABLE (1)), (SELECT count(*) FROM many TABLESAMPLE BERNOULLI (0))
 SELECT count(m.n) BETWEEN 100 AND 500 FROM many m TABLESAMPLE BERNOULLI (30)
 SELECT count(*) BETWEEN 100 AND 500, sum(n) = (SELECT sum(n) FROM many TABLESAMPLE BERNOULLI (30) REPEATABLE (7)) FROM many TABLESAMPLE BERNOULLI (30) REPEATABLE (7)

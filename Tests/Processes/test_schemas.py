@@ -253,7 +253,7 @@ def test_pgbench_makes_its_tables_twice_and_runs(bare):
     for _ in range(2):
         pgbench("-i", "-I", "dt")
         db.execute("""INSERT INTO pgbench_branches VALUES (1, 0); INSERT INTO pgbench_tellers SELECT generate_series(1, 10), 1, 0;
-            INSERT INTO pgbench_accounts SELECT generate_series(1, 100), 1, 0""")
+            INSERT INTO pgbench_accounts SELECT generate_series(1, 100000), 1, 0""")
         pgbench("-i", "-I", "vpf")
         pgbench("-t", "3")
         assert db.execute("SELECT count(*), sum(delta) = (SELECT sum(tbalance) FROM pgbench_tellers) FROM pgbench_history").fetchone() == (3, True)

@@ -15,8 +15,10 @@ enum SystemColumns {
         "ctid": "tid", "xmin": "xid", "xmax": "xid", "cmin": "xid", "cmax": "xid", "tableoid": "oid",
     ]
 
-    /// 48 bits: whether the row is uncommitted, 36 of the offset, and 10 of the partition.
-    fileprivate static let rowID: String = "(a % 68719476736 + a / 4611686018427387904 * 68719476736) * 1024 + b + 1"
+    /// A page has 16 offsets of all partitions, and uncommitted rows have pages from 2³⁰ on. The page stays below 2³¹ and the row
+    /// below 2¹⁵, because DuckDB reads them as signed numbers.
+    fileprivate static let rowID: String =
+        "(a / 16 % 1073741824 + a / 4611686018427387904 * 1073741824) * 65536 + a % 16 * 1024 + b + 1"
 
     fileprivate static func anchors(for name: String, _ scope: Scope, _ qualifier: String?) -> [Int] {
         guard types[name] != nil else { return [] }
