@@ -58,6 +58,14 @@ def test_a_release_in_a_transaction_needs_only_the_ownership_of_what_it_changes(
     assert "ownership of m" in ada.refusal("BEGIN; CREATE OR REPLACE MATERIALIZED VIEW m AS SELECT id FROM t; COMMIT")
 
 
+def test_a_setting_beside_an_amendment_of_another_table_stays_through_a_rollback(db):
+    db.execute("CREATE TABLE t (n int); CREATE TABLE other (n int); INSERT INTO other VALUES (1)")
+    db.execute("APPLY RELEASE $$CREATE TABLE t (n int, note text)$$")
+    db.execute("BEGIN; ALTER TABLE t ADD CONSTRAINT positive CHECK (n > 0); DELETE FROM other WHERE n = 1; COMMIT")
+    db.execute("ROLLBACK RELEASE 1")
+    assert "positive" in str(db.execute("SHOW CREATE t").fetchall())
+
+
 def test_a_slow_view_with_a_sink_holds_up_no_other(bare, folder):
     # A row has 160 KB to hash. No processor does that in the 0.1 ms that a view gets.
     digest = "id::text"

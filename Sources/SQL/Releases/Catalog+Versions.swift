@@ -11,10 +11,16 @@ extension Catalog {
             return operations
         }
         var (catalog, all): (Catalog, [CatalogOperation]) = (self, [])
-        // What a release does to its versions is meant for one of them.
+        // What a release does to its versions, and to foreign keys that name them, is meant for one of them.
         let first: Int = operations.lastIndex { if case .release = $0 { true } else { false } } ?? -1
+        var released: Set<RelationID> = []
+        for case .release(let release) in operations { released.formUnion(release.ids) }
+        for case .addConstraint(let id, let key) in operations where key.target.map(released.contains) == true {
+            released.insert(id)
+        }
         for (place, operation) in operations.enumerated() {
-            let more: [CatalogOperation] = place > first ? try catalog.copies(of: operation) : []
+            let isShared: Bool = place > first || operation.subject.map(released.contains) == false
+            let more: [CatalogOperation] = isShared ? try catalog.copies(of: operation) : []
             for own in [operation] + more { catalog.apply(own) }
             all += [operation] + more
         }
