@@ -184,7 +184,8 @@ def test_a_server_that_becomes_a_replica_without_a_log(bare: Bare, my: Database)
         says(bare, "t", "does not log its primary's changes")
 
 
-@pytest.mark.parametrize(("server", "count"), [("pg", 3), pytest.param("my", 3, marks=pytest.mark.long), pytest.param("pg", 200, marks=pytest.mark.long)])
+@pytest.mark.parametrize(("server", "count"), [("pg", 3), pytest.param("my", 3, marks=pytest.mark.long),
+                                               pytest.param("pg", 200, marks=[pytest.mark.long, pytest.mark.seconds(300)])])
 def test_a_whole_schema_in_one_statement(bare: Bare, request: pytest.FixtureRequest, server: str, count: int) -> None:
     db = request.getfixturevalue(server)
     odd = '"It\'s"' if server == "pg" else "`It's`"
