@@ -90,7 +90,7 @@ struct TableWrite {
         }
         let written: [String] = target.sink.columns.compactMap { target.table[$0.name]?.name } + target.traits.computed
         let others: [RemoteColumn] = target.table.columns.filter { !written.contains($0.name) }
-        var kept: [String] = Array(repeating: String(repeating: ",DEFAULT", count: others.count), count: rows.count)
+        var kept: [String?] = Array(repeating: nil, count: rows.count)
         for group in groups(others.isEmpty ? [] : rows) {
             let place: String = group.indices.map { "WHEN \(string(group[$0].condition)) THEN \($0) " }.joined()
             let values: String = others.map { session.literal(of: $0) }.joined(separator: ", ")
@@ -105,7 +105,10 @@ struct TableWrite {
         if session.isMySQL { try session.query("SET foreign_key_checks = 0") }
         try delete(rows)
         if session.isMySQL { try session.query("SET foreign_key_checks = DEFAULT") }
-        try insert(rows, others: others.isEmpty ? nil : (others.map { session.quoted($0.name) }, kept))
+        let known: [Row] = rows.indices.filter { kept[$0] != nil }.map { rows[$0] }
+        try insert(known, others: (others.map { session.quoted($0.name) }, kept.compactMap { $0 }))
+        // New rows leave those columns out. In MySQL, the word DEFAULT would number each with 0.
+        try insert(rows.indices.filter { kept[$0] == nil }.map { rows[$0] })
     }
 
     private func update(_ rows: [Row], referredToBy referrer: String) throws(ConnectorError) {
