@@ -258,3 +258,15 @@ def test_staged_versions_share_what_they_have_in_common(db):
     for number in range(1, 21):
         assert ("last", "new row", 1, f"({200000 + number})") in db.execute(f"DIFF RELEASE {number}").fetchall()
     assert memory() <= 1.2 * before
+
+
+@pytest.mark.long
+def test_deleted_rows_stay_deleted_however_many_tables_are_dropped(bare):
+    def for_all(pattern):
+        bare.sql("; ".join(["BEGIN", *(pattern.format(f"t{number}") for number in range(258)), "COMMIT"]), timeout=400)
+
+    create = "CREATE TABLE {} (id int) WITH (partitions = 1)"
+    bare.start().sql(f"{create.format('oldest')}; INSERT INTO oldest VALUES (1), (2); DELETE FROM oldest WHERE id = 1; DROP TABLE oldest")
+    for pattern in (create, "INSERT INTO {} VALUES (1)", "DELETE FROM {} WHERE id = 1", "DROP TABLE {} CASCADE"):
+        for_all(pattern)
+    assert bare.sql(f"{create.format('oldest')}; TABLE oldest") == [{"id": 2}]

@@ -126,8 +126,6 @@ extension Catalog {
             else { continue }
             left[table.topic] = amendments
         }
-        guard left.count > Self.leftTopicsMax else { return left }
-        let newest = left.sorted { ($0.value.last?.time ?? 0, $0.key) > ($1.value.last?.time ?? 0, $1.key) }
-        return Dictionary(uniqueKeysWithValues: newest.prefix(Self.leftTopicsMax).map { ($0.key, $0.value) })
+        return left
     }
 }
