@@ -123,7 +123,9 @@ def test_offsets_of_a_deleted_topic_say_nothing_about_the_next_one(bare, folder)
         assert bare.sql("TABLE v", after=[token, pushed]) == [{"n": total}]
         assert ask(bare, "TABLE t", f"as_of={epoch}")[0] == []
         bare.kill()
-        assert bare.start().sql("TABLE v") == [{"n": total}]
+        bare.start()
+        # The snapshot may lack the view, which is then built after the start.
+        assert until("the view", lambda: bare.sql("TABLE v")) == [{"n": total}]
 
 
 def test_an_epoch_records_what_moved_and_any_epoch_can_be_read(bare):
