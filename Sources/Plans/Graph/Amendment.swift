@@ -114,9 +114,6 @@ extension Deployment {
 }
 
 extension Catalog {
-    /// The amendments of so many dropped tables are kept. Then those go that were made first.
-    private static let leftTopicsMax: Int = 256
-
     /// ``leftAmendments`` once these relations are dropped. The offsets of a virtual topic end with its last table.
     func amendments(leftBy ids: Set<RelationID>) -> [String: [Amendment]] {
         var left: [String: [Amendment]] = leftAmendments
