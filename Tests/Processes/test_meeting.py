@@ -270,3 +270,10 @@ def test_deleted_rows_stay_deleted_however_many_tables_are_dropped(bare):
     for pattern in (create, "INSERT INTO {} VALUES (1)", "DELETE FROM {} WHERE id = 1", "DROP TABLE {} CASCADE"):
         for_all(pattern)
     assert bare.sql(f"{create.format('oldest')}; TABLE oldest") == [{"id": 2}]
+
+
+def test_deleted_rows_stay_deleted_if_another_version_outlives_their_table(bare):
+    bare.start().sql("CREATE TABLE t (id int); INSERT INTO t VALUES (1), (2); DELETE FROM t WHERE id = 1")
+    bare.sql("APPLY RELEASE $$ CREATE TABLE t (id int, more int) $$")
+    bare.sql("DROP TABLE t")
+    assert bare.sql("CREATE TABLE t (id int); TABLE t") == [{"id": 2}]

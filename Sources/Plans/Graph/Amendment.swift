@@ -117,9 +117,12 @@ extension Catalog {
     /// ``leftAmendments`` once these relations are dropped. The offsets of a virtual topic end with its last table.
     func amendments(leftBy ids: Set<RelationID>) -> [String: [Amendment]] {
         var left: [String: [Amendment]] = leftAmendments
-        for case let table? in ids.sorted().map({ self[$0]?.standby == nil ? self[$0]?.schema : nil }) {
-            guard let amendments: [Amendment] = table.amendments, table.options["storage"] != "virtual",
-                relations(with: .topic(table.topic)).allSatisfy({ ids.contains($0.id) })
+        for case let gone? in ids.sorted().map({ self[$0] }) {
+            guard let table: TableSchema = gone.schema, let amendments: [Amendment] = table.amendments,
+                table.options["storage"] != "virtual",
+                relations(with: .topic(table.topic)).allSatisfy({ ids.contains($0.id) || $0.standby != nil }),
+                // A version that has outlived the one that served may lack its last amendment.
+                gone.standby == nil || left[table.topic] == nil
             else { continue }
             left[table.topic] = amendments
         }
