@@ -59,7 +59,7 @@ extension World {
     }
 
     /// No one takes over from a coordinator that acts, unless an operator says so.
-    mutating func checkLead(_ lead: ClusterRecord.Lead, leadLives: Bool) {
+    mutating func checkLead(_ lead: ClusterRecord.Lead, after former: Int64, leadLives: Bool) {
         guard leadLives, !lead.reason.hasPrefix("moved"), lead.term > 1 else { return }
         // The proposer's silence ended when it appended; slow appends and fast clocks take their part.
         // What came while its record was on its way it could not know.
@@ -71,7 +71,9 @@ extension World {
         // A faulty log holds a record back for six seconds, and its copy for three more.
         let isLogWell =
             logSlow == 0 && now > logSlowUntil + 4_000_000 && logFaults == 0 && now > logFaultsUntil + 10_000_000
-        if silence < 900_000, isLogWell, plan.logDelayMost < 50_000 {
+        // Only a leader whose process has really ended may get the short time of a closed port.
+        let runs: Bool = machines.contains { $0.isUp && $0.core?.own?.incarnation.rawValue == former }
+        if silence < (runs ? 900_000 : 180_000), isLogWell, plan.logDelayMost < 50_000 {
             fail("one coordinator", "term \(lead.term) begins \(silence / 1_000) ms after the one before was asked")
         }
     }

@@ -186,7 +186,7 @@ extension World {
             }
             if lead.reason.hasPrefix("moved") { occurred(.leadMoved) }
             if lead.reason.hasSuffix("silent in the log") { occurred(.leadTookOverAfterSilence) }
-            checkLead(lead, leadLives: leadLives)
+            checkLead(lead, after: before.lead, leadLives: leadLives)
             lastSignOfLead = now
         case .assign(let assign):
             assignments.append((assign.assignment, now))
