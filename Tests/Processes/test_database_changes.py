@@ -123,7 +123,7 @@ def test_a_restored_server_is_told_from_one_that_has_crashed(bare: Bare, pg: Dat
     says(bare, "t", "earlier state")
 
 
-@pytest.mark.parametrize(("flags", "words"), [([], "another installation"), (["--drill"], "drill")])
+@pytest.mark.parametrize(("flags", "words"), [([], "another installation reads"), (["--drill"], "drill")])
 def test_a_restored_node_leaves_the_slot_to_its_owner(bare: Bare, pg: Database, folder: Path, flags: list[str], words: str) -> None:
     pg("CREATE TABLE t (n int)", "INSERT INTO t VALUES (1)")
     capture(bare, "t")
@@ -132,6 +132,9 @@ def test_a_restored_node_leaves_the_slot_to_its_owner(bare: Bare, pg: Database, 
     second = Bare(folder / "second")
     for command in (["create", folder / "backup", "--data", bare.data], ["restore", folder / "backup", "--data", second.data, *flags]):
         subprocess.run([binary(), "backup", *command], check=True, capture_output=True)
+    # An owner that is not ahead of the backup loses its slot if it stands still for three seconds.
+    [(later,)] = pg("SELECT pg_logical_emit_message(true, 'filler', '')::text")
+    until("a slot that is ahead", lambda: pg(f"SELECT 1 FROM pg_replication_slots WHERE confirmed_flush_lsn >= '{later}'"))
     reader = pg("SELECT active_pid FROM pg_replication_slots")
     says(second.start(), "t", words)
     second.sql("DROP SOURCE t")

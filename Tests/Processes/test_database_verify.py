@@ -20,6 +20,7 @@ def shop(request: pytest.FixtureRequest, bare: Bare) -> Iterator[Database]:
         bare.sql("CREATE SINK back FROM t WITH (connection = 'shop', table = 'u')")
         same(bare, db, "SELECT count(*) FROM t")
         copied(bare, "t")
+        until("the sink's table", lambda: db("SELECT 1 FROM information_schema.tables WHERE table_name = 'u'"))
         yield db
 
 

@@ -205,7 +205,8 @@ def test_copies_wait_for_their_truncation_and_files_at_rest_are_closed(bare, fol
     says(bare, "t", "is a copy of")
     has(bare, "t", [(1,), (2,)])
     has(bare, "(SELECT count(*) FROM many) AS n", [(1100,)])
-    opened = [os.path.realpath(entry) for entry in os.scandir(f"/proc/{bare.process.pid}/fd")]
+    # `realpath` fails if the node closes a descriptor just then.
+    opened = until("the open files", lambda: [os.path.realpath(entry) for entry in os.scandir(f"/proc/{bare.process.pid}/fd")])
     assert sum("/many/" in path for path in opened) <= 1024
     write(folder / "many/0000.json", '{"id": -1}\n', "a")
     has(bare, "(SELECT count(*), min(id) FROM many) AS n", [(1101, -1)])
