@@ -141,7 +141,7 @@ def test_each_tenant_reads_its_own_rows(admin, users):
     epoch = admin.request("GET", "/views/totals")[1]["dataprism-epoch"]
     admin.sql("GRANT SELECT ON orders TO ada; GRANT reader TO cy")
     ada.sql("CREATE MATERIALIZED VIEW early AS TABLE orders")
-    admin.sql(f"{TENANTS}; INSERT INTO orders VALUES (4, 'bob', 1, '4')")
+    admin.sql(f"{TENANTS}; INSERT INTO orders VALUES (4, 'bob', 1, '4'); TABLE totals")
     assert [values(user, "SELECT id FROM orders") for user in (*users, admin)] == [[1, 3], [2, 4], [], [1, 2, 3, 4]]
     assert [got(user, "/views/totals?key=bob") for user in (ada, bob)] == [[], [{"tenant": "bob", "total": 21}]]
     assert got(bob, f"/views/totals?as_of={epoch}") == [{"tenant": "bob", "total": 20}]

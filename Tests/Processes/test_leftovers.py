@@ -153,7 +153,8 @@ def test_a_table_that_another_node_creates_meanwhile_keeps_its_records(cluster):
             deletion = pool.submit(deleter.sql, "DROP UNREAD TOPICS")
             creator.sql(f"CREATE TABLE t (a int); INSERT INTO t VALUES ({turn})")
             deletion.result()
-            assert deleter.sql(f"TABLE t EXCEPT SELECT a FROM t WHERE a < {turn}") == [{"a": turn}]
+            newest = f"TABLE t EXCEPT SELECT a FROM t WHERE a < {turn}"
+            assert until("the row", lambda node=deleter, text=newest: node.sql(text)) == [{"a": turn}]
             creator.sql("DROP TABLE t")
 
 
@@ -257,7 +258,7 @@ def test_indexes_that_a_start_has_sorted_find_the_same_rows(bare):
     keys = {"a": "a", "b": "b DESC, a", "u": "u", "d": "d, b", "s": "s NULLS FIRST"}
     bare.start().sql("""CREATE TABLE t (id int PRIMARY KEY, a bigint, b text, u uuid, d numeric, s interval);
         INSERT INTO t SELECT n, nullif(n * 7919 % 3001, 5), 'a long common beginning ' || n * 31 % 401, md5((n % 5000)::text)::uuid, n % 7 / 3.0,
-            nullif(n % 90, 3) * interval '1 day' FROM generate_series(1, 12000) AS n""")
+            nullif(n % 90, 3) * interval '1 day' FROM generate_series(1, 12000) AS n; SELECT count(*) FROM t""")
     queries = [f"SELECT id FROM t ORDER BY {order}, id LIMIT 40 OFFSET {offset}" for order in keys.values() for offset in (0, 3000)]
     scanned = [bare.sql(query) for query in queries]
     bare.sql("; ".join(f"CREATE INDEX by_{name} ON t ({order})" for name, order in keys.items()))

@@ -36,6 +36,6 @@ def test_a_join_does_not_grow_when_its_rows_are_replaced(bare):
     bare.sql("DELETE FROM accounts WHERE id % 3 > 0")
     rows = {key: row for key, row in rows.items() if key % 3 == 0}
     write(range(2000))
-    bare.sql("INSERT INTO shops SELECT generate_series(0, 499)")
+    bare.sql("INSERT INTO shops SELECT generate_series(0, 499); SELECT count(*) FROM joined")
     for relation in ("accounts", "joined"):
         assert sorted(repr(tuple(row.values())) for row in bare.sql(f"SELECT shop, note FROM {relation}")) == sorted(map(repr, rows.values()))
