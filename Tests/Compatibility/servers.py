@@ -120,8 +120,8 @@ class Tables(Side):
             CREATE SOURCE captured (id bigint PRIMARY KEY, note text) WITH (connection = 'shop', table = 'events');"""
 
     def insert(self, ids: list[int], last: int) -> None:
-        """A poll may read the last row again."""
-        self.db("INSERT INTO events VALUES " + ", ".join(f"({n}, '{f'note {n}' if n >= last else 'copied again'}')" for n in ids))
+        """A poll may read the last eleven rows again, because it does not trust the ten highest numbers."""
+        self.db("INSERT INTO events VALUES " + ", ".join(f"({n}, '{f'note {n}' if n >= last - 10 else 'copied again'}')" for n in ids))
 
     def insert_again(self) -> None:
         for ids in self.batches:

@@ -1,5 +1,6 @@
 """Fixtures for tests with real processes. `folder` is in side_by_side.py, which also ends all processes of a test."""
 
+import os
 import signal
 from collections.abc import Iterator
 from pathlib import Path
@@ -10,6 +11,9 @@ import pytest
 from postgres_client import connect
 from real_postgres import real_postgres
 from support import Bare, Cluster, Single
+
+# Nodes of different tests must not race for the default port.
+os.environ.setdefault("DATAPRISM_POSTGRES", "127.0.0.1:0")
 
 
 @pytest.fixture

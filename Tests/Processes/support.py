@@ -1,7 +1,9 @@
 """What tests with real processes share. conftest.py makes fixtures of it."""
 
+import fcntl
 import os
 import re
+import signal
 import subprocess
 import sys
 import tempfile
@@ -81,6 +83,14 @@ class Cluster:
         started = [self.add(*options).start() for _ in range(count)]
         self.settle()
         return started
+
+    def freeze(self, member: cluster.Member) -> None:
+        """Stops its process, but not within a commit, where it would keep the others from the embedded log."""
+        with open(self.folder / "log" / "locks", "r+b") as locks:
+            # The lock `commit` of LogLocks.
+            fcntl.lockf(locks, fcntl.LOCK_EX, 1, (1 << 20) + 1)
+            member.process.send_signal(signal.SIGSTOP)
+            os.waitpid(member.process.pid, os.WUNTRACED)
 
     def settle(self) -> None:
         """Waits until just the nodes that run share the work."""

@@ -32,11 +32,18 @@ def test_each_event_counts_once_after_a_kill(cluster):
 
 
 def test_a_killed_node_is_known_by_its_closed_port(cluster):
+    """A probe that the kill interrupts gets no refusal, so now and then the suspicion's time decides instead."""
     members = cluster.start(2)
-    name = members[0].cluster()["coordinator"]
-    other, leader = sorted(members, key=lambda member: member.name == name)
-    other.kill()
-    until("the removal", lambda: b"its port is closed" in leader.request("GET", "/admin/v1/history")[2])
+    for _ in range(10):
+        name = members[0].cluster()["coordinator"]
+        other, leader = sorted(members, key=lambda member: member.name == name)
+        other.kill()
+        cluster.settle()
+        if b"its port is closed" in leader.request("GET", "/admin/v1/history")[2]:
+            return
+        other.start()
+        cluster.settle()
+    pytest.fail("no removal was for a closed port")
 
 
 @pytest.mark.seconds(15)

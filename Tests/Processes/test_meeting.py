@@ -7,6 +7,7 @@ from collections import Counter
 import psycopg
 import pytest
 from postgres_client import connect
+from snapshots import order
 from support import until
 
 pytestmark = pytest.mark.seconds(10)
@@ -277,3 +278,52 @@ def test_deleted_rows_stay_deleted_if_another_version_outlives_their_table(bare)
     bare.sql("APPLY RELEASE $$ CREATE TABLE t (id int, more int) $$")
     bare.sql("DROP TABLE t")
     assert bare.sql("CREATE TABLE t (id int); TABLE t") == [{"id": 2}]
+
+
+def test_a_staged_version_never_goes_to_the_table_that_takes_its_name(db):
+    db.execute("CREATE TABLE t (id int); INSERT INTO t VALUES (1), (2)")
+    db.execute("STAGE RELEASE $$CREATE TABLE t (id int, more int)$$")
+    db.execute("ALTER TABLE t RENAME TO former")
+    db.execute("CREATE TABLE t (id int)")
+    db.execute("DELETE FROM former WHERE id = 1")
+    until("the end of the release", lambda: states(db)[0] == "discarded")
+    assert (state_of(db, "TABLE staged.t"), column(db, "TABLE former"), column(db, "TABLE t")) == ("42P01", [2], [])
+
+
+def expire(bare, db):
+    """Lets the retention delete all records of the table t."""
+    until("the retention", lambda: order(bare, "snapshots/create") and column(db, "SELECT oldest_age FROM dataprism.sources WHERE name = 't'") == [None])
+
+
+@pytest.mark.parametrize("crashes", [False, True])
+def test_a_sink_follows_a_release_when_its_last_batch_is_older_than_all_snapshots(bare, db, folder, crashes):
+    view = "VIEW v AS SELECT sum(id) AS id FROM t WHERE id < {}"
+    db.execute(f"CREATE TABLE t (id int PRIMARY KEY) WITH (retention = '1 second'); INSERT INTO t VALUES (1), (2); CREATE {view.format(10)}")
+    db.execute(f"CREATE SINK s FROM v WITH (connector = 'file', path = '{folder}', interval = '50 milliseconds')")
+    until("the first row", lambda: written(folder) == [3])
+    db.execute("INSERT INTO t VALUES (20)")
+    expire(bare, db)
+    if crashes:
+        db.execute("ALTER SINK s PAUSE")
+    db.execute(f"APPLY RELEASE $$CREATE {view.format(100)}$$")
+    if crashes:
+        bare.kill()
+        db = connect(bare.start())
+        db.execute("ALTER SINK s RESUME")
+    until("the difference", lambda: written(folder) == [23])
+
+
+@pytest.mark.seconds(30)
+def test_a_slow_view_holds_up_no_other_and_keeps_what_came_of_deleted_records(bare, db):
+    db.execute("""CREATE TABLE t (id int, shop int) WITH (retention = '1 second', partitions = 1); CREATE MATERIALIZED VIEW total AS SELECT count(*) FROM t;
+                  CREATE MATERIALIZED VIEW pairs AS SELECT count(*) FROM t a JOIN t b USING (shop) WHERE md5((a.id + b.id)::text) <> ''""")
+    db.execute("INSERT INTO t VALUES (0, 0)")
+    expire(bare, db)
+    # Each round is slower, so any machine comes to one that is too slow.
+    count = 1
+    while "take too long" not in bare.tail():
+        count += 2000
+        assert count < 50_000
+        token = bare.append("t", [{"id": count * 100 + n * n, "shop": 0} for n in range(2000)])["token"]
+        assert bare.sql("TABLE total", after=token) == [{"count": count}]
+    until("all pairs", lambda: bare.sql("TABLE pairs") == [{"count": count ** 2}])

@@ -1,7 +1,5 @@
 """No update is lost and no transaction is seen in half, on any node, while nodes are killed or frozen."""
 
-import fcntl
-import os
 import re
 import signal
 import subprocess
@@ -133,11 +131,7 @@ def test_a_node_that_wakes_up_cannot_commit_in_a_turn_that_has_gone(cluster):
     sleeper, other = sorted(members, key=lambda member: member.name != coordinator)
     late = connect(sleeper, autocommit=False)
     late.execute("UPDATE counter SET n = n + 1")
-    # A node that froze within a commit would keep the other from the log. This byte is the lock `commit` of LogLocks.
-    with open(cluster.folder / "log" / "locks", "r+b") as locks:
-        fcntl.lockf(locks, fcntl.LOCK_EX, 1, (1 << 20) + 1)
-        sleeper.process.send_signal(signal.SIGSTOP)
-        os.waitpid(sleeper.pid, os.WUNTRACED)
+    cluster.freeze(sleeper)
     # The node finds it as soon as it wakes up.
     late.pgconn.send_query(b"COMMIT")
 

@@ -2,11 +2,11 @@
 
 import collections
 import contextlib
-import copy
 import functools
 import itertools
 import json
 import os
+import pickle
 import re
 import shutil
 import time
@@ -31,7 +31,8 @@ FORBIDDEN = "it must be: "
 
 def after(step: Step, world: World) -> World:
     """The world if the step takes effect."""
-    changed = copy.deepcopy(world)
+    # This is several times as quick as deepcopy.
+    changed = pickle.loads(pickle.dumps(world))
     changed.excuses, changed.expects_refusal = [], False
     step.apply(changed)
     changed.end_subscriptions()

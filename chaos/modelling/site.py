@@ -70,6 +70,8 @@ class Site:
         # It chooses the node that is asked.
         self.turn: int = 0
         self.subscribers: dict[int, Subscriber] = {}
+        # The administrator's connections, by the process at their other end.
+        self.idle: dict[int, Connection] = {}
         # Whether the files of each sink replace rows by their id.
         self.is_keyed: dict[int, bool] = {}
         # The token of the last push, until all nodes show it.
@@ -156,9 +158,11 @@ class Site:
 
     def ask(self, text: str) -> list[dict]:
         """The rows of a statement of the administrator that must not fail."""
-        with self.connect(ADMIN) as connection:
-            if (answer := connection.run(text)).code:
-                raise Difference(f"a look at the nodes fails with {answer.code}", f"{text}: {answer}")
+        pid = self.node.process.pid
+        connection = self.idle.pop(pid, None) or self.connect(ADMIN)
+        if (answer := connection.run(text)).code:
+            raise Difference(f"a look at the nodes fails with {answer.code}", f"{text}: {answer}")
+        self.idle[pid] = connection
         return answer.results[-1] if answer.results else []
 
     def sink_folder(self, tag: int) -> Path:

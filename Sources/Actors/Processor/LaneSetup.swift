@@ -52,6 +52,8 @@ package struct LaneSetup: Hashable, Sendable, Codable {
         package var sink: RelationID
         /// Whether the shard must remember the rows. If not, the lane's last step takes them back from views.
         package var remembersRows: Bool
+        /// Whether the sink has got the lane's rows before, so that they are no changes. nil means no.
+        package var onlyTakesBack: Bool?
 
         package init(sink: RelationID, remembersRows: Bool) { (self.sink, self.remembersRows) = (sink, remembersRows) }
     }

@@ -315,7 +315,11 @@ package actor Processor {
             try lane.narrow(to: splice, beside: self.lane(.main), new: shards, tables: tables)
         }
         if let copies = setup.copies, let departure = copies.departure {
-            if departure.remembersRows { shards.sinks[departure.sink]?.assumeIsolated { $0.rememberRows() } }
+            if departure.remembersRows {
+                shards.sinks[departure.sink]?.assumeIsolated {
+                    $0.rememberRows(areNew: departure.onlyTakesBack != true)
+                }
+            }
             memory?.admit([copies.account])
         } else {
             memory?.admit(Set(shards.views.keys).union(setup.copies.map { [$0.account] } ?? []))

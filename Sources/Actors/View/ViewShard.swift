@@ -87,9 +87,9 @@ package actor ViewShard {
 
     func apply(_ delta: Delta) {
         if !table.hasHistory { clock.note(self) }
-        table.apply(delta, epoch: clock.epoch.rawValue)
-        given?.apply(delta, epoch: .min)
-        given?.forget(before: .min)
+        if given?.areNew != false { table.apply(delta, epoch: clock.epoch.rawValue) }
+        given?.rows.apply(delta, epoch: .min)
+        given?.rows.forget(before: .min)
         firstOffsets = nil
     }
 
@@ -233,14 +233,14 @@ package actor ViewShard {
     }
 
     /// All rows that an input has given, if the sink is to leave it.
-    private var given: ViewTable?
+    private var given: (rows: ViewTable, areNew: Bool)?
 
-    /// From now on, ``leaveInput()`` takes back what comes.
-    func rememberRows() { given = ViewTable(types: table.types, key: table.key, in: table.home) }
+    /// From now on, ``leaveInput()`` takes back what comes. Only rows that `areNew` are changes.
+    func rememberRows(areNew: Bool) { given = (ViewTable(types: table.types, key: table.key, in: table.home), areNew) }
 
     /// The changes go on with another input, in another lane.
     func leaveInput() {
-        for delta in given?.backlog(asOf: .max) ?? [] { table.apply(delta.negated(), epoch: clock.epoch.rawValue) }
+        for delta in given?.rows.backlog(asOf: .max) ?? [] { table.apply(delta.negated(), epoch: clock.epoch.rawValue) }
         given = nil
         forgetVersions()
     }
@@ -459,7 +459,7 @@ package actor ViewShard {
     package var size: Size {
         if let upserted { return Size(rows: upserted.rowCount, bytes: upserted.byteCount) }
         if let left { return Size(rows: left.slice.rowCount, bytes: left.slice.byteCount) }
-        return Size(rows: table.rowCount, bytes: table.byteCount + (given?.byteCount ?? 0))
+        return Size(rows: table.rowCount, bytes: table.byteCount + (given?.rows.byteCount ?? 0))
     }
 
     /// The same for a view, with each row counted once.

@@ -86,7 +86,11 @@ struct PollingSource: SplitSource {
         // A time in the future must not become the start of later passes.
         let isPast: String = column.type.isNumeric ? "\(name) IS NOT NULL" : "\(name) <= \(session.now(for: column))"
         let past: String = "SELECT \(name) FROM \(session.source(table)) WHERE \(isPast)"
-        // Without its newest rows, the table was emptied or restored.
+        let top: String = "\(past) ORDER BY \(name) DESC LIMIT \(column.type.isNumeric ? Self.outliersMax + 1 : 1)"
+        let highest: String = try session.row(
+            "SELECT \(session.literal(of: column)) FROM (SELECT min(\(name)) AS \(name) FROM (\(top)) AS top) AS m",
+            count: 1)[0]
+        // Without its newest rows, the table was emptied or restored. If this were asked first, `highest` could hide that.
         let hasGoneBack: Bool =
             position.passed == nil ? false : try session.query("\(past) AND \(name) >= \(start) LIMIT 1").isEmpty
         // The rows that do not change lack a new column.
@@ -120,10 +124,6 @@ struct PollingSource: SplitSource {
         }
         task.show(warnings.isEmpty ? nil : warnings.joined(separator: "; "), of: fed)
         if position.after?.count != order.count {
-            let top: String = "\(past) ORDER BY \(name) DESC LIMIT \(column.type.isNumeric ? Self.outliersMax + 1 : 1)"
-            let highest: String = try session.row(
-                "SELECT \(session.literal(of: column)) FROM (SELECT min(\(name)) AS \(name) FROM (\(top)) AS top) AS m",
-                count: 1)[0]
             (position.after, position.highest) = (nil, ["", "NULL"].contains(highest) ? position.passed : highest)
         }
         var (seen, count): (Set<Int>, Int) = ([], fed.context.options.text("chunk_rows").flatMap { Int($0) } ?? 1)

@@ -411,9 +411,12 @@ package final class FileSet {
             }
         }
         guard let layout = try layout(of: file.path), let first = try text(file.path, layout).first() else { return }
-        let before = positions.last { $0.path == file.path || $0.isPast && $0.id == file.id }
-        var position = FilePosition(
-            path: file.path, partition: before?.partition ?? positions.count { !$0.isPast } % partitionCount)
+        // Searches go by index, because copying a position costs far more than looking at it.
+        let before: Int? = positions.indices.last {
+            positions[$0].path == file.path || positions[$0].isPast && positions[$0].id == file.id
+        }
+        let next: Int = positions.indices.count { !positions[$0].isPast } % partitionCount
+        var position = FilePosition(path: file.path, partition: before.map { positions[$0].partition } ?? next)
         (position.id, position.layout, position.first, position.pattern) = (file.id, layout, first, pattern)
         if share.count > 1 {
             position.partition = FilePosition.partition(ofFirst: first, among: partitionCount)
@@ -458,9 +461,10 @@ package final class FileSet {
     private func layout(of path: String) throws(ConnectorError) -> InputLayout? {
         var layout = try files.layout(of: path, isFollowed: options.isFollowed)
         if options.isFollowed,
-            let earlier = positions.last(where: {
-                $0.layout != nil && ($0.path.hasPrefix(path) || path.hasPrefix($0.path))
-            })?.layout
+            let place: Int = positions.indices.last(where: {
+                (positions[$0].path.hasPrefix(path) || path.hasPrefix(positions[$0].path))
+                    && positions[$0].layout != nil
+            }), let earlier: InputLayout = positions[place].layout
         {
             layout = layout?.continuing(earlier)
         }
@@ -472,7 +476,8 @@ package final class FileSet {
     /// has edited the file, and these would come twice. With a key, they only replace themselves.
     private func checkNotEdited(_ place: Int, _ layout: InputLayout) throws(ConnectorError) {
         let path = positions[place].path
-        guard let former = positions[..<place].last(where: { $0.path == path && $0.mark.records > 0 }) else { return }
+        let earlier: Int? = (0..<place).last { positions[$0].path == path && positions[$0].mark.records > 0 }
+        guard let former: FilePosition = earlier.map({ positions[$0] }) else { return }
         guard files.schema.primaryKey.isEmpty else {
             return notes.append(
                 "\(path): it has a new text, which is read from its start. Rows that it no longer has stay, unless the table has mode = 'document'"

@@ -19,8 +19,8 @@ struct Backfill: Sendable {
         case adopt(tables: Set<RelationID>)
         /// The slice replaces that of these views in the main lane.
         case replaceSlice(of: [RelationID])
-        /// The sink's next backfill goes on with its changes. So many ends of its last batch are behind it then.
-        case passOn(pointsPassed: Int)
+        /// The sink's next backfill goes on with its changes.
+        case passOn(Resumption.Progress)
     }
 
     /// Why it ends early. A later case overrules an earlier one.

@@ -158,6 +158,7 @@ extension Coordinator {
         _ relations: [RelationID], for query: QueryPlan?, at point: ReadPoint, timeout: Duration
     ) async throws(CoordinationError) -> ViewRead {
         try served.check()
+        await served.awaitBuilds(of: relations, atMost: timeout)
         let (moment, time): (Moment, Int64) = try await find(point, for: relations, timeout: timeout)
         guard var past: Serving = served.serving else { throw served.catchingUp }
         let views: [RelationID] = relations.filter(hasShards)

@@ -138,6 +138,7 @@ extension Coordinator {
     func subscribe(to named: Relation, from start: SubscriptionStart, budget: Int, timeout: Duration, _ rights: Rights?)
         async throws(CoordinationError) -> Subscriber
     {
+        await served.awaitBuilds(of: [named.id], atMost: timeout)
         // A release may have given its name to another version since the client's statement was bound.
         var view: Relation = named
         if let heir: Relation = served.catalog[named: named.name], heir.id != named.id,

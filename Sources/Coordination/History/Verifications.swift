@@ -104,6 +104,7 @@ extension Coordinator {
 
     func verify(_ id: RelationID) async throws(CoordinationError) -> Verification {
         try served.check()
+        await served.awaitBuilds(of: [id])
         var found: Verification = Verification(view: state.catalog.name(of: id))
         try await compare(id, 0..<VNode.count, into: &found)
         return finish(id, found)

@@ -21,8 +21,8 @@ package struct Activation: Sendable {
     var versions: [RelationID: RelationID]?
     /// The catalog right after the record.
     let catalog: Catalog
-    /// For a sink: the lane that has left changes for it, and how many ends of its last batch lie behind these.
-    var departed: (lane: LaneID, pointsPassed: Int)?
+    /// For a sink: the lane that has left changes for it, and how far these reach.
+    var departed: (lane: LaneID, progress: Resumption.Progress)?
     /// See ``Deployment/splice``.
     var slice: Splice?
     /// Whether shared operators must run again, to find their row errors.

@@ -222,7 +222,7 @@ struct BackfillPlanner {
         let past: ControlState = fold.withFormerTables(of: first)
         let planner = ResumePlanner(
             lane: lane, badSnapshots: queue.badSnapshots, isAllowed: sinks.isResumable, fold: past)
-        let (group, choice) = planner.choose(relations, batches, pointsPassed: change.departed?.pointsPassed)
+        let (group, choice) = planner.choose(relations, batches, after: change.departed?.progress)
         guard group.count == relations.count else { return .first(Set(group.map(\.id))) }
         // It may have inherited operators that still run, from a relation that was dropped since.
         let new: [GraphNode] = own.filter { !lane.nodes.contains($0.id) }
@@ -254,6 +254,7 @@ struct BackfillPlanner {
             views: views.subtracting(way.departure.map { $0.seeds?.map(\.view) ?? [] } ?? change.ids),
             payer: fold.catalog.ordered.first { ids.contains($0.id) }?.id ?? change.ids[0],
             departure: way.departure.map { .init(sink: $0.sink, remembersRows: $0.seeds == nil) })
+        if change.departed?.progress.owed != nil { replay.setup.copies?.departure?.onlyTakesBack = true }
         replay.setup.inherited = change.departed.map { [way.departure?.sink ?? change.ids[0]: $0.lane] }
         let heirs: [RelationID: Inheritance]? = way.snapshot.flatMap { fold.heirs(among: ids.union(tables), of: $0) }
         replay.setup.baseline?.cuts = way.cuts
@@ -267,7 +268,7 @@ struct BackfillPlanner {
         return .backfill(
             Backfill(
                 replay, stops: way.stops, until: way.departure.map { .lastStop(takingBack: $0.seeds ?? []) } ?? .head,
-                then: way.departure.map { .passOn(pointsPassed: $0.pointsPassed) } ?? .adopt(tables: []),
+                then: way.departure.map { .passOn($0.progress) } ?? .adopt(tables: []),
                 version: change.version,
                 ids: ids, nodes: Set(new.map(\.id)), shared: lane.nodes.intersection(way.nodes.map(\.id))))
     }

@@ -209,9 +209,9 @@ struct GraphChanges: Sendable {
 
     mutating func adopt(_ backfill: Backfill) { underway = .add(backfill.ids, reading: backfill.seeds, ends: nil) }
 
-    mutating func passOn(_ backfill: Backfill, pointsPassed: Int, _ fold: ControlState) {
+    mutating func passOn(_ backfill: Backfill, _ progress: Resumption.Progress, _ fold: ControlState) {
         var next = Activation(again: backfill, fold)
-        next.departed = (backfill.lane, pointsPassed)
+        next.departed = (backfill.lane, progress)
         queue.waiting.append(next)
     }
 

@@ -147,7 +147,8 @@ struct Pipeline: Sendable {
     mutating func guardStep(_ plan: inout StepPlan, records: Int64, _ lane: MainLane, _ fold: ControlState) {
         plan.memoryLimits = memory.limits(fold)
         guard plan.lane == .main else { return }
-        plan.viewTime = slowViews.viewTime(records: records, lane, fold)
+        let canRestore: Bool = sinks.isResumable && !snapshots.isDamaged
+        plan.viewTime = slowViews.viewTime(records: records, canRestore: canRestore, lane, fold)
         if sinks.isResumable, !sinks.sinks.isEmpty { plan.resumesSinks = true }
         plan.watched = holds.watched
     }
@@ -201,7 +202,7 @@ struct Pipeline: Sendable {
             if let slice: Splice = replays.end(backfill, of: views, &changes, &lane, &pass) {
                 return join(slice, from: backfill.lane, &lane)
             }
-        case (.passOn(let points), nil): changes.passOn(backfill, pointsPassed: points, pass.fold)
+        case (.passOn(let progress), nil): changes.passOn(backfill, progress, pass.fold)
         case (_, let reason?): changes.giveUp(backfill, reason, &lane, &pass)
         }
         lane.sources.mayHaveUnread = true

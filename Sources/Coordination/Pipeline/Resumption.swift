@@ -25,8 +25,16 @@ struct Resumption: Sendable {
         var sink: RelationID
         /// The views whose rows are taken back. nil if the sink's shard must remember its rows instead.
         var seeds: [StepPlan.Seed]?
-        /// How many ends of the sink's last batch lie behind it then.
+        var progress: Progress
+    }
+
+    /// How far a sink's lanes have come.
+    struct Progress: Sendable {
+        /// How many ends of its last batch lie behind them.
         var pointsPassed: Int
+        /// A snapshot has a sink's changes, but not the rows that it has got. So after a lane that began with one, the next
+        /// lane may have to compute the rows of this input at this stop, only to take them back.
+        var owed: (input: SinkInput, stop: SinkStop)?
     }
 }
 
@@ -48,7 +56,7 @@ struct ResumePlanner {
     /// How the first of the relations is built, and which others go with it.
     ///
     /// - Parameter batches: the last batch of each sink that has written something.
-    func choose(_ relations: [Relation], _ batches: [RelationID: SinkRecord], pointsPassed: Int?) -> (
+    func choose(_ relations: [Relation], _ batches: [RelationID: SinkRecord], after progress: Resumption.Progress?) -> (
         group: [Relation], Choice
     ) {
         let first: Relation = relations[0]
@@ -57,7 +65,12 @@ struct ResumePlanner {
             guard isAllowed else {
                 return ([first], .impossible("its input was built again; it goes on once all nodes run this release"))
             }
-            let choice: Choice = choice(for: first, last, passed: pointsPassed)
+            if let progress, let (input, stop) = progress.owed {
+                let departure: Resumption.Departure = .init(
+                    sink: input.nodes.last?.owner ?? first.id, progress: .init(pointsPassed: progress.pointsPassed))
+                return ([first], .resume(Resumption(nodes: input.nodes, stops: [stop], departure: departure)))
+            }
+            let choice: Choice = choice(for: first, last, passed: progress?.pointsPassed)
             guard case .impossible(let reason) = choice else { return ([first], choice) }
             let remedy = "Import a snapshot that has it, or let it write all rows anew: ALTER SINK \(first.name) RESYNC"
             return (
@@ -169,9 +182,16 @@ struct ResumePlanner {
                 sequence >= next.input,
                 hasRecords(for: input.nodes, behind: snapshot)
             else { continue }
-            let way = resumption(
+            var way = resumption(
                 of: sink, input, points, passed: points.count { $0.epoch <= snapshot.epoch }, snapshot)
             if way.departure == nil || way.departure?.seeds != nil { return .resume(way) }
+            guard needsSnapshotRows(input), let frontier: Frontier = fold.frontier(of: snapshot) else { continue }
+            var stop: SinkStop =
+                way.stops.last ?? SinkStop(epoch: snapshot.epoch, frontier: frontier, clock: snapshot.clock, sinks: [])
+            stop.sinks = []
+            way.departure?.seeds = []
+            way.departure?.progress.owed = (input, stop)
+            return .resume(way)
         }
         guard let input = inputs.first(where: { $0.sequence == next.input }) else {
             return .impossible("the input that it had then, or a table of it, is gone")
@@ -182,6 +202,12 @@ struct ResumePlanner {
             )
         }
         return .resume(resumption(of: sink, input, points, passed: passed ?? 0, nil))
+    }
+
+    /// Whether the input can be computed again, but only from a snapshot on. The sink's last batch may be older than all.
+    private func needsSnapshotRows(_ input: SinkInput) -> Bool {
+        fold.member(below: WireVersions.workflows) == nil && fold.cutTable(neededBy: input.nodes, fold.catalog) == nil
+            && !fold.cutUpsertTables(among: GraphInputs(of: input.nodes, fold.catalog).tables).isEmpty
     }
 
     private struct Point {
@@ -212,7 +238,7 @@ struct ResumePlanner {
         // With seeds, departing skips whatever the views have gone through since, such as what made them too large.
         if !canCatchUp || input.seeds(fromTables: []) != nil {
             way.departure = .init(
-                sink: id, seeds: input.seeds(fromTables: fold.seedingTables), pointsPassed: reached)
+                sink: id, seeds: input.seeds(fromTables: fold.seedingTables), progress: .init(pointsPassed: reached))
         }
         return way
     }

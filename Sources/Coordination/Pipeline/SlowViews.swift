@@ -28,9 +28,9 @@ struct SlowViews: Sendable {
 
     /// How long one view may work on a step.
     ///
-    /// nil if some view could not be backfilled, because records are gone: then all take as long as they need.
-    mutating func viewTime(records: Int64, _ lane: MainLane, _ fold: ControlState) -> Int64? {
-        guard !hasCutTables(fold, \.hasCutTables) else { return nil }
+    /// Where records are gone, its backfill begins with a snapshot. nil if that would fail: then all take as long as they need.
+    mutating func viewTime(records: Int64, canRestore: Bool, _ lane: MainLane, _ fold: ControlState) -> Int64? {
+        guard canRestore || !hasCutTables(fold, \.hasCutTables) else { return nil }
         guard records >= Self.manyRecords else { return lane.settings.viewTime }
         return min(lane.settings.viewTime, max(Self.viewTimeMin, records * Self.viewTimePerRecord))
     }

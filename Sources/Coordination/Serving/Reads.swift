@@ -76,7 +76,7 @@ package struct ViewRead: Sendable {
         try served.check()
         let deadline = ContinuousClock.now + timeout
         let all = relations
-        await awaitBuilds(of: all, before: min(deadline, .now + Self.buildGapMax))
+        await served.awaitBuilds(of: all, atMost: timeout)
         if let rows = try await staleRows(all, for: query, after: served.relevant(after), before: deadline) {
             return rows
         }
@@ -317,24 +317,6 @@ package struct ViewRead: Sendable {
         if case .table = relation.kind { return [ShardPart(kind: .deadLetters, name: relation.id)] }
         try checkActive(relation.id)
         return [ShardPart(kind: .errors, name: relation.id)]
-    }
-
-    private static let buildGapMax: Duration = .seconds(5)
-
-    /// Just before a build begins, and between its end and the next commit, a relation has neither rows nor progress
-    /// to show. This waits until it has one of them.
-    private func awaitBuilds(of relations: [RelationID], before deadline: ContinuousClock.Instant) async {
-        func isInGap(_ relation: RelationID) -> Bool {
-            let id: RelationID = relation.ownerOfDeadLetters.map { RelationID($0) } ?? relation
-            guard let serving: Serving = served.serving, !serving.isActive(id), serving.stale[id] == nil else {
-                return false
-            }
-            return catalog[id] != nil && state.suspension(of: id) == nil && epochs.failedBuilds[id] == nil
-                && served.buildProgress(id) == nil
-        }
-        while relations.contains(where: isInGap), .now < deadline {
-            do { try await Task.sleep(for: .milliseconds(5)) } catch { return }
-        }
     }
 
     private func checkActive(_ name: RelationID) throws(CoordinationError) {

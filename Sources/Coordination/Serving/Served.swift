@@ -17,6 +17,8 @@ internal import Synchronization
     private(set) var isOutlived = false
     /// The epoch from which all relations of `serving` have their rows.
     private var allActiveAt: Epoch = .min
+    /// When queries first saw the generation of `serving`, and the control version of then.
+    private var began: (time: ContinuousClock.Instant, version: Int64) = (.now, -1)
     /// On nodes that do not drive: the driver's newest notice.
     private(set) var notice: CommitNotice?
     /// This node's workers of earlier generations whose committed rows are still read, by generation.
@@ -76,6 +78,9 @@ internal import Synchronization
         let isOnlyLater: Bool =
             !isChanged && serving?.epoch ?? .min >= allActiveAt && serving?.controlVersion == next.controlVersion
             && serving?.switching == next.switching
+        if serving?.group.placement.generation != next.group.placement.generation {
+            began = (.now, next.controlVersion)
+        }
         serving = next
         tickets.revoke()
         isOutlived = false
@@ -207,6 +212,26 @@ internal import Synchronization
     /// The progress of a relation's build. nil if none is running.
     func buildProgress(_ name: RelationID) -> Progress? {
         notice?.builds[name] ?? generation.progress.progress(ofBuild: name)
+    }
+
+    private nonisolated static let buildWaitMax: Duration = .seconds(5)
+
+    /// Waits a while for relations that will soon have rows, or progress to show. They have neither just before a backfill
+    /// and just after it. And those that a generation's snapshot lacks are mostly new and small.
+    func awaitBuilds(of relations: [RelationID], atMost limit: Duration = Served.buildWaitMax) async {
+        func isComing(_ relation: RelationID) -> Bool {
+            let id: RelationID = relation.ownerOfDeadLetters.map { RelationID($0) } ?? relation
+            guard let serving, !serving.isActive(id), serving.stale[id] == nil,
+                let created: Int64 = catalog[id]?.sequence,
+                control.state.suspension(of: id) == nil, generation.progress.failedBuilds[id] == nil
+            else { return false }
+            return buildProgress(id) == nil || created >> 16 <= began.version && .now < began.time + Self.buildWaitMax
+        }
+        guard relations.contains(where: isComing) else { return }
+        let deadline: ContinuousClock.Instant = .now + min(limit, Self.buildWaitMax)
+        while relations.contains(where: isComing), .now < deadline {
+            do { try await Task.sleep(for: .milliseconds(5)) } catch { return }
+        }
     }
 
     /// Whether a query would find rows: this node knows the log's end, and all nodes that keep the newest committed

@@ -22,12 +22,14 @@ extension Reports {
         }
         let tasks =
             cluster.assignment?.tasks.map { (state.name(ofTask: $0.task), $0.node.name.text) } ?? []
+        // For a moment, the log names a generation that this node has not begun yet.
+        let isCurrent: Bool = context.cluster == nil || served.serving?.group.placement.generation == cluster.generation
         let digits = String(state.hash, radix: 16)
         return ClusterStatus(
             id: cluster.id, node: seat.own?.name.text, coordinator: cluster.currentLead?.node.name.text,
             term: cluster.term, generation: cluster.generation, controlVersion: state.version,
             controlHash: String(repeating: "0", count: 16 - digits.count) + digits, epoch: served.serving?.epoch ?? 0,
-            isReady: served.isReady, members: members,
+            isReady: served.isReady && isCurrent, members: members,
             tasks: Dictionary(tasks) { $1 })
     }
 

@@ -24,7 +24,9 @@ package struct OffsetSet: Hashable, Sendable {
     package init(offsets: [Int: [Int64]]) { self.init(offsets.mapValues { $0.map { $0..<$0 + 1 } }) }
 
     package init(joining sets: [OffsetSet]) {
-        self.init(sets.reduce(into: [:]) { all, set in all.merge(set.ranges, uniquingKeysWith: +) })
+        var all: [Int: [Range<Int64>]] = [:]
+        for (partition, list) in sets.lazy.flatMap(\.ranges) { all[partition, default: []] += list }
+        self.init(all)
     }
 
     package var isEmpty: Bool { ranges.isEmpty }
@@ -56,34 +58,70 @@ extension [Range<Int64>] {
 /// A text for each partition: the gap before each range in base 36, with its length behind a `+` unless that is 1.
 extension OffsetSet: Codable {
     package func encode(to encoder: any Encoder) throws {
-        var texts: [String: String] = [:]
-        for (partition, list) in ranges {
-            var end: Int64 = 0
-            texts[String(partition)] = list.map { range in
-                defer { end = range.upperBound }
-                let gap: String = String(range.lowerBound - end, radix: 36)
-                return range.count == 1 ? gap : "\(gap)+\(String(range.count, radix: 36))"
-            }.joined(separator: " ")
-        }
-        try texts.encode(to: encoder)
+        try Dictionary(uniqueKeysWithValues: ranges.map { (String($0), Self.text(of: $1)) }).encode(to: encoder)
     }
 
     package init(from decoder: any Decoder) throws {
         var found: [Int: [Range<Int64>]] = [:]
         for (name, text) in try [String: String](from: decoder) {
-            var (list, end): ([Range<Int64>], Int64) = ([], 0)
-            for word in text.utf8.split(separator: 0x20) {
-                let numbers: [Int64] = word.split(separator: 0x2B).map { Int64(Substring($0), radix: 36) ?? -1 }
-                guard let gap: Int64 = numbers.first, numbers.allSatisfy({ (0..<1 << 60).contains($0) }), end < 1 << 61
-                else {
-                    throw DecodingError.dataCorrupted(
-                        .init(codingPath: decoder.codingPath, debugDescription: "not a list of offsets"))
-                }
-                list.append(end + gap..<end + gap + (numbers.count > 1 ? numbers[1] : 1))
-                end = list[list.count - 1].upperBound
+            guard let list: [Range<Int64>] = Self.list(in: text) else {
+                throw DecodingError.dataCorrupted(
+                    .init(codingPath: decoder.codingPath, debugDescription: "not a list of offsets"))
             }
             if let partition: Int = Int(name) { found[partition] = list }
         }
         self.init(found)
+    }
+
+    // Each amendment writes and reads all ranges of its table. So these two make no string for a range.
+    private static func text(of list: [Range<Int64>]) -> String {
+        var text: [UInt8] = []
+        func write(_ number: Int64) {
+            if number >= 36 { write(number / 36) }
+            let digit: UInt8 = .init(number % 36)
+            text.append(digit < 10 ? UInt8(ascii: "0") + digit : UInt8(ascii: "a") + digit - 10)
+        }
+        var end: Int64 = 0
+        for range in list {
+            if !text.isEmpty { text.append(UInt8(ascii: " ")) }
+            write(range.lowerBound - end)
+            if range.count > 1 {
+                text.append(UInt8(ascii: "+"))
+                write(range.upperBound - range.lowerBound)
+            }
+            end = range.upperBound
+        }
+        return String(decoding: text, as: UTF8.self)
+    }
+
+    private static func list(in text: String) -> [Range<Int64>]? {
+        var rest: ArraySlice<UInt8> = .init(text.utf8)
+        func number() -> Int64? {
+            var value: Int64?
+            while let byte: UInt8 = rest.first, byte != UInt8(ascii: " "), byte != UInt8(ascii: "+") {
+                let digit: UInt8
+                switch byte {
+                case UInt8(ascii: "0")...UInt8(ascii: "9"): digit = byte - UInt8(ascii: "0")
+                case UInt8(ascii: "a")...UInt8(ascii: "z"): digit = byte - UInt8(ascii: "a") + 10
+                default: return nil
+                }
+                guard value ?? 0 <= (1 << 60) / 36 else { return nil }
+                value = (value ?? 0) * 36 + Int64(digit)
+                rest.removeFirst()
+            }
+            return value
+        }
+        var list: [Range<Int64>] = []
+        while !rest.isEmpty {
+            let end: Int64 = list.last?.upperBound ?? 0
+            guard end < 1 << 61, let gap: Int64 = number() else { return nil }
+            var length: Int64 = 1
+            if rest.popFirst() == UInt8(ascii: "+") {
+                guard let given: Int64 = number(), rest.popFirst() != UInt8(ascii: "+") else { return nil }
+                length = given
+            }
+            list.append(end + gap..<end + gap + length)
+        }
+        return list
     }
 }

@@ -49,9 +49,10 @@ package struct OtherVersion: Sendable {
         var record: Release = release
         var operations: [CatalogOperation] = plan.opening
         for version in plan.versions {
-            guard var member = members.first(where: { $0.version.name == version.new.relation.name }) else {
-                return nil
-            }
+            // The name may have gone to another relation.
+            guard var member = members.first(where: { $0.version.name == version.new.relation.name }),
+                version.old?.id == member.serving
+            else { return nil }
             var new: Deployment = plan.standing(version)
             new.relation.owner = member.relation.owner
             new.relation.memory = member.relation.memory

@@ -17,8 +17,9 @@ internal import SQL
 /// | switched, rolled back | both versions | ``Step/end``, when the time is over |
 /// | any of these, outdated | only the version that serves | ``Step/rebuild`` |
 ///
-/// Rivals are releases of the same file or relations. Rows need no care: a new generation restores or backfills all that the
-/// catalog has. After a crash at the switch, queries keep the old versions until the new ones have their rows again.
+/// The gate is its expectations and rules. Rivals are releases of the same file or relations. Rows need no care: a new
+/// generation restores or backfills all that the catalog has. After a crash at the switch, queries keep the old versions
+/// until the new ones have their rows again.
 ///
 /// If a new version cannot be built, the release is discarded, and its record keeps the error.
 package struct ReleaseWorkflow: Workflow {
