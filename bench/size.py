@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """What size costs: a node with 1,000 tables and 10,000 views, beside one with 10 and 100.
 
-  bench/size.py BINARY [--tables 1000] [--small 10] [--views 10] [--rounds 30] [--idle 20] [--settle 90] [--only push,create,idle]
+  bench/size.py BINARY [--tables 1000] [--small 10] [--views 10] [--rounds 30] [--idle 20] [--settle 90] [--only push,create,idle,start]
 
 Each table has rows, and as many views on both nodes. So a push or a new view has the same work on both. The nodes take turns, and each
 figure is a median. On a busy machine, go by the lines for CPU.
@@ -19,6 +19,7 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "chaos"))
 from costs import Cost, Line, cost, cpu, show
 from node import Node, Refused, watched
+from snapshots import order
 
 # The first one has every row.
 VIEWS = ["SELECT id, amount + {n} AS amount FROM {table}",
@@ -59,6 +60,12 @@ class Shop(Node):
 
         return cost([self], to_its_row)
 
+    def restart(self, turn: int) -> Cost:
+        self.kill()
+        began = time.monotonic()
+        self.start(wait=PATIENCE_SECONDS).push(turn - 1)
+        return Cost(wall=(time.monotonic() - began) * 1000, cpu=cpu([self]))
+
     def create(self, kind: str, definition: str) -> Cost:
         taken = cost([self], lambda: self.sql(f"CREATE {kind} {definition}", timeout=PATIENCE_SECONDS))
         self.sql(f"DROP {kind} {definition.split()[0]}", timeout=PATIENCE_SECONDS)
@@ -71,7 +78,7 @@ class Shop(Node):
         return self.create("TABLE", f"table_{turn} (id bigint PRIMARY KEY)")
 
 
-def in_turn(shops: list[Shop], name: str, step: Callable[[Shop, int], Cost], rounds: int, goal: float) -> list[Line]:
+def in_turn(shops: list[Shop], name: str, step: Callable[[Shop, int], Cost], rounds: int, goal: float | None) -> list[Line]:
     print(f"size: {name}", flush=True)
     small, large = zip(*[[step(shop, turn) for shop in shops] for turn in range(rounds)])
     return [Line(f"{name}, ms", *(statistics.median(taken.wall for taken in side) for side in (small, large)), goal),
@@ -99,7 +106,7 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=30, help="of each CREATE. There are five times as many pushes")
     parser.add_argument("--idle", type=float, default=20, metavar="SECONDS")
     parser.add_argument("--settle", type=float, default=90, metavar="SECONDS", help="how long nodes rest before they count as idle")
-    parser.add_argument("--only", default="push,create,idle")
+    parser.add_argument("--only", default="push,create,idle,start")
     arguments = parser.parse_args()
     os.environ["DATAPRISM"] = arguments.binary
     with tempfile.TemporaryDirectory(prefix="dataprism-size-") as folder:
@@ -115,6 +122,10 @@ def main() -> None:
             if "create" in arguments.only:
                 lines += in_turn(shops, "CREATE MATERIALIZED VIEW", Shop.create_view, arguments.rounds, 3)
                 lines += in_turn(shops, "CREATE TABLE", Shop.create_table, arguments.rounds, 3)
+            if "start" in arguments.only:
+                for shop in shops:
+                    order(shop, "snapshots/create")
+                lines += in_turn(shops, "a start after a kill", Shop.restart, 1, None)
     show(lines, *(f"{shop.tables * arguments.views:,} views" for shop in shops))
 
 

@@ -6,9 +6,10 @@ from collections import Counter
 
 import psycopg
 import pytest
+from node import binary
 from postgres_client import connect
 from snapshots import order
-from support import until
+from support import succeed, until
 
 pytestmark = pytest.mark.seconds(10)
 EMAIL = "grace@example.org"
@@ -327,3 +328,13 @@ def test_a_slow_view_holds_up_no_other_and_keeps_what_came_of_deleted_records(ba
         token = bare.append("t", [{"id": count * 100 + n * n, "shop": 0} for n in range(2000)])["token"]
         assert bare.sql("TABLE total", after=token) == [{"count": count}]
     until("all pairs", lambda: bare.sql("TABLE pairs") == [{"count": count ** 2}])
+
+
+def test_a_record_of_the_control_log_does_not_repeat_earlier_amendments(bare, db):
+    db.execute("CREATE TABLE t (id int); INSERT INTO t SELECT generate_series(1, 20)")
+    for number in range(1, 11):
+        db.execute(f"DELETE FROM t WHERE id = {number}")
+    db.execute("UNDO AMENDMENT 4 OF t")
+    bare.kill()
+    assert succeed(binary(), "log", "read", "_dataprism.control", "--log", f"embedded:{bare.data}/log").count("admitted") == 10
+    assert column(connect(bare.start()), "TABLE t ORDER BY id") == [4, *range(11, 21)]

@@ -38,6 +38,8 @@ package enum ControlRecord: Hashable, Sendable {
         package var partitions: [String: Int]
         /// The partitions of each new virtual topic: its files, or for Kafka the offsets at which they begin.
         package var files: [String: [String]]
+        /// By new relation, what `operations` leave out. nil for nothing.
+        var inherited: [RelationID: InheritedHistory]?
         /// The version of the record. Nodes with a lower version skip it. So it counts only while none of them is a
         /// member.
         package var wire: Int = 1
@@ -46,7 +48,7 @@ package enum ControlRecord: Hashable, Sendable {
         package static let operationsMax: Int = 1 << 16
 
         private enum CodingKeys: String, CodingKey {
-            case after, author, askedOf, operations, start, partitions, files
+            case after, author, askedOf, operations, start, partitions, files, inherited
         }
 
         package init(

@@ -304,7 +304,8 @@ package struct ControlState: Sendable {
 
     // MARK: Changes of the catalog
 
-    private mutating func change(_ change: ControlRecord.Change, offset: Int64, appendTime: Int64) -> Verdict {
+    private mutating func change(_ record: ControlRecord.Change, offset: Int64, appendTime: Int64) -> Verdict {
+        var change: ControlRecord.Change = record
         if let refusal = refusal(author: change.author) ?? stale(change.after) { return refusal }
         if let member = member(below: change.wire) {
             return .rejected("\(member) runs a build that cannot read this statement: upgrade that node first")
@@ -313,6 +314,7 @@ package struct ControlState: Sendable {
             return .rejected("nothing to change")
         }
         guard let start = Frontier(token: change.start) else { return .rejected("start is not a frontier") }
+        guard change.restoreHistory(from: catalog) else { return .rejected("it names a history that is not there") }
         // Nobody appends what its own build does not know.
         if let reason = unknown(change) { return miss(reason) }
         if let reason: String = lackOfPlugins(for: change.operations.deployments.flatMap(\.graph.nodes)) {

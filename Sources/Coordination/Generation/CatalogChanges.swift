@@ -105,6 +105,7 @@ internal import Log
             try await resolveTopics(of: &change)
             try await endEras(of: &change)
             keepFormerInputs(in: &change)
+            change.leaveOutHistory(in: state)
             try generation.progress.checkReadable(deployments, state)
             if let reason = deployments.lazy.compactMap({ [state] in state.obstacle(toFollowing: $0.relation) }).first {
                 throw CoordinationError(.refused, reason)

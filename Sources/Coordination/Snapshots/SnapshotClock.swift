@@ -45,6 +45,9 @@ struct SnapshotClock: Sendable {
 
     /// A snapshot visits all relations. So it is due only once one in so many is new.
     private static let relationsPerChange: Int = 200
+    /// And beyond so many, each adds some microseconds to the time between two. Otherwise workers would do little else.
+    private static let manyRelations: Int = 5_000
+    private static let pausePerRelation: Int64 = 5_000
 
     init(interval: Int64?) { self.interval = interval }
 
@@ -84,8 +87,9 @@ struct SnapshotClock: Sendable {
         self.epoch = epoch
         (isDue, isWanted) = (false, false)
         activations = lane.activations.count
-        next = now + interval << min(failures, Self.delayMost)
-        soon = now + Self.changeInterval
+        let pause: Int64 = Int64(max(0, lane.activeSince.count - Self.manyRelations)) * Self.pausePerRelation
+        next = now + (pause + interval << min(failures, Self.delayMost))
+        soon = now + (pause + Self.changeInterval)
         // So that at most twice the state is written, and read by a start.
         if files.count >= Self.filesMax || bytes.more > bytes.whole || isDamaged { files = [] }
         isDamaged = false

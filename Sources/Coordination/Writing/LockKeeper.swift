@@ -159,7 +159,9 @@ internal import Log
             for partition in partitions where !isConfirmed { try await log.confirmEnd(of: partition) }
             return try await log.bounds(partitions)
         }
-        if !isConfirmed { term.ends = term.ends.filter { control.state.topics[$0.key] != nil } }
+        if term.ends.count > control.state.topics.count {
+            term.ends = term.ends.filter { control.state.topics[$0.key] != nil }
+        }
         var end: Frontier = .init(bounds.mapValues(\.end))
         if let own: Frontier = term.ends[topic] { end = end.merging(own) }
         term.ends[topic] = end

@@ -38,11 +38,14 @@ extension StatementParser {
 
     private mutating func plain(_ own: [any OwnStatement.Type]) throws(Failure) -> StatementSyntax {
         var missed: [(form: String, error: Failure)] = []
-        // Queries and INSERTs are most of what comes, and are never ours.
-        for statement in begins("select") || begins("insert") ? [] : own {
+        let first: [UInt8] = rest.first.map { text[$0.range].prefix(3).map { $0 & ~0x20 } } ?? []
+        // The first letters, in upper case, rule out most forms at little cost.
+        for statement in own where statement.form.utf8.starts(with: first) {
             var parser = self
-            let firstWords = statement.form.split(separator: " ").prefix { $0.allSatisfy(\.isUppercase) }
-            guard parser.take(firstWords.joined(separator: " ")) else { continue }
+            let firstWords = statement.form.utf8.split(separator: 0x20).prefix {
+                $0.allSatisfy { $0 >= UInt8(ascii: "A") && $0 <= UInt8(ascii: "Z") }
+            }
+            guard parser.take(String(decoding: firstWords.joined(separator: [0x20]), as: UTF8.self)) else { continue }
             do throws(Failure) {
                 let parsed = try statement.init(&parser)
                 guard parser.rest.isEmpty else { throw parser.unexpected() }

@@ -28,7 +28,9 @@ extension Release {
         let own: Set<RelationID> = Set(
             members.filter { $0.change != .renamed }.flatMap { [$0.old?.id, $0.new?.id] }.compactMap { $0 })
         return other.members.contains { member in
-            let version: Version? = other.sides(of: member).standing
+            let (version, serving): (Version?, Version?) = other.sides(of: member)
+            // It may have been renamed since.
+            if serving?.id.map(own.contains) == true { return true }
             let relation: Relation? = version?.outdated ?? version?.id.flatMap { catalog[$0] }
             return member.change != .renamed && relation?.dependencies.contains(where: own.contains) == true
         }

@@ -36,6 +36,7 @@ struct AlterSink: OwnStatement {
             new.relation.isAppendOnly = false
         }
         new.relation.key = old.key
+        new.relation.owner = old.owner
         new.follow(old, beginsAnew: input == nil, binder.catalog)
         return .change([.drop([old.id]), .create(new)], tag: "ALTER SINK")
     }
