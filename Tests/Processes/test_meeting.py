@@ -3,6 +3,7 @@
 import json
 import threading
 from collections import Counter
+from pathlib import Path
 
 import psycopg
 import pytest
@@ -10,6 +11,7 @@ from node import binary
 from postgres_client import connect
 from snapshots import order
 from support import succeed, until
+from users import User
 
 pytestmark = pytest.mark.seconds(10)
 EMAIL = "grace@example.org"
@@ -322,11 +324,11 @@ def test_a_slow_view_holds_up_no_other_and_keeps_what_came_of_deleted_records(ba
     expire(bare, db)
     # Each round is slower, so any machine comes to one that is too slow.
     count = 1
-    while "take too long" not in bare.tail():
+    while "take too long" not in Path(bare.log_path).read_text():
         count += 2000
         assert count < 50_000
         token = bare.append("t", [{"id": count * 100 + n * n, "shop": 0} for n in range(2000)])["token"]
-        assert bare.sql("TABLE total", after=token) == [{"count": count}]
+        assert until("the total", lambda: bare.sql("TABLE total", after=token)) == [{"count": count}]
     until("all pairs", lambda: bare.sql("TABLE pairs") == [{"count": count ** 2}])
 
 
@@ -338,3 +340,59 @@ def test_a_record_of_the_control_log_does_not_repeat_earlier_amendments(bare, db
     bare.kill()
     assert succeed(binary(), "log", "read", "_dataprism.control", "--log", f"embedded:{bare.data}/log").count("admitted") == 10
     assert column(connect(bare.start()), "TABLE t ORDER BY id") == [4, *range(11, 21)]
+
+
+def test_a_staged_release_switches_after_a_transaction_with_an_amendment_and_rows(db):
+    db.execute("CREATE TABLE t (id int); INSERT INTO t VALUES (1), (2); CREATE MATERIALIZED VIEW v AS TABLE t")
+    db.execute("STAGE RELEASE $$CREATE MATERIALIZED VIEW v AS SELECT -id AS id FROM t$$")
+    db.execute("BEGIN; DELETE FROM t WHERE id = 1; INSERT INTO t VALUES (3); COMMIT")
+    db.execute("SWITCH RELEASE 1")
+    assert column(db, "TABLE v ORDER BY id") == [-3, -2]
+
+
+def users(bare):
+    bare.start().sql("CREATE USER ada; CREATE USER bob; GRANT CREATE ON SCHEMA public TO ada")
+    admin = User.keeper(bare)
+    return admin, admin.token("FOR ada"), admin.token("FOR bob")
+
+
+def test_a_dropped_view_comes_back_with_its_rights_after_an_amendment(bare):
+    admin, ada, _ = users(bare)
+    for statement in ("APPLY RELEASE $$CREATE TABLE t (id int); CREATE MATERIALIZED VIEW v AS TABLE t$$ WITH (file = 'f')", "INSERT INTO t VALUES (1), (2), (3)",
+                      "GRANT SELECT ON v TO ada", "CREATE POLICY p ON v USING (id < 3)", "ALTER MATERIALIZED VIEW v ENABLE ROW LEVEL SECURITY",
+                      "CREATE INDEX by_id ON v (id)", "APPLY RELEASE $$CREATE TABLE t (id int)$$ WITH (file = 'f')", "DELETE FROM t WHERE id = 2",
+                      "ROLLBACK RELEASE 2", "DROP INDEX by_id"):
+        admin.sql(statement)
+    assert ada.sql("TABLE v") == [{"id": 1}]
+
+
+def test_a_former_owner_gets_nothing_of_a_dropped_table(bare):
+    admin, ada, bob = users(bare)
+    ada.sql("CREATE TABLE t (id int)")
+    ada.sql("ALTER TABLE t ADD COLUMN more int")
+    admin.sql("ALTER TABLE t OWNER TO bob")
+    bob.sql("INSERT INTO t VALUES (1)")
+    bob.sql("DROP TABLE t")
+    assert ada.status("TABLE previous.t") != 200
+    until("the end of its other version", lambda: admin.sql("TABLE dataprism.relations") == [])
+    assert "permission denied" in ada.refusal("CREATE TABLE other (id int) WITH (topic = 't')")
+
+
+@pytest.mark.parametrize("change", ["SET FROM u", "RESYNC"])
+def test_a_sink_keeps_its_owner(bare, folder, change):
+    admin, *_ = users(bare)
+    admin.sql(f"CREATE TABLE t (id int); CREATE TABLE u (id int); CREATE SINK s FROM t WITH (connector = 'file', path = '{folder}')")
+    admin.sql("ALTER SINK s OWNER TO ada")
+    admin.sql(f"ALTER SINK s {change}")
+    assert admin.sql("SELECT owner FROM dataprism.relations WHERE name = 's'") == [{"owner": "ada"}]
+
+
+def test_foreign_keys_hold_through_switch_and_rollback(db):
+    child = "CREATE TABLE child (id int PRIMARY KEY REFERENCES parent{})"
+    db.execute("APPLY RELEASE $$CREATE TABLE parent (id int PRIMARY KEY)$$ WITH (file = 'f')")
+    db.execute(child.format("") + "; INSERT INTO parent VALUES (1); INSERT INTO child VALUES (1)")
+    assert state_of(db, "ROLLBACK RELEASE") == "55000"
+    db.execute(f"STAGE RELEASE $${child.format(', more int')}$$")
+    db.execute("ALTER TABLE parent ADD COLUMN more int")
+    db.execute("SWITCH RELEASE")
+    assert state_of(db, "DELETE FROM parent") == state_of(db, "INSERT INTO child VALUES (2)") == "23503"

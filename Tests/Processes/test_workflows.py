@@ -23,25 +23,25 @@ def written(folder):
     return {row: count for row, count in counts.items() if count}
 
 
-def test_a_switch_succeeds_although_a_sink_cannot_follow(bare, folder):
-    view = "VIEW v{} AS SELECT id % 2 AS id, count(*) AS n FROM t WHERE id < {} GROUP BY 1"
+VIEW = "VIEW v AS SELECT id % 2 AS id, count(*) AS n FROM t WHERE id < {} GROUP BY 1"
+
+
+@pytest.mark.parametrize("statement", ["SWITCH RELEASE", f"CREATE OR REPLACE {VIEW}", f"BEGIN; CREATE OR REPLACE {VIEW}; COMMIT"], ids=["switch", "replace", "commit"])
+def test_a_switch_succeeds_although_a_sink_cannot_follow(bare, folder, statement):
     db, notices = connect(bare.start()), []
     db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
-    db.execute("CREATE TABLE t (id int PRIMARY KEY) WITH (partitions = 1); INSERT INTO t VALUES (1), (3)")
-    for n in range(3):
-        (folder / f"s{n}").mkdir()
-        db.execute(f"CREATE {view.format(n, 9)}; CREATE SINK s{n} FROM v{n} WITH (connector = 'file', path = '{folder}/s{n}', interval = '50 milliseconds')")
-        until("the first batch", lambda: written(folder / f"s{n}"))
-    # The sinks do not see this row, so all snapshots are later than their last batches.
-    db.execute("INSERT INTO t VALUES (10)")
-    for _ in range(3):
-        order(bare, "snapshots/create")
-    order(bare, "topics/t/trim?partition=0&below=3")
-    db.execute(f"STAGE RELEASE $$CREATE {view.format(0, 2)}$$")
-    for n, statement in enumerate(["SWITCH RELEASE", f"CREATE OR REPLACE {view.format(1, 2)}", f"BEGIN; CREATE OR REPLACE {view.format(2, 2)}; COMMIT"]):
-        db.execute(statement)
-        assert db.execute(f"TABLE v{n}").fetchall() == [(1, 1)]
-        assert f"ALTER SINK s{n} RESYNC" in " ".join(notices)
+    db.execute(f"CREATE TABLE t (id int PRIMARY KEY) WITH (partitions = 1); INSERT INTO t VALUES (1), (3); CREATE {VIEW.format(9)}")
+    db.execute(f"CREATE SINK s FROM v WITH (connector = 'file', path = '{folder}', interval = '50 milliseconds')")
+    until("the first batch", lambda: written(folder))
+    until("the trim", lambda: order(bare, "snapshots/create") and order(bare, "topics/t/trim?partition=0&below=2"))
+    db.execute(f"STAGE RELEASE $$CREATE {VIEW.format(2)}$$")
+    # Now no snapshot can be read or written, so nothing says what the sink has written.
+    snapshots, = Path(bare.data).rglob("snapshots")
+    snapshots.rename(folder / "gone")
+    snapshots.touch()
+    db.execute(statement.format(2))
+    assert db.execute("TABLE v").fetchall() == [(1, 1)]
+    assert "ALTER SINK s RESUME" in " ".join(notices)
 
 
 def test_a_release_in_a_transaction_needs_only_the_ownership_of_what_it_changes(bare):

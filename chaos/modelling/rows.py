@@ -314,5 +314,6 @@ class Expire(Step):
                 return False
             return site.ask(f"SELECT oldest_age FROM dataprism.sources WHERE schema = 'public' AND name = '{self.name}'")[0]["oldest_age"] is None
 
-        site.until("a retention", is_empty, 20)
+        # It waits until the holds of killed nodes have expired.
+        site.until("a retention", is_empty)
         site.ask(f"ALTER TABLE {self.name} SET (retention = '30 days')")

@@ -267,6 +267,26 @@ package struct Access: Hashable, Sendable, Codable {
         }
     }
 
+    /// A relation that has no version while a release builds it again keeps its rights. They go to the new version, or end
+    /// with the release.
+    mutating func follow(_ release: Release, _ catalog: Catalog) {
+        let still: [Int: Relation] = release.absentRelations
+        let before: [Int: Relation] = catalog.releases[release.number]?.absentRelations ?? [:]
+        for (place, old) in before.sorted(by: { $0.key < $1.key }) where still[place] == nil {
+            defer { forget([old]) }
+            guard release.isKept, let new: RelationID = release.standing(release.members[place])?.id else { continue }
+            for (name, role) in roles {
+                for var grant in role.grants
+                where grant.object == old.id.rawValue && Right.ofRelations.contains(grant.right) {
+                    grant.object = new.rawValue
+                    roles[name]?.grants.insert(grant)
+                }
+            }
+            let security: RowSecurity? = rowSecurity?[old.id.rawValue]
+            rowSecurity?[new.rawValue] = security
+        }
+    }
+
     /// Rights go with their relations.
     mutating func forget(_ relations: [Relation]) {
         let ids: Set<String> = Set(relations.map(\.id.rawValue))

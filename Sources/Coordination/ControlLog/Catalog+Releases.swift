@@ -16,6 +16,20 @@ extension Catalog {
     }
 }
 
+extension Release {
+    /// The version that does not serve.
+    func standing(_ member: Member) -> Version? { state == .switched ? member.old : member.new }
+
+    /// By their places among the members, the relations whose only version is to be built again.
+    var absentRelations: [Int: Relation] {
+        var absent: [Int: Relation] = [:]
+        for (place, member) in members.enumerated() where member.old == nil || member.new == nil {
+            absent[place] = standing(member)?.outdated
+        }
+        return absent
+    }
+}
+
 extension [CatalogOperation] {
     /// Whether they let other versions serve, or give a sink another input.
     var switchVersions: Bool {

@@ -327,6 +327,10 @@ package struct ControlState: Sendable {
         var next = self
         next.wire = max(wire, change.wire)
         next.access.follow(change.operations, catalog)
+        var absent: Set<RelationID> = []
+        for case .release(let release) in change.operations {
+            absent.formUnion(release.absentRelations.values.map(\.id))
+        }
         for (index, operation) in change.operations.enumerated() {
             // One record may have up to 65 536 operations.
             let sequence = offset << 16 + Int64(index)
@@ -334,7 +338,7 @@ package struct ControlState: Sendable {
                 switch operation {
                 case .create(let deployment):
                     next.add(deployment, change, sequence, start: start, offset: offset, appendTime: appendTime)
-                case .drop(let ids): next.drop(ids)
+                case .drop(let ids): next.drop(ids, keepingRightsOf: absent)
                 case .bind(let id, let name, _): next.update(id, operation, naming: name)
                 case .setDeadLetters(let id, _), .limit(let id, _), .order(let id, _): next.update(id, operation)
                 case .index(let id, _, _), .promise(let id, _), .standBy(let id, _): next.update(id, operation)
@@ -466,7 +470,7 @@ package struct ControlState: Sendable {
     }
 
     /// Returns the reason if the relations cannot go.
-    private mutating func drop(_ dropped: [RelationID]) -> String? {
+    private mutating func drop(_ dropped: [RelationID], keepingRightsOf kept: Set<RelationID>) -> String? {
         let ids: Set<RelationID> = Set(dropped)
         for id in dropped {
             guard catalog[id] != nil else { return "relation \"\(id.label)\" does not exist" }
@@ -475,7 +479,7 @@ package struct ControlState: Sendable {
             }
         }
         let gone: [Relation] = dropped.compactMap { catalog[$0] }
-        access.forget(gone)
+        access.forget(gone.filter { !kept.contains($0.id) })
         catalog.remove(ids)
         for id in ids { (traps[id], suspended[id]) = (nil, nil) }
         for name in gone.compactMap(\.schema?.topic) {
@@ -519,6 +523,7 @@ package struct ControlState: Sendable {
     }
 
     private mutating func changeSchemas(_ operation: CatalogOperation) -> String? {
+        if case .release(let release) = operation { access.follow(release, catalog) }
         catalog.apply(operation)
         access.forgetSchemas(besides: catalog.namespaces.values.map(\.id))
         access.forgetConnections(besides: catalog.connections.values.map(\.id))

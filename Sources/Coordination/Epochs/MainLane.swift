@@ -298,10 +298,11 @@ struct MainLane: Sendable {
     /// A replay for the next backfill. Tables whose first records are gone begin with rows `below` a frontier, or the newest.
     func replay(
         _ nodes: [GraphNode], from start: Replay.Start, below limit: Frontier? = nil, only slice: Replay.Slice = .whole,
-        own: Set<RelationID> = [], _ fold: ControlState
+        own: Set<RelationID> = [], avoiding bad: [Epoch] = [], _ fold: ControlState
     ) throws(Replay.Lost) -> Replay {
         try Replay(
-            nodes, from: start, below: limit ?? clock.frontier, only: slice, own: own, avoiding: doubtedSnapshots,
+            nodes, from: start, below: limit ?? clock.frontier, only: slice, own: own,
+            avoiding: doubtedSnapshots.union(bad),
             in: nextLane, fold)
     }
 

@@ -242,7 +242,7 @@ struct BackfillPlanner {
         do throws(Replay.Lost) {
             replay = try lane.replay(
                 fold.catalog.nodes(ownedBy: tables) + way.nodes, from: way.snapshot.map(Replay.Start.snapshot) ?? .log,
-                below: way.stops.first?.frontier, fold)
+                below: way.stops.first?.frontier, avoiding: queue.badSnapshots[change.ids[0]]?.map(\.epoch) ?? [], fold)
         } catch {
             let (table, sink) = (fold.catalog.name(of: error.table), fold.catalog.name(of: change.ids[0]))
             return .suspend(

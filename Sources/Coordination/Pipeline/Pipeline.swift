@@ -147,7 +147,7 @@ struct Pipeline: Sendable {
     mutating func guardStep(_ plan: inout StepPlan, records: Int64, _ lane: MainLane, _ fold: ControlState) {
         plan.memoryLimits = memory.limits(fold)
         guard plan.lane == .main else { return }
-        let canRestore: Bool = sinks.isResumable && !snapshots.isDamaged
+        let canRestore: Bool = sinks.isResumable && !snapshots.isInDoubt
         plan.viewTime = slowViews.viewTime(records: records, canRestore: canRestore, lane, fold)
         if sinks.isResumable, !sinks.sinks.isEmpty { plan.resumesSinks = true }
         plan.watched = holds.watched

@@ -29,11 +29,11 @@ extension ControlState {
         return found
     }
 
-    /// A suspended view or sink of which nothing would be left without this snapshot.
+    /// A view or sink that is suspended or being backfilled, of which nothing would be left without this snapshot.
     func suspendedRelation(onlyIn epoch: Epoch) -> Relation? {
         let idle = idle
         return catalog.ordered.first { relation in
-            idle.contains(relation.id) && readsCutTable(relation.id)
+            (idle.contains(relation.id) || snapshots.last?.has(relation) != true) && readsCutTable(relation.id)
                 && snapshots.filter { $0.input(of: relation) != nil }.map(\.epoch) == [epoch]
         }
     }

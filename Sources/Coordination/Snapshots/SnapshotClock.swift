@@ -20,6 +20,8 @@ struct SnapshotClock: Sendable {
     private var isBeforeMove = false
     /// One of the files was found damaged, so nothing more is added to them.
     private(set) var isDamaged = false
+    /// From then until a snapshot without these files is saved.
+    private(set) var isInDoubt: Bool = false
     /// The epoch whose state is being written. nil if none is.
     private(set) var epoch: Epoch?
     /// The epochs whose files the newest snapshot needs, its own first.
@@ -72,7 +74,10 @@ struct SnapshotClock: Sendable {
     /// State has changed that no replay would bring back.
     mutating func noteChange() { isDue = true }
 
-    mutating func noteDamage() { isDamaged = true }
+    mutating func noteDamage() {
+        isDamaged = true
+        isInDoubt = true
+    }
 
     /// What the step of the epoch that begins does for a snapshot. nil for nothing.
     mutating func order(_ lane: MainLane, _ pass: Pass) -> SnapshotOrder? {
@@ -133,6 +138,7 @@ struct SnapshotClock: Sendable {
             return
         }
         failures = 0
+        isInDoubt = isDamaged
         bytes = files.count == 1 ? (written, 0) : (bytes.whole + grown, bytes.more + written - grown)
     }
 }

@@ -400,7 +400,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         if let name = state.suspendedRelation(onlyIn: epoch)?.name {
             throw CoordinationError(
                 .refused,
-                "the snapshot of epoch \(epoch) is all that is left of \"\(name)\", which is suspended: resume or drop that first"
+                "the snapshot of epoch \(epoch) is all that is left of \"\(name)\", which is suspended or being built again: resume it, wait for it or drop it first"
             )
         }
         let record = ControlRecord.snapshot(.init(made: nil, gone: [epoch], author: seat.own?.incarnation))

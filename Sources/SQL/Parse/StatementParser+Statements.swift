@@ -42,10 +42,11 @@ extension StatementParser {
         // The first letters, in upper case, rule out most forms at little cost.
         for statement in own where statement.form.utf8.starts(with: first) {
             var parser = self
-            let firstWords = statement.form.utf8.split(separator: 0x20).prefix {
-                $0.allSatisfy { $0 >= UInt8(ascii: "A") && $0 <= UInt8(ascii: "Z") }
-            }
-            guard parser.take(String(decoding: firstWords.joined(separator: [0x20]), as: UTF8.self)) else { continue }
+            // Its first words are those in upper case.
+            let form: [UInt8] = Array(statement.form.utf8) + [0x20]
+            let upper: ArraySlice<UInt8> = form.prefix { $0 == 0x20 || $0 >= 0x41 && $0 <= 0x5A }
+            let firstWords: ArraySlice<UInt8> = upper[..<(upper.lastIndex(of: 0x20) ?? 0)]
+            guard parser.take(String(decoding: firstWords, as: UTF8.self)) else { continue }
             do throws(Failure) {
                 let parsed = try statement.init(&parser)
                 guard parser.rest.isEmpty else { throw parser.unexpected() }

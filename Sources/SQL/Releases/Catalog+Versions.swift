@@ -1,8 +1,8 @@
 package import Dataflow
 
-/// Indexes, constraints, limits and the retention belong to a relation, and so to all its versions.
+/// The owner, indexes, constraints, limits and the retention belong to a relation, and so to all its versions.
 extension Catalog {
-    /// The operations, each followed by the same for the other versions of its relation. Owners, grants and comments
+    /// The operations, each followed by the same for the other versions of its relation. Grants and comments
     /// follow at the switch.
     ///
     /// - Throws: if one of these versions is about to be built again from its statement, and would lack the change.
@@ -60,6 +60,7 @@ extension Catalog {
             return index.moved(from: own, to: other).map { .index(other.id, name: name, $0) }
         case .limit(_, let bytes): return other.kind == own.kind ? .limit(other.id, memory: bytes) : nil
         case .promise(_, let time): return other.kind == .view ? nil : .promise(other.id, freshness: time)
+        case .own(_, let owner): return .own(other.id, owner: owner)
         case _ where other.schema == nil: return nil
         case .setDeadLetters(_, let areDropped): return .setDeadLetters(other.id, areDropped: areDropped)
         case .dropConstraint(_, let name): return .dropConstraint(other.id, name: name)
@@ -86,7 +87,7 @@ extension CatalogOperation {
     fileprivate var subject: RelationID? {
         switch self {
         case .index(let id, _, _), .limit(let id, _), .promise(let id, _), .setDeadLetters(let id, _),
-            .addConstraint(let id, _), .dropConstraint(let id, _), .setOptions(let id, _, _):
+            .addConstraint(let id, _), .dropConstraint(let id, _), .setOptions(let id, _, _), .own(let id, _):
             id
         default: nil
         }

@@ -56,6 +56,7 @@ package struct OtherVersion: Sendable {
             var new: Deployment = plan.standing(version)
             new.relation.owner = member.relation.owner
             new.relation.memory = member.relation.memory
+            if member.serving == nil { _ = new.relation.inherit(from: member.relation, isSame: true) }
             operations.append(.create(new))
             member.version.id = new.relation.id
             member.version.outdated = nil

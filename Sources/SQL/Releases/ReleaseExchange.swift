@@ -125,7 +125,8 @@ package struct ReleaseExchange: Sendable {
         guard release.onlyRebuilds else { return }
         var heirs: [RelationID?: RelationID] = [:]
         for member in release.members where member.old?.id != nil { heirs[member.old?.id] = member.new?.id }
-        for other in catalog.rivals(of: release) {
+        // Once a transaction has made the new versions, the rivals look like releases of its own.
+        for case let other? in before.rivals(of: release).map({ catalog.releases[$0.number] }) where other.isKept {
             var record: Release = other
             for (place, member) in other.members.enumerated() {
                 if let heir: RelationID = heirs[member.old?.id] { record.members[place].old?.id = heir }
@@ -177,6 +178,15 @@ package struct ReleaseExchange: Sendable {
             guard catalog[named: to.name] != nil, !freed.contains(to.name) else { continue }
             throw refusal("another \"\(to.name)\" was created meanwhile", hint: "Drop or rename that first.")
         }
+        for case (let from?, nil, _) in pairs {
+            let referring: [Relation] = from.id.map { catalog.relations(with: .refers($0)) } ?? []
+            guard let table: Relation = referring.first(where: { $0.standby == nil && !leaving.contains($0.id) }) else {
+                continue
+            }
+            throw refusal(
+                "a foreign key of \"\(table.name)\" refers to \"\(from.name)\", which would go",
+                hint: "Drop that key first.")
+        }
         for reader in catalog.ordered where reader.standby == nil && !leaving.contains(reader.id) {
             guard let input: RelationID = reader.dependencies.first(where: leaving.contains) else { continue }
             throw refusal(
@@ -198,7 +208,8 @@ package struct ReleaseExchange: Sendable {
                 add([.index(new.id, name: index.name, moved)])
             }
         }
-        for table in catalog.ordered where table.standby == nil && old.schema != nil {
+        for table in catalog.relations(with: .refers(old.id))
+        where table.standby == nil || !release.ids.contains(table.id) {
             for var key in table.constraints ?? [] where key.target == old.id {
                 let places: [Int] = key.targetColumns.compactMap { place in
                     new.columns.firstIndex { $0.name == old.columns[place].name }

@@ -280,7 +280,7 @@ extension Relation {
     }
 
     /// Takes over what was added to the old version after its CREATE statement. Returns what it cannot take.
-    fileprivate mutating func inherit(from old: Relation, isSame: Bool) -> [String] {
+    mutating func inherit(from old: Relation, isSame: Bool) -> [String] {
         comment = old.comment
         let kept: [String: String]? = old.columnComments?.filter { name, _ in columns.contains { $0.name == name } }
         columnComments = kept?.isEmpty == false ? kept : nil

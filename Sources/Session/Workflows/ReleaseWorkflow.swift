@@ -15,6 +15,7 @@ internal import SQL
 /// | staged, without rivals | the same | ``Step/switchOver``, or a user's `SWITCH` if it is not automatic |
 /// | blocked by the gate | the same | a user's `SWITCH` or `DISCARD` |
 /// | switched, rolled back | both versions | ``Step/end``, when the time is over |
+/// | any of these, with a dropped relation | its other versions | ``Step/end`` |
 /// | any of these, outdated | only the version that serves | ``Step/rebuild`` |
 ///
 /// The gate is its expectations and rules. Rivals are releases of the same file or relations. Rows need no care: a new
@@ -57,9 +58,17 @@ package struct ReleaseWorkflow: Workflow {
             let newer: Int = catalog.releases.all.count { $0.keptUntil != nil && $0.number > release.number }
             if until <= facts.now || newer >= Catalog.keptReleasesMax { return facts.isInEffect ? .end : nil }
         }
+        if loss(of: release, in: catalog) != nil { return release.isOpen || facts.isInEffect ? .end : nil }
         if release.isOutdated { return isDue(toRebuild: release, in: catalog) ? .rebuild : nil }
         guard release.isRunning, facts.isBuilt else { return nil }
         return catalog.makingWay(for: release).isEmpty ? .switchOver : .makeWay
+    }
+
+    /// The other versions of a relation go with it. nil unless one of the release's relations was dropped.
+    private static func loss(of release: Release, in catalog: Catalog) -> String? {
+        guard release.isOpen ? !release.isAutomatic : release.keep > 0 else { return nil }
+        let serving: [Release.Version] = release.members.compactMap { release.sides(of: $0).serving }
+        return serving.first { $0.id.map { catalog[$0] == nil } == true }.map { "\"\($0.name)\" was dropped meanwhile" }
     }
 
     /// The version that is built must have what amendments and erasures are about to do. An erasure with a note may take days.
@@ -84,7 +93,7 @@ package struct ReleaseWorkflow: Workflow {
             case .makeWay: try await releaser.makeWay(for: release, toNew: true, catalog, version)
             case .switchOver: _ = try await releaser.exchange(release.number, toNew: true)
             case .rebuild: try await rebuild(release, catalog, version)
-            case .end: try await releaser.end(release.number)
+            case .end: try await releaser.end(release.number, note: Self.loss(of: release, in: catalog))
             }
         } catch {
             guard error.isFinal, release.isOpen || release.isOutdated else { throw error }
