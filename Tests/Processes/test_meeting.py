@@ -41,6 +41,11 @@ def written(folder):
     return sorted(counts.elements()) if all(count >= 0 for count in counts.values()) else None
 
 
+def expire(bare, db):
+    """Lets the retention delete all records of the table t."""
+    until("the retention", lambda: order(bare, "snapshots/create") and column(db, "SELECT oldest_age FROM dataprism.sources WHERE name = 't'") == [None])
+
+
 def test_releases_of_different_relations_go_side_by_side(db):
     view = "CREATE MATERIALIZED VIEW {} AS SELECT id * {} AS n FROM t"
     db.execute(f"CREATE TABLE t (id int); INSERT INTO t VALUES (1); {view.format('a', 1)}; {view.format('b', 1)}")
@@ -223,10 +228,9 @@ def test_an_erasure_waits_for_an_open_update(bare, db):
     assert db.execute("TABLE t").fetchall() == [(2, "other", 1)]
 
 
-def test_a_new_table_says_that_its_first_records_are_gone(bare):
-    bare.extra = ["--snapshot-interval", "1"]
-    bare.start().sql("CREATE TABLE t (id int) WITH (retention = '1 second'); INSERT INTO t VALUES (1)")
-    until("the retention", lambda: bare.request("POST", "/admin/v1/snapshots") and bare.sql("TABLE t") == [])
+def test_a_new_table_says_that_its_first_records_are_gone(bare, db):
+    db.execute("CREATE TABLE t (id int) WITH (retention = '1 second'); INSERT INTO t VALUES (1)")
+    expire(bare, db)
     bare.sql("DROP TABLE t")
     assert "lacks the first records" in str(bare.sql("CREATE TABLE t (id int)"))
 
@@ -249,18 +253,21 @@ def test_a_table_that_is_backfilled_beside_a_new_one_counts_each_record_once(bar
     assert bare.sql("TABLE v", after=bare.append("t", [{"id": 3}])["token"]) == [{"id": 3}]
 
 
-def test_staged_versions_share_what_they_have_in_common(db):
+@pytest.mark.parametrize("keys", [20_000, pytest.param(2_000_000, marks=[pytest.mark.long, pytest.mark.seconds(60)])])
+def test_staged_versions_share_what_they_have_in_common(db, keys):
+    """Two million keys are more than 1 GB of state."""
     def memory():
         return column(db, "SELECT sum(memory)::bigint FROM dataprism.views")[0]
 
     last = "CREATE MATERIALIZED VIEW last AS SELECT count(*) + {} AS n FROM sums"
-    db.execute("CREATE TABLE t (id int); INSERT INTO t SELECT generate_series(1, 200000)")
-    db.execute(f"CREATE MATERIALIZED VIEW sums AS SELECT id, count(*) AS n FROM t GROUP BY id; {last.format(0)}")
-    before = until("the views' memory", lambda: memory() >= 5_000_000 and memory())
+    db.execute(f"SET statement_timeout = 0; CREATE TABLE t (id int); INSERT INTO t SELECT generate_series(1, {keys})")
+    db.execute(f"CREATE MATERIALIZED VIEW sums AS SELECT repeat(md5(id::text), 9) AS key, count(*) AS n FROM t GROUP BY 1; {last.format(0)}")
+    before = until("the views' memory", lambda: memory() >= 500 * keys and memory())
     for number in range(1, 21):
         db.execute(f"STAGE RELEASE $${last.format(number)}$$")
     for number in range(1, 21):
-        assert ("last", "new row", 1, f"({200000 + number})") in db.execute(f"DIFF RELEASE {number}").fetchall()
+        assert ("last", "new row", 1, f"({keys + number})") in db.execute(f"DIFF RELEASE {number}").fetchall()
+    print(f"views have {before} bytes, and {memory()} with the staged versions")
     assert memory() <= 1.2 * before
 
 
@@ -291,11 +298,6 @@ def test_a_staged_version_never_goes_to_the_table_that_takes_its_name(db):
     db.execute("DELETE FROM former WHERE id = 1")
     until("the end of the release", lambda: states(db)[0] == "discarded")
     assert (state_of(db, "TABLE staged.t"), column(db, "TABLE former"), column(db, "TABLE t")) == ("42P01", [2], [])
-
-
-def expire(bare, db):
-    """Lets the retention delete all records of the table t."""
-    until("the retention", lambda: order(bare, "snapshots/create") and column(db, "SELECT oldest_age FROM dataprism.sources WHERE name = 't'") == [None])
 
 
 @pytest.mark.parametrize("crashes", [False, True])

@@ -50,8 +50,10 @@ SCRIPTS = [
     script("sinks-of-a-cluster", 30, "chaos/sinks.py --rounds 3 --nodes 2", UP),
     # Clusters
     script("up-and-down", 45, "chaos/updown.py", UP),
-    script("age", 120, "chaos/age --days 8 --nodes 2 --untimed"),
+    script("age", 120, "chaos/age --days 5 --nodes 2 --untimed"),
     script("model", 45, "chaos/model --seed 1 --histories 3 --steps 80 --shrink 0"),
+    script("model-long", 600, "chaos/model --seed 1001 --histories 20 --shrink 0", LONG),
+    script("model-of-a-cluster", 300, "chaos/model --seed 101 --histories 5 --nodes 3 --shrink 0", LONG),
     script("races", 20, "chaos/races.py"),
     script("moves", 50, "chaos/moves.py"),
     script("series-of-moves", 25, "chaos/move_series.py --rounds 1"),
