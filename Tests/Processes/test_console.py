@@ -241,6 +241,7 @@ def test_hostile_text_stays_text_and_all_pages_fit_a_phone(bare, browser):
         CREATE MATERIALIZED VIEW {name} AS SELECT {name}, sum(n) AS n FROM t GROUP BY 1;
         CREATE EXPECTATION harmless ON t CHECK ({name} <> {value}); CREATE ALERT loud AS SELECT {name} AS label FROM {name}""")
     bare.request("POST", "/topics/t/records", json.dumps({"n": text}).encode())
+    until("the dead letter", lambda: bare.sql("TABLE t.dead"))
     tab = tab_of(browser, bare, width=375, height=720, color_scheme="dark")
     own = f"relations/public/{quote(text, safe='')}"
     showing = ["pipeline", "relations", "sql", "quality", "relations/public/t", "relations/public/t/rows", "dead/public/t",

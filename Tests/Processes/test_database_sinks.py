@@ -45,7 +45,7 @@ def test_every_change_arrives_once_whatever_is_killed(bare: Bare, target: Databa
             arrives(bare, target, "SELECT * FROM users ORDER BY share")
         bare.kill()
         bare.start()
-    bare.sql("INSERT INTO events VALUES (99, NULL)")
+    bare.sql("INSERT INTO events VALUES (99, NULL); SELECT count(*) FROM events")
     arrives(bare, target, "SELECT n, note, count(*) FROM events GROUP BY n, note ORDER BY n")
     arrives(bare, target, "SELECT * FROM by_day ORDER BY day IS NULL, day")
     arrives(bare, target, "SELECT * FROM amounts ORDER BY amount, day IS NULL, day")
@@ -138,7 +138,7 @@ def test_a_target_that_was_emptied_or_restored(bare: Bare) -> None:
         arrives(bare, pg, "SELECT * FROM jobs")
 
         def write(statement: str) -> None:
-            bare.sql(statement)
+            bare.sql(f"{statement}; TABLE t")
             arrives(bare, pg, "SELECT * FROM t ORDER BY id")
         for statement in ("INSERT INTO t VALUES (1)", "DELETE FROM t", "INSERT INTO t VALUES (2)"):
             write(statement)
@@ -164,7 +164,7 @@ def test_each_node_writes_its_own_rows(cluster: Cluster) -> None:
         pg.name_in(a)
         a.sql("CREATE TABLE users (id int PRIMARY KEY, n int)")
         sink(a, "users", ", tasks = 2")
-        a.sql("INSERT INTO users SELECT n, 0 FROM generate_series(1, 500) n")
+        a.sql("INSERT INTO users SELECT n, 0 FROM generate_series(1, 500) n; SELECT count(*) FROM users")
         arrives(a, pg, "SELECT * FROM users ORDER BY id")
         assert pg("SELECT count(*) FROM _dataprism_sinks") == [(2,)]
         a.sql("UPDATE users SET n = 1 WHERE id % 2 = 0")

@@ -194,7 +194,7 @@ def test_a_new_cluster_chooses_its_vnodes_and_keeps_them(cluster):
     assert until("the rows", lambda: c.sql(TOTAL, after=token)) == total(10_000)
     for region in range(7):
         wanted = sum(1 for number in range(10_000) if number % 100 % 7 == region)
-        assert until("a row", lambda: b.sql(f"SELECT orders FROM sales WHERE region = {region}")) == [{"orders": wanted}]
+        assert until("a row", lambda: b.sql(f"SELECT orders FROM sales WHERE region = {region}", after=token)) == [{"orders": wanted}]
     a.kill()
     until("two shares", lambda: shares(b) == [2048, 2048])
     assert until("the rows", lambda: c.sql(TOTAL, after=token)) == total(10_000)

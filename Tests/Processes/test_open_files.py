@@ -40,7 +40,7 @@ def test_a_busy_node_without_any_descriptor_lives_on(bare):
         sessions[0].execute("CREATE MATERIALIZED VIEW w AS SELECT sum(a) FROM t")
         written = sum(pool.map(work, sessions))
     limit(bare, usual)
-    bare.sql("INSERT INTO t VALUES (1)")
+    bare.sql("INSERT INTO t VALUES (1); TABLE v")
     until("a snapshot", lambda: bare.command("snapshot", "create"))
     assert bare.sql("SELECT * FROM v, w") == [{"count": written + 1, "sum": written + 1}]
 

@@ -189,7 +189,7 @@ def test_a_kept_plan_ends_with_its_rights(bare):
     url = address(bare.start(), "ada")
     bare.sql("CREATE USER ada PASSWORD 'a long secret of hers'")
     admin = User.keeper(bare)
-    admin.sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1); GRANT SELECT, INSERT ON t TO ada")
+    admin.sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1); GRANT SELECT, INSERT ON t TO ada; TABLE t")
     statements = ["SELECT id FROM t WHERE id = $1", "SELECT id + 1 FROM t WHERE id >= $1", "INSERT INTO t VALUES ($1) ON CONFLICT DO NOTHING"]
     with psycopg.connect(url, password="a long secret of hers", autocommit=True) as ada:
         for number, text in enumerate(statements):

@@ -92,7 +92,7 @@ def test_a_sink_takes_back_keys_that_no_longer_fit(bare, folder):
 
 def test_plan_and_errors_say_what_to_expect(bare, folder):
     bare.start().sql(f"CREATE TABLE t (k int); CREATE SINK files FROM t WITH (connector = 'file', path = '{folder}', {OFTEN})")
-    bare.sql("CREATE MATERIALIZED VIEW v AS SELECT count(*) AS n FROM t; INSERT INTO t SELECT generate_series(1, 20000)")
+    bare.sql("CREATE MATERIALIZED VIEW v AS SELECT count(*) AS n FROM t; INSERT INTO t SELECT generate_series(1, 20000); TABLE v")
     assert "reads all records twice" in step(bare, "plan", "CREATE TABLE t (k int, v int)")["notes"][-1]
     text = refusal(bare, "CREATE OR REPLACE MATERIALIZED VIEW v WITH (memory = '64kB') AS SELECT k, count(*) AS n FROM t GROUP BY k")
     assert ("in its statement raises it" in text, "release it again" in text, "ALTER" in text) == (True, True, False)

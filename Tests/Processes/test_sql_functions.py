@@ -244,7 +244,7 @@ def test_replacing_one_is_a_release(node: Single, folder: Path) -> None:
 def test_rights_and_limits(bare: Bare) -> None:
     bare.start().sql("""CREATE TABLE secrets (word text); CREATE TABLE open (word text); INSERT INTO secrets VALUES ('x');
         CREATE FUNCTION peek() RETURNS text RETURN (SELECT max(word) FROM secrets); CREATE FUNCTION loud(text) RETURNS text RETURN upper($1);
-        CREATE VIEW shown AS SELECT peek()""")
+        CREATE VIEW shown AS SELECT peek(); TABLE secrets""")
     for text, message in [("CREATE FUNCTION f() RETURNS int LANGUAGE c AS 'library', 'symbol'", "language c"),
                           ("CREATE FUNCTION f() RETURNS void LANGUAGE sql AS 'DELETE FROM open'", "not one query"),
                           ("CREATE FUNCTION f() RETURNS int SECURITY DEFINER RETURN 1", "SECURITY DEFINER"),

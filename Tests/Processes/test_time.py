@@ -266,7 +266,7 @@ def change(operation, number=None, **values):
 def test_debezium_truncates_in_its_place_and_keeps_what_it_leaves_out(node):
     node.deploy("CREATE TABLE t (id int PRIMARY KEY, version int, body text) WITH (format = 'debezium');"
                 "CREATE MATERIALIZED VIEW total AS SELECT count(*) AS n FROM t;")
-    node.append("t", [change("c", number) for number in range(50)])
+    node.sql("TABLE total", node.append("t", [change("c", number) for number in range(50)])["token"])
     until("a snapshot", lambda: node.command("snapshot", "create"))
     left_out = "__debezium_unavailable_value"
     answer = node.append("t", [change("c", 60), change("t"), *(change("c", number, version=1, body="long") for number in range(9)),
