@@ -398,3 +398,14 @@ def test_foreign_keys_hold_through_switch_and_rollback(db):
     db.execute("ALTER TABLE parent ADD COLUMN more int")
     db.execute("SWITCH RELEASE")
     assert state_of(db, "DELETE FROM parent") == state_of(db, "INSERT INTO child VALUES (2)") == "23503"
+
+
+@pytest.mark.parametrize("amends", [False, True])
+def test_a_release_goes_on_without_readers_that_were_dropped(db, folder, amends):
+    db.execute("CREATE TABLE t (id int, n int); INSERT INTO t VALUES (1, 1); CREATE MATERIALIZED VIEW v AS TABLE t; CREATE INDEX by_n ON v (n)")
+    db.execute(f"CREATE MATERIALIZED VIEW reader AS SELECT id FROM v; CREATE SINK s FROM v WITH (connector = 'file', path = '{folder}')")
+    db.execute("STAGE RELEASE $$CREATE MATERIALIZED VIEW v AS SELECT -id AS id FROM t$$")
+    for statement in "DROP SINK s", "SWITCH RELEASE 1", "DROP MATERIALIZED VIEW reader", *["UPDATE t SET n = 2"] * amends, "ROLLBACK RELEASE 1", "DROP INDEX by_n":
+        db.execute(statement)
+    assert db.execute("TABLE v").fetchall() == [(1, 1 + amends)]
+    assert column(db, "SELECT name FROM dataprism.relations WHERE name IN ('reader', 's')") == []

@@ -101,7 +101,7 @@ def check_rights(site: Site, world: World, user: str, standing: list[dict]) -> N
     allowed = {each.name: world.reads(user, each) for each in world.relations.values() if each.kind != SINK}
     for each in standing:
         named = [relation for relation in world.relations.values() if each["name"] in {relation.name, *relation.former_names}]
-        if named and not (each["owner"] in world.roles(user) or any(world.has_released(user, relation) for relation in named)):
+        if named and each["name"] not in world.dropped and not (each["owner"] in world.roles(user) or any(world.has_released(user, relation) for relation in named)):
             allowed[f"{each['schema']}.{each['name']}"] = False
     with site.connect(user) as connection:
         for name, is_allowed in allowed.items():

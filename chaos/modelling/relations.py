@@ -190,6 +190,7 @@ class Drop(Step):
         for release in world.kept():
             if gone & set(release.others):
                 release.state = OVER
+        world.dropped |= {world.relations[tag].name for tag in gone if world.relations[tag].kind != TABLE and world.meeting([tag])}
         world.closed |= {tag: world.rows(world.relations[tag]) for tag in gone if world.relations[tag].kind == SINK}
         world.relations = {tag: each for tag, each in world.relations.items() if tag not in gone}
 

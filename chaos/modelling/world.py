@@ -111,6 +111,8 @@ class World:
     closed: dict[int, list[Row]] = field(default_factory=dict)
     # All owners that tables of each name have had.
     topics: dict[str, set[str]] = field(default_factory=dict)
+    # The names of dropped views. A release that they have followed may still have a version of them.
+    dropped: set[str] = field(default_factory=set)
     expiries: int = 0
     # Why the nodes may refuse the present step.
     excuses: list[str] = field(default_factory=list)

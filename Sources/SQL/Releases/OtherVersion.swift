@@ -51,12 +51,20 @@ package struct OtherVersion: Sendable {
         for version in plan.versions {
             // The name may have gone to another relation.
             guard var member = members.first(where: { $0.version.name == version.new.relation.name }),
-                version.old?.id == member.serving
+                version.old == nil || version.old?.id == member.serving
             else { return nil }
             var new: Deployment = plan.standing(version)
             new.relation.owner = member.relation.owner
             new.relation.memory = member.relation.memory
-            if member.serving == nil { _ = new.relation.inherit(from: member.relation, isSame: true) }
+            if let serving: Relation = version.old {
+                // Indexes of columns that only this version has.
+                for index in member.relation.indexes ?? [] where index.moved(from: member.relation, to: serving) == nil
+                {
+                    new.relation.indexes = (new.relation.indexes ?? []).filter { $0.name != index.name } + [index]
+                }
+            } else {
+                _ = new.relation.inherit(from: member.relation, isSame: true)
+            }
             operations.append(.create(new))
             member.version.id = new.relation.id
             member.version.outdated = nil

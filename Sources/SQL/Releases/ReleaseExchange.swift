@@ -26,6 +26,7 @@ package struct ReleaseExchange: Sendable {
     package mutating func run(toNew: Bool, by act: Release.Act, note: String? = nil, creating: [Deployment]? = nil)
         throws(SQLError)
     {
+        if creating == nil { forgetDroppedFollowers() }
         let pairs: [Pair] = release.members.map {
             (toNew ? $0.old : $0.new, toNew ? $0.new : $0.old, $0.change == .renamed)
         }
@@ -94,6 +95,20 @@ package struct ReleaseExchange: Sendable {
         release.state = toNew ? .switched : .rolledBack
         if toNew { (release.switched, release.note) = (act, note) } else { release.rolledBack = act }
         add([.release(release)])
+    }
+
+    /// Others may drop what they have built on the release's relations. It goes on without that.
+    private mutating func forgetDroppedFollowers() {
+        for (place, member) in release.members.enumerated().reversed() where member.change == .follows {
+            guard case (let standing, let serving?) = release.sides(of: member) else { continue }
+            let found: Relation? =
+                if let id: RelationID = serving.id { catalog[id] } else { catalog[named: serving.name] }
+            guard found == nil else { continue }
+            if let id: RelationID = standing?.id, catalog[id] != nil {
+                add([.drop(DropBinder.withDependents([id], catalog))])
+            }
+            release.members.remove(at: place)
+        }
     }
 
     /// The indexes that came with the file go with it.

@@ -64,10 +64,12 @@ package struct ReleaseWorkflow: Workflow {
         return catalog.makingWay(for: release).isEmpty ? .switchOver : .makeWay
     }
 
-    /// The other versions of a relation go with it. nil unless one of the release's relations was dropped.
+    /// The other versions of a relation go with it. nil unless a relation that the release changes was dropped.
     private static func loss(of release: Release, in catalog: Catalog) -> String? {
         guard release.isOpen ? !release.isAutomatic : release.keep > 0 else { return nil }
-        let serving: [Release.Version] = release.members.compactMap { release.sides(of: $0).serving }
+        let serving: [Release.Version] = release.members.filter { $0.change != .follows }.compactMap {
+            release.sides(of: $0).serving
+        }
         return serving.first { $0.id.map { catalog[$0] == nil } == true }.map { "\"\($0.name)\" was dropped meanwhile" }
     }
 
