@@ -10,6 +10,26 @@ extension SQLSession {
     func execute(
         _ statement: ParsedStatement, in open: Transaction
     ) async throws(SessionError) -> StatementResult {
+        guard statement.isWrite, open.work.isEmpty else { return try await attempt(statement, in: open) }
+        let before = (work: open.work, writeCount: open.writeCount, needed: open.needed)
+        while true {
+            let version: Int64 = await platform.catalog().version
+            do throws(SessionError) { return try await attempt(statement, in: open) } catch {
+                // A version of a table may go between binding and reading. COPY has used up its client's rows.
+                guard error.origin == .node(.relationUnknown), statement.words(1).first ?? "copy" != "copy",
+                    await platform.catalog().version != version
+                else { throw error }
+                open.work = before.work
+                open.writeCount = before.writeCount
+                open.needed = before.needed
+                open.ownTables = [:]
+            }
+        }
+    }
+
+    private func attempt(_ statement: ParsedStatement, in open: Transaction) async throws(SessionError)
+        -> StatementResult
+    {
         open.hasBegunWork = true
         if statement.isQuery, open.work.catalog == nil { return try await answer(statement) }
         let (newest, version): (Catalog, Int64) = await platform.catalog()

@@ -253,16 +253,16 @@ def test_a_table_that_is_backfilled_beside_a_new_one_counts_each_record_once(bar
     assert bare.sql("TABLE v", after=bare.append("t", [{"id": 3}])["token"]) == [{"id": 3}]
 
 
-@pytest.mark.parametrize("keys", [20_000, pytest.param(2_000_000, marks=[pytest.mark.long, pytest.mark.seconds(60)])])
+@pytest.mark.parametrize("keys", [20_000, pytest.param(2_500_000, marks=[pytest.mark.long, pytest.mark.seconds(60)])])
 def test_staged_versions_share_what_they_have_in_common(db, keys):
-    """Two million keys are more than 1 GB of state."""
+    """2.5 million keys are more than 1 GB of state."""
     def memory():
         return column(db, "SELECT sum(memory)::bigint FROM dataprism.views")[0]
 
     last = "CREATE MATERIALIZED VIEW last AS SELECT count(*) + {} AS n FROM sums"
     db.execute(f"SET statement_timeout = 0; CREATE TABLE t (id int); INSERT INTO t SELECT generate_series(1, {keys})")
     db.execute(f"CREATE MATERIALIZED VIEW sums AS SELECT repeat(md5(id::text), 9) AS key, count(*) AS n FROM t GROUP BY 1; {last.format(0)}")
-    before = until("the views' memory", lambda: memory() >= 500 * keys and memory())
+    before = until("the views' memory", lambda: memory() >= 400 * keys and memory())
     for number in range(1, 21):
         db.execute(f"STAGE RELEASE $${last.format(number)}$$")
     for number in range(1, 21):
@@ -409,3 +409,15 @@ def test_a_release_goes_on_without_readers_that_were_dropped(db, folder, amends)
         db.execute(statement)
     assert db.execute("TABLE v").fetchall() == [(1, 1 + amends)]
     assert column(db, "SELECT name FROM dataprism.relations WHERE name IN ('reader', 's')") == []
+
+
+@pytest.mark.parametrize("key", ["", "PRIMARY KEY"])
+def test_an_insert_outlasts_the_version_of_its_table(bare, db, key):
+    db.execute(f"CREATE TABLE t (id int {key})")
+    outcomes = []
+    slow = threading.Thread(target=lambda: outcomes.append(state_of(connect(bare), "INSERT INTO t (id) SELECT 1 WHERE pg_sleep(1)::text = ''")))
+    slow.start()
+    for number in range(3):
+        db.execute(f"ALTER TABLE t ADD COLUMN more{number} int")
+    slow.join()
+    assert (outcomes, column(db, "SELECT id FROM t")) == ([None], [1])

@@ -20,7 +20,12 @@ extension SQLSession {
         try await takeLastTurns(of: ended)
         let newest: Catalog = await platform.catalog().0
         for id in ended.work.topics.values.flatMap(\.tables) where newest[id] == nil && ended.work.created[id] == nil {
-            throw Self.concurrent("\"\(id.label)\" was dropped")
+            // A single statement does not fail because another has given the table a new version.
+            if ended.isImplicit, let topic: String = newest.heir(of: id)?.schema?.topic, ended.work.topics[topic] != nil
+            {
+                continue
+            }
+            throw Self.concurrent("\"\(id.label)\" was dropped or changed")
         }
         try await checkRows(of: ended, newest)
         let context: Action.Context = try await platform.context()
@@ -254,5 +259,15 @@ extension SQLSession {
             }
         }
         return nil
+    }
+}
+
+extension Catalog {
+    /// The version that recent releases have put in the place of one that is gone.
+    fileprivate func heir(of gone: RelationID) -> Relation? {
+        let id: RelationID = releases.all.filter { $0.state == .switched }.reduce(gone) { id, release in
+            release.members.first { $0.old?.id == id }?.new?.id ?? id
+        }
+        return self[id]
     }
 }
