@@ -5,6 +5,7 @@ import json
 import os
 import sqlite3
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import kafka
 import pytest
@@ -281,3 +282,18 @@ def test_statements_without_a_time_limit_leave_no_memory(db, bare):
     # Heaps grow in steps until they fit the work. A timer that stays would add 800 bytes for each statement.
     db.execute("SET statement_timeout = 0")
     until("2,000 statements that take no memory", lambda: -kilobytes_after(2000) + kilobytes_after(2000) < 400)
+
+
+def test_a_start_builds_the_many_relations_that_its_snapshot_lacks(bare, db):
+    db.execute("CREATE TABLE old (id int); INSERT INTO old VALUES (1), (2)")
+    bare.command("snapshot", "create")
+    snapshots = Path(bare.data, "log", "snapshots")
+    earlier = set(snapshots.iterdir())
+    db.execute("".join(f"""CREATE TABLE t{n} (id int {'PRIMARY KEY' * (n % 2)}); CREATE VIEW p{n} AS SELECT id FROM t{n} JOIN old USING (id);
+        CREATE MATERIALIZED VIEW a{n} AS SELECT sum(id) AS n FROM p{n}; CREATE MATERIALIZED VIEW b{n} AS SELECT max(id) AS n FROM p{n};
+        CREATE MATERIALIZED VIEW c{n} AS SELECT a.n + b.n AS n FROM a{n} a, b{n // 2} b; INSERT INTO t{n} VALUES (1), (2), (3);""" for n in range(25)))
+    bare.kill()
+    for path in set(snapshots.iterdir()) - earlier:
+        path.unlink()
+    token = bare.start().append("old", [{"id": 3}])["token"]
+    assert until("all views", lambda: bare.sql(" UNION ALL ".join(f"TABLE c{n}" for n in range(25)), after=token)) == [{"n": 9}] * 25

@@ -260,7 +260,7 @@ def test_staged_versions_share_what_they_have_in_common(db, keys):
         return column(db, "SELECT sum(memory)::bigint FROM dataprism.views")[0]
 
     last = "CREATE MATERIALIZED VIEW last AS SELECT count(*) + {} AS n FROM sums"
-    db.execute(f"SET statement_timeout = 0; CREATE TABLE t (id int); INSERT INTO t SELECT generate_series(1, {keys})")
+    db.execute(f"SET statement_timeout = 0; CREATE TABLE t (id int); INSERT INTO t SELECT a * 100 + b FROM generate_series(1, {keys // 100}) a, generate_series(1, 100) b")
     db.execute(f"CREATE MATERIALIZED VIEW sums AS SELECT repeat(md5(id::text), 9) AS key, count(*) AS n FROM t GROUP BY 1; {last.format(0)}")
     before = until("the views' memory", lambda: memory() >= 400 * keys and memory())
     for number in range(1, 21):
@@ -421,3 +421,11 @@ def test_an_insert_outlasts_the_version_of_its_table(bare, db, key):
         db.execute(f"ALTER TABLE t ADD COLUMN more{number} int")
     slow.join()
     assert (outcomes, column(db, "SELECT id FROM t")) == ([None], [1])
+
+
+def test_a_promise_stays_through_an_amendment_and_a_rollback(db):
+    db.execute("CREATE TABLE t (id int); INSERT INTO t VALUES (1); CREATE MATERIALIZED VIEW v AS TABLE t")
+    for statement in ("ALTER MATERIALIZED VIEW v SET (freshness = '40 seconds')",
+                      "APPLY RELEASE $$CREATE MATERIALIZED VIEW v WITH (freshness = '40 seconds') AS SELECT -id AS id FROM t$$", "DELETE FROM t", "ROLLBACK RELEASE 1"):
+        db.execute(statement)
+    assert "40 seconds" in column(db, "SELECT definition FROM dataprism.relations WHERE schema = 'public' AND name = 'v'")[0]

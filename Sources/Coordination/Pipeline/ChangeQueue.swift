@@ -37,12 +37,29 @@ struct ChangeQueue: Sendable {
         waiting.append(Activation(backfilling: ids, beside: others, version: newVersion(), fold))
     }
 
+    /// So many relations get a backfill each. More are cut into ``groupCount`` groups, because planning each visits all.
+    private static let singlesMax: Int = 100
+    private static let groupCount: Int = 16
+
     /// The same, each by itself: one that is slow holds up none of the others.
     mutating func backfillEach(of ids: Set<RelationID>, beside others: Set<RelationID>, _ fold: ControlState) {
-        var absent: Set<RelationID> = others.union(ids).union(fold.idle)
+        let size: Int = ids.count > Self.singlesMax ? ids.count / Self.groupCount + 1 : 1
+        let hasCutTables: Bool = size > 1 && fold.hasCutTables
+        var groups: [Set<RelationID>] = []
+        var isOpen: Bool = false
         for relation in fold.catalog.ordered where ids.contains(relation.id) {
-            absent.remove(relation.id)
-            backfill([relation.id], beside: absent, fold)
+            // These could have been created by one change.
+            let isPlain: Bool =
+                relation.kind != .sink && relation.inheritance == nil && relation.sharesState != true
+                && !(hasCutTables && fold.readsCutTable(relation.id))
+            if !isOpen || !isPlain { groups.append([]) }
+            groups[groups.count - 1].insert(relation.id)
+            isOpen = isPlain && groups[groups.count - 1].count < size
+        }
+        var absent: Set<RelationID> = others.union(ids).union(fold.idle)
+        for group in groups {
+            absent.subtract(group)
+            backfill(group, beside: absent, fold)
         }
     }
 

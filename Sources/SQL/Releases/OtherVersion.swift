@@ -56,6 +56,8 @@ package struct OtherVersion: Sendable {
             var new: Deployment = plan.standing(version)
             new.relation.owner = member.relation.owner
             new.relation.memory = member.relation.memory
+            new.relation.freshness = member.relation.freshness
+            new.relation.dropsDeadLetters = member.relation.dropsDeadLetters
             if let serving: Relation = version.old {
                 // Indexes of columns that only this version has.
                 for index in member.relation.indexes ?? [] where index.moved(from: member.relation, to: serving) == nil
