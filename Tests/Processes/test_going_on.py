@@ -179,7 +179,13 @@ def test_newcomer_fails_before_a_larger_view(cluster):
     while (memory := json.loads(a.request("GET", "/status")[2])["memory"])["views"] < 0.7 * memory["viewsMax"]:
         push(a, "t", [{"k": count + k} for k in range(50)])
         count += 50
-    assert "suspended" in refusal(a, "CREATE MATERIALIZED VIEW new AS SELECT k, repeat('y', 19000) AS text FROM t")
+    try:
+        a.sql("CREATE MATERIALIZED VIEW new AS SELECT k, repeat('y', 19000) AS text FROM t")
+    except Refused as refused:
+        assert b"suspended" in refused.body
+    # Memory is counted now and then, so a quick build may end before. Then a later epoch suspends the view.
+    a.sql("CREATE TABLE other (k int)")
+    assert "suspended" in until("the suspension", lambda: push(a, "other", [{"k": 0}]) or failure(a, "new"))
     assert failure(a, "old") is None
     assert a.sql("SELECT count(*) AS n FROM old") == [{"n": count}]
 

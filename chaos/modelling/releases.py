@@ -59,7 +59,7 @@ class Stage(Step):
         world.releases[self.tag] = Release(versions, number=len(world.releases) + 1, doubt="records were deleted" if world.has_lost(versions) else None)
 
     def sql(self, world: World) -> str:
-        statements = [f"CREATE {statement(world, world.relations[tag], version)}" for tag, version in self.versions(world).items()]
+        statements = [f"CREATE {statement(world, world.relations[tag], version)}" for tag, version in sorted(self.versions(world).items())]
         return f"STAGE RELEASE $$ {'; '.join(statements)} $$"
 
     def follow(self, site: Site, world: World, answer: Answer) -> None:
