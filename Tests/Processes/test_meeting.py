@@ -429,3 +429,11 @@ def test_a_promise_stays_through_an_amendment_and_a_rollback(db):
                       "APPLY RELEASE $$CREATE MATERIALIZED VIEW v WITH (freshness = '40 seconds') AS SELECT -id AS id FROM t$$", "DELETE FROM t", "ROLLBACK RELEASE 1"):
         db.execute(statement)
     assert "40 seconds" in column(db, "SELECT definition FROM dataprism.relations WHERE schema = 'public' AND name = 'v'")[0]
+
+
+def test_a_staged_version_gets_a_constraint_that_is_committed_with_an_amendment(db):
+    db.execute("CREATE TABLE t (id int); INSERT INTO t VALUES (-1), (1)")
+    db.execute("STAGE RELEASE $$CREATE TABLE t (id int, more int)$$")
+    db.execute("BEGIN; DELETE FROM t WHERE id < 0; ALTER TABLE t ADD CONSTRAINT positive CHECK (id > 0); COMMIT")
+    db.execute("SWITCH RELEASE 1")
+    assert state_of(db, "INSERT INTO t VALUES (-2)") == "23514"

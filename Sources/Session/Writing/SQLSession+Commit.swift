@@ -157,7 +157,11 @@ extension SQLSession {
         async throws(SessionError) -> ([CatalogOperation], [String])
     {
         guard !given.isEmpty else { return ([], []) }
-        let catalog: Catalog = work.catalog ?? newest
+        var catalog: Catalog = work.catalog ?? newest
+        // The versions that are built again must have the settings that the transaction has changed.
+        let all: [CatalogOperation]
+        do throws(SQLError) { all = try newest.onAllVersions(work.operations) } catch { throw SessionError(error) }
+        for copy in all where !work.operations.contains(copy) { catalog.apply(copy) }
         var tables: [AmendedTable] = given
         for (place, own) in given.enumerated() {
             guard newest[own.table.id]?.kind == own.table.kind, newest[own.table.id]?.standby == nil,
