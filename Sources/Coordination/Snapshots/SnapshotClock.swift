@@ -47,7 +47,7 @@ struct SnapshotClock: Sendable {
 
     /// A snapshot visits all relations. So it is due only once one in so many is new.
     private static let relationsPerChange: Int = 200
-    /// And beyond so many, each adds some microseconds to the time between two. Otherwise workers would do little else.
+    /// Each relation beyond so many delays the next snapshot by `pausePerRelation` microseconds, so that workers keep up.
     private static let manyRelations: Int = 5_000
     private static let pausePerRelation: Int64 = 5_000
 

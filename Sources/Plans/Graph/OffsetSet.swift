@@ -73,7 +73,7 @@ extension OffsetSet: Codable {
         self.init(found)
     }
 
-    // Each amendment writes and reads all ranges of its table. So these two make no string for a range.
+    // A table may have very many ranges. So these two make no string for a range.
     private static func text(of list: [Range<Int64>]) -> String {
         var text: [UInt8] = []
         func write(_ number: Int64) {
