@@ -193,7 +193,13 @@ package import Logging
     package nonisolated func append(
         topic: String, records: RecordSet, requests: [AppendRequest] = [], idempotency: AppendKey? = nil
     ) async throws(CoordinationError) -> AppendReceipt {
-        try await appends.append(topic: topic, records: records, requests: requests, idempotency: idempotency)
+        await turns.gates.enter(topic)
+        var end: Frontier?
+        defer { turns.gates.leave(topic, at: end) }
+        let receipt: AppendReceipt = try await appends.append(
+            topic: topic, records: records, requests: requests, idempotency: idempotency)
+        end = receipt.frontier
+        return receipt
     }
 
     package nonisolated var lateForecast: LateForecast { appends.forecast }

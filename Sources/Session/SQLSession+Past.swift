@@ -19,11 +19,14 @@ extension SQLSession {
         guard pinsEpoch, let transaction else { return nil }
         if let pin: PinnedEpoch = transaction.pin {
             if let first: Catalog = transaction.firstCatalog { try await requireVersions(of: first, relations) }
+            if let id: RelationID = relations.first(where: pin.incomplete.contains) {
+                throw Self.concurrent("\"\(id.label)\" was changed")
+            }
             return .pinned(pin)
         }
         do throws(CoordinationError) {
             let pin: PinnedEpoch = try await platform.coordinator.pin(
-                after: settings.after.merging(seen), needsClock: needsClock, timeout: timeout)
+                for: relations, after: settings.after.merging(seen), needsClock: needsClock, timeout: timeout)
             transaction.pin = pin
             return .pinned(pin)
         } catch { throw SessionError(error) }

@@ -16,11 +16,9 @@ struct TransactionWork {
         var isOfNewVersion: Bool = false
         /// How many of them the client was told to be refused.
         var refusedCount: Int = 0
-        /// The committed rows that statements have updated: their keys, and the offsets of their records.
+        /// The committed rows that statements have updated or deleted: their keys, and the offsets of their records.
         var updated: [Delta] = []
         var updatedBytes: Int = 0
-        /// Whether some of their new records have no ``RecordBasis``.
-        var lacksBasis: Bool = false
         /// The records that it has deleted or replaced again, in a table without a key.
         var void: OffsetSet = OffsetSet()
     }

@@ -1,12 +1,15 @@
 """Releases, amendments, erasures and transactions where they meet."""
 
+import contextlib
 import json
 import threading
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import psycopg
 import pytest
+from events import Events
 from node import binary
 from postgres_client import connect
 from snapshots import order
@@ -155,35 +158,100 @@ def test_the_rows_of_a_commit_follow_when_its_node_is_killed(bare, db):
 
 
 @pytest.mark.parametrize("push", [{"id": 1, "email": "new", "n": 0}, {"id": 1, "_deleted": True}])
-@pytest.mark.parametrize("update", ["UPDATE t SET n = n + 1", "INSERT INTO t (id) VALUES (1), (2) ON CONFLICT (id) DO UPDATE SET n = t.n + 1"])
+@pytest.mark.parametrize("update", ["UPDATE t SET n = n + 1", "ALTER TABLE t ADD c{} int; UPDATE t SET n = n + 1",
+                                    "INSERT INTO t (id) VALUES (1), (2) ON CONFLICT (id) DO UPDATE SET n = t.n + 1"])
 def test_an_update_never_overwrites_a_later_push(bare, db, update, push):
     db.execute("CREATE TABLE t (id int PRIMARY KEY, email text, n int); INSERT INTO t VALUES (1, 'old', 0), (2, 'old', 0)")
-    db.execute(f"BEGIN; {update}")
+    db.execute(f"BEGIN; {update.format(1)}")
     bare.append("t", [{"id": 3}])
     db.execute("COMMIT")
-    db.execute(f"BEGIN; {update}")
+    db.execute(f"BEGIN; {update.format(2)}")
     bare.append("t", [push])
     assert state_of(db, "COMMIT") == "40001"
     assert db.execute("SELECT email, n FROM t WHERE id < 3 ORDER BY id").fetchall() == [("new", 0)] * ("email" in push) + [("old", 1)]
 
 
-def test_single_updates_give_way_to_pushes(bare, db):
-    db.execute("CREATE TABLE t (id int PRIMARY KEY, pushed int, n int); INSERT INTO t VALUES (1, 0, 0)")
+def test_a_delete_never_removes_a_later_push(bare, db):
+    db.execute("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0), (2, 0)")
+    db.execute("BEGIN; DELETE FROM t WHERE n = 0")
+    bare.append("t", [{"id": 1, "n": 1}])
+    assert (state_of(db, "COMMIT"), column(db, "SELECT n FROM t ORDER BY id")) == ("40001", [1, 0])
+
+
+@contextlib.contextmanager
+def repeating(action):
     done = threading.Event()
 
-    def update():
+    def repeat():
         while not done.is_set():
-            db.execute("UPDATE t SET n = n + 1")
+            action()
 
-    thread = threading.Thread(target=update)
-    thread.start()
-    try:
-        for number in range(1, 60):
-            token = bare.append("t", [{"id": 1, "pushed": number, "n": 0}])["token"]
-            assert bare.sql("SELECT pushed FROM t", after=token) == bare.sql("SELECT pushed FROM t FOR UPDATE") == [{"pushed": number}]
-    finally:
-        done.set()
-        thread.join()
+    with ThreadPoolExecutor(1) as pool:
+        running = pool.submit(repeat)
+        try:
+            yield
+        finally:
+            done.set()
+        running.result()
+
+
+def race_with_pushes(pusher, db):
+    db.execute("CREATE TABLE t (id int PRIMARY KEY, pushed int, n int)")
+    for statement in ("UPDATE t SET n = n + 1", "UPDATE t SET id = id + 0", "DELETE FROM t WHERE pushed < 0"):
+        with repeating(lambda text=statement: db.execute(text)):
+            for number in range(1, 17):
+                pusher.sql("TABLE t", after=pusher.append("t", [{"id": 1, "pushed": -1, "n": 0}])["token"])
+                push, rows = ({"pushed": number}, [{"pushed": number}]) if number % 2 else ({"_deleted": True}, [])
+                token = pusher.append("t", [{"id": 1} | push])["token"]
+                assert pusher.sql("SELECT pushed FROM t", after=token) == pusher.sql("SELECT pushed FROM t FOR UPDATE") == rows, statement
+
+
+def test_single_statements_give_way_to_pushes(bare, db):
+    race_with_pushes(bare, db)
+
+
+def test_single_statements_give_way_to_the_pushes_of_another_node(cluster):
+    first, second = cluster.start(2)
+    race_with_pushes(first, connect(second))
+
+
+@pytest.mark.parametrize("reload", [
+    "DELETE FROM t; INSERT INTO t VALUES ({0})",
+    "TRUNCATE t; INSERT INTO t VALUES ({0})",
+    "INSERT INTO keyed TABLE t; DELETE FROM t; DELETE FROM keyed; INSERT INTO {1} VALUES ({0})",
+])
+def test_nobody_sees_a_part_of_a_transaction(bare, db, folder, reload):
+    db.execute("CREATE TABLE t (id int); CREATE TABLE keyed (id int PRIMARY KEY); INSERT INTO t VALUES (0)")
+    db.execute("CREATE MATERIALIZED VIEW v AS SELECT count(*) AS id, max(id) FROM (TABLE t UNION ALL TABLE keyed) AS every")
+    db.execute(f"CREATE SINK s FROM v WITH (connector = 'file', path = '{folder}', interval = '1 millisecond')")
+    seen, told = [], []
+    with Events(bare, "v") as events, repeating(lambda: seen.extend(bare.sql("TABLE v"))):
+        for number in range(1, 9):
+            db.execute(f"BEGIN; {reload.format(number, 'keyed' if number % 2 else 't')}; COMMIT")
+            while not any(row["max"] == number for row in told):
+                told += [each["row"] for each in events.read() or []]
+
+    def lines():
+        return [json.loads(line) for path in folder.glob("*.ndjson") for line in path.read_text().splitlines()]
+
+    until("the sink", lambda: any(line.get("max") == 8 for line in lines()))
+    assert {row["id"] for row in seen + told + lines() if "id" in row} == {1}
+
+
+def test_nobody_sees_a_new_table_without_its_rows(bare, db):
+    db.execute("CREATE TABLE t AS SELECT 0 AS id")
+    seen = []
+    with repeating(lambda: seen.append(len(bare.sql("TABLE t")))):
+        for number in range(10):
+            db.execute(f"BEGIN; CREATE TABLE new AS SELECT {number} AS id; ALTER TABLE t RENAME TO old{number}; ALTER TABLE new RENAME TO t; COMMIT")
+    assert set(seen) == {1}
+
+
+def test_a_file_of_the_same_shape_is_another_file(db):
+    for name in "ab":
+        db.execute(f"APPLY RELEASE $$CREATE TABLE {name} (id int)$$ WITH (file = '{name}.sql')")
+        db.execute(f"INSERT INTO {name} VALUES (1)")
+    assert column(db, "TABLE a") == column(db, "TABLE b") == [1]
 
 
 def test_a_commit_after_an_alter_loses_no_row(bare, db):

@@ -99,11 +99,14 @@ extension Coordinator {
         try await access.change(operations)
     }
 
-    /// Whether the log has a topic with this name, whoever made it.
-    package func hasTopic(_ name: String) async throws(CoordinationError) -> Bool {
-        try await context.once { () async throws(LogError) in try await context.log.topics() }.contains {
-            $0.name == name
-        }
+    /// Whether the log has a topic with this name, whoever made it. In the embedded log, one that has had neither records
+    /// nor an owner does not count: it is left by a `CREATE` whose node has failed.
+    package func hasUsedTopic(_ name: String) async throws(CoordinationError) -> Bool {
+        let count: Int? = try await context.once { () async throws(LogError) in try await context.log.topics() }
+            .first { $0.name == name }?.configuration.partitions
+        guard let count else { return false }
+        guard context.stored is EmbeddedLog, lastPolicy?.access.formerOwners[name] == nil else { return true }
+        return try await context.bounds((0..<count).map { TopicPartition(name, $0) }).contains { $0.value.end > 0 }
     }
 
     /// Writes a change to the audit log. It is durable when this returns.

@@ -1,5 +1,5 @@
 internal import Actors
-internal import Dataflow
+package import Dataflow
 package import Log
 internal import Synchronization
 
@@ -72,9 +72,11 @@ package final class PinnedEpoch: Sendable {
 
     /// The expectations that held views then.
     let holds: [ViewHold]
+    /// The relations that lacked the rows of their transaction then.
+    package let incomplete: [RelationID]
 
-    init(_ moment: Moment, time: Int64, holds: [ViewHold] = []) {
-        (self.moment, self.time, self.holds) = (moment, time, holds)
+    init(_ moment: Moment, time: Int64, holds: [ViewHold] = [], incomplete: [RelationID] = []) {
+        (self.moment, self.time, self.holds, self.incomplete) = (moment, time, holds, incomplete)
     }
 
     deinit { lease.isOver.store(true, ordering: .relaxed) }

@@ -22,10 +22,12 @@ extension Coordinator {
     }
 
     /// Waits for an epoch that covers `after`, and keeps it readable.
-    package func pin(after: Frontier, needsClock: Bool, timeout: Duration) async throws(CoordinationError)
+    package func pin(for relations: [RelationID] = [], after: Frontier, needsClock: Bool, timeout: Duration)
+        async throws(CoordinationError)
         -> PinnedEpoch
     {
-        try await pastReads.pin(after: after, needsClock: needsClock, timeout: timeout)
+        try await served.awaitCommit(of: relations, atMost: timeout)
+        return try await pastReads.pin(after: after, needsClock: needsClock, timeout: timeout)
     }
 }
 
@@ -109,7 +111,7 @@ extension Coordinator {
         guard let moment: Moment = served.serving?.moment else { throw served.catchingUp }
         let pinned: PinnedEpoch = PinnedEpoch(
             moment, time: (needsClock ? moment.clock : nil) ?? WallClock.microseconds,
-            holds: served.serving?.holds ?? [])
+            holds: served.serving?.holds ?? [], incomplete: state.catalog.commits.flatMap { $0.created ?? [] })
         served.pin(moment.epoch)
         if pins.isEmpty { bell.ring() }
         pins.append(Pin(lease: pinned.lease, epoch: moment.epoch, records: moment.frontier.total))

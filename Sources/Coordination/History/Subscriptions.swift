@@ -147,6 +147,7 @@ extension Coordinator {
             guard ColumnMap(from: heir.columns, to: named.columns).isSame else { throw Self.reshaped(named.name) }
             view = heir
         }
+        try await served.awaitCommit(of: [view.id], atMost: timeout)
         let serving: Serving = try serving(of: view.id, named: view.name)
         let feed: Feed = try feed(of: view, at: serving)
         feed.joining += 1
@@ -299,7 +300,9 @@ extension Coordinator {
         guard seat.holdsLease else {
             throw CoordinationError(.notReady, "this node has lost touch with the control log")
         }
-        guard var serving: Serving = served.serving, serving.hasSeen(serving.epoch, of: view) else {
+        guard var serving: Serving = served.serving, serving.hasSeen(serving.epoch, of: view),
+            !state.catalog.awaitsCommit(view)
+        else {
             throw CoordinationError(.notReady, "\"\(name)\" is being built", progress: served.buildProgress(view))
         }
         guard let hold: ViewHold = serving.holds.oldest(over: [view]) else { return serving }

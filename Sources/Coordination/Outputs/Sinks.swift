@@ -56,6 +56,7 @@ internal import Logging
                 sinks.runs[sink.history?.id ?? sink.sequence]?.hasNewOrders = true
             }
             for run in sinks.runs.values { run.told.ring() }
+            if case .committed? = change.operations.first { for run in sinks.runs.values { run.committed.ring() } }
         }
     }
 
@@ -357,9 +358,10 @@ private struct CommittedChanges: SinkFeed {
             epoch: committed.epoch, frontier: frontier.token, clock: committed.clock, input: input)
     }
 
-    /// How far it may write. nil if an expectation holds it at an epoch that the shards do not have.
+    /// How far it may write. nil if a commit's rows are missing, or an expectation holds it at an epoch that is gone.
     @NodeActor private var due: EpochDriver.Committed? {
         let epochs = generation.progress
+        guard !control.state.catalog.awaitsCommit(sink) else { return nil }
         guard let hold: ViewHold = epochs.holds.oldest(over: [sink]) else { return epochs.committed }
         guard hold.isKept, hold.since.epoch >= since else { return nil }
         return EpochDriver.Committed(epoch: hold.since.epoch, frontier: hold.moment.frontier, clock: hold.since.clock)

@@ -129,6 +129,7 @@ extension Reads {
             !served.isOutlived, seat.holdsLease(at: context.now + LookUpTickets.life),
             let serving: Serving = served.serving,
             serving.isActive(id), serving.stale[id] == nil, serving.holds.oldest(over: [id]) == nil,
+            !catalog.awaitsCommit(id),
             connectors.staleTables(under: id).isEmpty
         {
             if !places.knows(output) { places = ViewPlaces(control.state.nodes) }

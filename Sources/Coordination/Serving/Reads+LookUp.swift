@@ -28,6 +28,7 @@ extension Reads {
         let name: RelationID = relation.id
         guard served.phase != .stopped, let serving = served.serving, serving.isActive(name),
             serving.stale[name] == nil, serving.holds.oldest(over: [name]) == nil,
+            !control.state.catalog.awaitsCommit(name),
             serving.covers(served.relevant(after)), connectors.staleTables(under: name).isEmpty,
             let output = relation.node,
             let (key, shown) = lookUp.resolve(relation)

@@ -84,6 +84,7 @@ package struct ViewRead: Sendable {
         let relations = relations.filter { !isTable($0) }
         for table in tables { try checkActive(table) }
         for relation in relations { _ = try parts(of: relation) }
+        try await served.awaitCommit(of: all, atMost: timeout)
         var needed = served.relevant(after)
         // If no view reads the clock, it moves only when a query needs it.
         if needsClock { needed[PlatformTopic.clock] = try await ticks.tick() }

@@ -234,6 +234,22 @@ internal import Synchronization
         }
     }
 
+    /// Waits for the rows of a transaction that has made any of these relations.
+    func awaitCommit(of relations: [RelationID], atMost timeout: Duration) async throws(CoordinationError) {
+        guard !control.state.catalog.commits.isEmpty,
+            let id: RelationID = relations.first(where: control.state.catalog.awaitsCommit)
+        else { return }
+        let isDone: Bool = await News(.catalog, context).wait(atMost: timeout) {
+            phase == .stopped || !relations.contains(where: control.state.catalog.awaitsCommit)
+        }
+        try check()
+        guard isDone else {
+            throw CoordinationError(
+                .timeout,
+                "the transaction that changes \"\(catalog.name(of: id))\" has not ended its COMMIT within \(timeout)")
+        }
+    }
+
     /// Whether a query would find rows: this node knows the log's end, and all nodes that keep the newest committed
     /// rows are alive.
     var findsRows: Bool {

@@ -8,13 +8,14 @@ internal import Logging
 /// 1. Its rows go to a journal. They count for nobody.
 /// 2. One change has its operations and a ``PendingCommit``. From here on the transaction is committed.
 /// 3. The rows go to their topics, under a key that lets this happen only once. Until then nobody gets these topics' locks.
-/// 4. A change removes the ``PendingCommit``.
+/// 4. When all nodes show the rows, a change removes the ``PendingCommit``. Until then nobody reads what the second has made.
 ///
 /// Its client takes all steps. If that fails after the second, the driver takes the rest.
 extension Coordinator {
     private nonisolated static var journal: TopicPartition { PlatformTopic.commits }
     /// How long the driver leaves a commit to its client.
     private static let clientTime: Duration = .seconds(3)
+    private nonisolated static let spreadTime: Duration = .seconds(20)
     private static let trimInterval: Duration = .seconds(30)
 
     /// The first step. The journal keeps the rows for as long as the transaction has its locks.
@@ -64,9 +65,14 @@ extension Coordinator {
                 guard try await isDelivered(commit) else { throw error }
             }
         }
+        let end: Frontier =
+            if let frontier { frontier } else {
+                Frontier(try await context.bounds(topics.flatMap(\.partitions)).mapValues(\.end))
+            }
+        // A node that is too slow must not keep the tables locked.
+        _ = await spread(end, created: [], until: .now + Self.spreadTime)
         try await close(commit.id)
-        if let frontier { return frontier }
-        return Frontier(try await context.bounds(topics.flatMap(\.partitions)).mapValues(\.end))
+        return end
     }
 
     private func topics(of commit: PendingCommit) -> [ControlState.Topic] {
@@ -76,7 +82,7 @@ extension Coordinator {
     }
 
     private func isDelivered(_ commit: PendingCommit) async throws(CoordinationError) -> Bool {
-        guard control.state.catalog.commits.contains(commit) else { return true }
+        guard control.state.catalog.commits.contains(where: { $0.id == commit.id }) else { return true }
         return try await context.once { () async throws(LogError) in
             try await context.log.storedAnswer(topic: Self.journal.topic, key: "\(commit.id)")
         } != nil

@@ -131,7 +131,7 @@ internal import Log
     func isTaken(prefix: String) -> Bool { term?.locks.topics.contains { $0.hasPrefix(prefix) } == true }
 
     /// Whether a transaction has ended without saying so.
-    private func isGone(_ holder: Holder) async -> Bool {
+    func isGone(_ holder: Holder) async -> Bool {
         guard let node: NodeID = holder.node, let cluster: ClusterSeat = context.cluster else { return false }
         guard control.state.cluster.isCurrent(node) else { return true }
         do throws(CoordinationError) {

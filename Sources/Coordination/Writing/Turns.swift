@@ -45,6 +45,11 @@ package final class TableTurn: Sendable {
         try await turns.take(topic, for: self, since: waits ? WallClock.microseconds : nil, until: deadline)
     }
 
+    /// Holds back the pushes of all nodes to these topics. Returns a frontier that covers the earlier ones.
+    package func holdPushes(to topics: [String]) async -> Frontier { await turns.holdPushes(to: topics, for: number) }
+
+    package func releasePushes() { Task { [turns, number] in _ = await turns.holdPushes(to: [], for: number) } }
+
     /// Appends through the keeper, which then ends all these turns.
     func commit(_ appends: [PartitionAppend]) async throws(CoordinationError) -> AppendResult {
         let result: AppendResult = try await turns.commit(appends, number, state.withLock { $0 })
@@ -70,6 +75,9 @@ package final class TableTurn: Sendable {
     private let numbering: Numbering
     /// This node's transactions that have asked for a turn.
     private var open: Set<UInt64> = []
+    nonisolated let gates: PushGates = PushGates()
+    /// For each transaction that holds back pushes, the task that lets them go on when it ends.
+    private var holding: [UInt64: Task<Void, Never>] = [:]
 
     /// Opening a writer of Kafka may take this long. A call to a node that is removed ends at once.
     private static let askLimit: Duration = .seconds(30)
@@ -86,6 +94,9 @@ package final class TableTurn: Sendable {
         self.served = served
         keeper = LockKeeper(context, control: control, seat: seat)
         numbering = Numbering(context, control: control, keeper: keeper)
+        control.accepted.listen(self) { turns, accepted in
+            if case .change = accepted.record { turns.gates.forgetEnds() }
+        }
     }
 
     /// On the driver: whether a transaction has the turn of a topic whose name begins so.
@@ -112,8 +123,32 @@ package final class TableTurn: Sendable {
         case .reach(let frontier, let version, let relations):
             guard let known: Frontier = Frontier(token: frontier) else { return .no }
             return try await reach(known, version, relations) ? .yes : .no
+        case .holdPushes(let number, let topics):
+            return .granted(ticket: 0, frontier: await closeGates(of: topics, for: holder(number)).token)
         }
         return .yes
+    }
+
+    private func closeGates(of topics: [String], for holder: LockTable.Holder) async -> Frontier {
+        holding[holder.number]?.cancel()
+        guard !topics.isEmpty else { return Frontier() }
+        let drained: [Doorbell] = topics.map { gates.close($0, for: holder.number) }
+        holding[holder.number] = Task {
+            repeat { await Doorbell().wait(atMost: Self.reachTime) } while await needsGates(of: topics, holder)
+            holding[holder.number] = nil
+            for topic in topics { gates.open(topic, for: holder.number) }
+        }
+        for bell in drained { await bell.wait() }
+        return topics.reduce(Frontier()) { $0.merging(gates.end(of: $1)) }
+    }
+
+    /// The transaction may end without a word. If it was committed, the driver then appends its rows.
+    private func needsGates(of topics: [String], _ holder: LockTable.Holder) async -> Bool {
+        guard !Task.isCancelled, served.phase != .stopped else { return false }
+        if control.state.catalog.commits.contains(where: { $0.rows.keys.contains(where: topics.contains) }) {
+            return true
+        }
+        return holder.node == nil ? open.contains(holder.number) : await !keeper.isGone(holder)
     }
 
     private func reach(
@@ -257,14 +292,35 @@ package final class TableTurn: Sendable {
         let request: WriteRequest = .reach(
             frontier: frontier.token, version: control.state.version,
             relations: created.filter { served.serving?.isActive($0) == true })
+        return await onAllNodes { await self.hasReached($0, request, until: end) }.allSatisfy { $0 }
+    }
+
+    fileprivate func holdPushes(to topics: [String], for number: UInt64) async -> Frontier {
+        let answers: [WriteAnswer] = await onAllNodes { node in
+            do throws(CoordinationError) {
+                return try await self.ask(
+                    node, .holdPushes(holder: number, topics: topics))
+            } catch {
+                // A node that does not answer is about to be removed. A ``RecordBasis`` protects the rows that it pushes.
+                return .no
+            }
+        }
+        var end: Frontier = Frontier()
+        for case .granted(_, let token) in answers { end = end.merging(Frontier(token: token) ?? end) }
+        return end
+    }
+
+    /// `call` gets nil for this node.
+    private func onAllNodes<Answer: Sendable>(_ call: @escaping @Sendable @NodeActor (NodeID?) async -> Answer) async
+        -> [Answer]
+    {
         let others: [NodeID] = control.state.cluster.lives.map(\.node).filter { $0 != seat.own }
-        guard context.cluster != nil, !others.isEmpty else { return await hasReached(nil, request, until: end) }
-        return await withTaskGroup(of: Bool.self) { group in
-            group.addTask { await self.hasReached(nil, request, until: end) }
-            for node in others { group.addTask { await self.hasReached(node, request, until: end) } }
-            var haveAll: Bool = true
-            for await hasReached in group where !hasReached { haveAll = false }
-            return haveAll
+        guard context.cluster != nil, !others.isEmpty else { return [await call(nil)] }
+        return await withTaskGroup(of: Answer.self) { group in
+            for node: NodeID? in [nil] + others { group.addTask { await call(node) } }
+            var answers: [Answer] = []
+            for await answer in group { answers.append(answer) }
+            return answers
         }
     }
 

@@ -29,6 +29,8 @@ package enum WriteRequest: Sendable, Equatable, Codable {
     case isOpen(holder: UInt64)
     /// Returns when queries see this frontier, this version of the catalog, and the rows of these relations.
     case reach(frontier: String, version: Int64, relations: [RelationID])
+    /// Holds back pushes to these topics, or lets them go on if there are none. `granted` covers the earlier ones.
+    case holdPushes(holder: UInt64, topics: [String])
 }
 
 package enum WriteAnswer: Sendable, Equatable, Codable {

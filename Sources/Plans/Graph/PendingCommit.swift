@@ -3,9 +3,16 @@ package struct PendingCommit: Hashable, Sendable, Codable {
     package var id: Int64
     /// For each topic, where its records are in the journal.
     package var rows: [String: OffsetSet]
+    /// The relations and versions that its change has made, or has given other readers.
+    package var created: [RelationID]?
 
     package init(id: Int64, rows: [String: OffsetSet]) {
         self.id = id
         self.rows = rows
     }
+}
+
+extension Catalog {
+    /// Whether a relation would show a transaction's change without its rows. Queries, subscribers and sinks wait meanwhile.
+    package func awaitsCommit(_ id: RelationID) -> Bool { commits.contains { $0.created?.contains(id) == true } }
 }

@@ -89,6 +89,8 @@ struct ReleaseChanges {
             let (there, lacking): (Int, [Relation]) = (
                 file.relations.count { catalog[named: $0] != nil }, missing(from: file)
             )
+            // With no name in common, it is another file of the same shape.
+            guard there > lacking.count else { return (file, 0) }
             return (file, Double(there - lacking.count + renames(among: lacking).count) / Double(max(there, 1)))
         }
         return shares.filter { $0.share > 0.5 }.max { $0.share < $1.share }?.file

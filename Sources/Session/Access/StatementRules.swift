@@ -152,7 +152,7 @@ extension Caller {
         let others: [Demand] = catalog.relations(with: .topic(topic)).map { .own($0.id) }
         demands += others
         do throws(CoordinationError) {
-            guard others.isEmpty, rights.allows(create, in: catalog), try await coordinator.hasTopic(topic) else {
+            guard others.isEmpty, rights.allows(create, in: catalog), try await coordinator.hasUsedTopic(topic) else {
                 return demands
             }
         } catch {

@@ -69,12 +69,16 @@ final class OwnTable {
 
     /// The slots of the keys of rows that begin with the table's columns.
     func slots(of rows: Delta) -> [Int32] {
+        slots(ofKeys: schema.primaryKey.map { rows.columns[$0] }, count: rows.count)
+    }
+
+    func slots(ofKeys columns: [Column], count: Int) -> [Int32] {
         let table: KeyTable =
             keys
             ?? KeyTable(encoder: KeyEncoder(types: schema.primaryKey.map { schema.columns[$0].type }, equality: .sql))
         keys = table
-        var slots: [Int32] = Array(repeating: 0, count: rows.count)
-        table.findOrInsert(table.encoder.encode(schema.primaryKey.map { rows.columns[$0] }, count: rows.count), &slots)
+        var slots: [Int32] = Array(repeating: 0, count: count)
+        table.findOrInsert(table.encoder.encode(columns, count: count), &slots)
         marks.append(contentsOf: repeatElement(Mark.unknown, count: Int(table.slotEnd) - marks.count))
         return slots
     }

@@ -117,8 +117,8 @@ final class RunningWrite {
         encoding.append(Task { @concurrent in RunningWrite.encode(batches, table, isLarge: true) })
     }
 
-    /// Notes the rows that an update has read, so that COMMIT can check them. `offsets` are those of their records.
-    func note(updated rows: Delta, offsets: Column, haveBasis: Bool) {
+    /// Notes the rows that it updates or deletes, so that COMMIT can check them. `offsets` are those of their records.
+    func note(updated rows: Delta, offsets: Column) {
         let read: Delta = Delta(columns: table.primaryKey.map { rows.columns[$0] } + [offsets], count: rows.count)
         let all: [Int64] = read.offsets(at: read.columns.count - 1)
         let committed: Delta = read.kept { all[$0] < OwnTable.firstOffset }
@@ -126,7 +126,6 @@ final class RunningWrite {
         var own: TransactionWork.Rows = open.work.topics.removeValue(forKey: table.topic) ?? TransactionWork.Rows()
         own.updated.append(committed)
         own.updatedBytes += committed.byteCount
-        own.lacksBasis = own.lacksBasis || !haveBasis
         open.work.topics[table.topic] = own
     }
 

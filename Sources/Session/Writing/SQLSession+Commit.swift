@@ -27,7 +27,10 @@ extension SQLSession {
             }
             throw Self.concurrent("\"\(id.label)\" was dropped or changed")
         }
-        try await checkRows(of: ended, newest)
+        try checkRows(of: ended, newest)
+        var holder: TableTurn?
+        defer { holder?.releasePushes() }
+        try await checkUpdates(of: ended, newest, holder: &holder)
         let context: Action.Context = try await platform.context()
         // It may have dropped the table since.
         let pending: [PendingAmendment] = ended.work.amendments.filter {
@@ -56,6 +59,7 @@ extension SQLSession {
                 throw error
             }
         }
+        holder.take()?.releasePushes()
         for new in work.created.values {
             notices.append(await platform.notice(ofNew: new.relation, beginsEmpty: new.beginsEmpty == true))
         }
@@ -118,7 +122,7 @@ extension SQLSession {
 
     /// Makes one change of all definitions and amendments. `work` becomes the work as it was done. Returns what to tell the client.
     private func changeCatalog(
-        _ work: inout TransactionWork, _ amended: [AmendedTable], _ commit: PendingCommit?, _ turn: TableTurn?,
+        _ work: inout TransactionWork, _ amended: [AmendedTable], _ journaled: PendingCommit?, _ turn: TableTurn?,
         _ context: Action.Context
     ) async throws(SessionError) -> [String?] {
         let refreshed: Set<RelationID> = work.refreshed
@@ -128,6 +132,8 @@ extension SQLSession {
             let (newest, version): (Catalog, Int64) = await platform.catalog()
             let (more, notices): ([CatalogOperation], [String]) = try await amending(amended, work, newest, context)
             let operations: [CatalogOperation] = work.operations.awaiting(refreshed) + more
+            var commit: PendingCommit? = journaled
+            commit?.created = operations.deployments.map(\.relation.id) + work.exposedTables
             guard !operations.isEmpty || commit != nil else { return [] }
             do throws(CoordinationError) {
                 if let commit, let turn { try await platform.coordinator.confirm(turn, for: commit) }
@@ -263,6 +269,23 @@ extension SQLSession {
             }
         }
         return nil
+    }
+}
+
+extension TransactionWork {
+    /// The tables that it has written to, and that get readers from it: by another name, or through a new plain view.
+    fileprivate var exposedTables: [RelationID] {
+        topics.values.flatMap(\.tables).filter { table in
+            guard let catalog, catalog[table]?.standby == nil else { return false }
+            let names: [RelationID] = [table] + catalog.dependents(of: table).filter { $0.kind == .view }.map(\.id)
+            return operations.contains {
+                switch $0 {
+                case .bind(let id, _, _), .move(let id, _, _, _): names.contains(id)
+                case .create(let new): names.contains(new.relation.id)
+                default: false
+                }
+            }
+        }
     }
 }
 

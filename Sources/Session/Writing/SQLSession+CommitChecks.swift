@@ -5,7 +5,7 @@ internal import SQL
 
 /// Pushes and `ALTER TABLE` wait for no transaction. So COMMIT checks that its rows still fit.
 extension SQLSession {
-    func checkRows(of ended: Transaction, _ catalog: Catalog) async throws(SessionError) {
+    func checkRows(of ended: Transaction, _ catalog: Catalog) throws(SessionError) {
         for (id, known) in ended.work.rules {
             var added: Set<String> = catalog.rules(of: id).subtracting(known)
             for operation in ended.work.operations {
@@ -18,9 +18,8 @@ extension SQLSession {
             }
             if let name: String = added.min() { throw Self.concurrent("constraint \"\(name)\" was added") }
         }
-        for (topic, rows) in ended.work.topics {
-            if !rows.isOfNewVersion { try checkVersions(of: rows, topic, catalog) }
-            if !rows.updated.isEmpty { try await checkUpdates(of: rows, topic, in: ended, catalog) }
+        for (topic, rows) in ended.work.topics where !rows.isOfNewVersion {
+            try checkVersions(of: rows, topic, catalog)
         }
     }
 
@@ -50,31 +49,57 @@ extension SQLSession {
         }
     }
 
-    /// A push may have replaced or deleted a row since it was read. A single statement gives way to a newer row, as if it had
-    /// come first: see ``RecordBasis``.
-    private func checkUpdates(of rows: TransactionWork.Rows, _ topic: String, in ended: Transaction, _ catalog: Catalog)
-        async throws(SessionError)
-    {
-        guard let table: TableSchema = catalog.servingTable(of: topic)?.schema,
-            table.primaryKey.map({ table.columns[$0].type }) == rows.updated[0].columns.dropLast().map(\.type)
-        else { return }
-        let end: Frontier
-        do throws(CoordinationError) { end = try await platform.coordinator.end(of: table) } catch {
-            throw SessionError(error)
+    /// A push may have replaced or deleted a row since it was read. So later pushes are held back, and the rows are looked up
+    /// again. `holder` is set to what holds them.
+    func checkUpdates(of ended: Transaction, _ catalog: Catalog, holder: inout TableTurn?) async throws(SessionError) {
+        let tables: [TableSchema] = ended.work.topics.compactMap { topic, rows in
+            guard let read: Delta = rows.updated.first,
+                let table: TableSchema = catalog.servingTable(of: topic)?.schema,
+                table.primaryKey.map({ table.columns[$0].type }) == read.columns.dropLast().map(\.type)
+            else { return nil }
+            return table
         }
-        guard ended.turn?.frontier(of: topic)?.covers(end) != true else { return }
-        seen = seen.merging(await platform.coordinator.lasting(end, isOneAppend: false))
-        let givesWay: Bool = ended.isImplicit && ended.writeCount == 1 && !rows.lacksBasis
+        guard !tables.isEmpty else { return }
+        if await platform.coordinator.takesWorkflows { holder = ended.turn }
+        let pushed: Frontier = await holder?.holdPushes(to: tables.map(\.topic)) ?? Frontier()
+        if Task.isCancelled { throw .cancelled }
+        for table in tables {
+            var end: Frontier = pushed.part(of: [table.topic])
+            do throws(CoordinationError) { end = end.merging(try await platform.coordinator.end(of: table)) } catch {
+                throw SessionError(error)
+            }
+            guard ended.turn?.frontier(of: table.topic)?.covers(end) != true else { continue }
+            seen = seen.merging(await platform.coordinator.lasting(end, isOneAppend: false))
+            try await giveWay(toPushesOf: table, in: ended)
+        }
+    }
+
+    /// Outside `BEGIN`, a statement leaves the pushed rows as they are, as if it had come first. A transaction fails.
+    private func giveWay(toPushesOf table: TableSchema, in ended: Transaction) async throws(SessionError) {
+        guard var rows: TransactionWork.Rows = ended.work.topics[table.topic] else { return }
+        let keys: OwnTable = OwnTable(table, isNew: false)
+        // By the slot of its key, the offset of each row that was read and is no longer there.
+        var changed: [Int32: Int64] = [:]
         for read in rows.updated {
-            let present: [Delta] = try await committedRows(of: table, keys: read.columns.dropLast())
-            let offsets: [Int64] = present.flatMap { $0.offsets(at: table.columns.count + 1) }
-            // A key stays in its partition, so its offset can only grow.
-            let isSame: Bool = offsets.reduce(0, &+) == read.offsets(at: read.columns.count - 1).reduce(0, &+)
-            guard offsets.count < read.count || !givesWay && !isSame else { continue }
+            let key: [Column] = read.columns.dropLast()
+            changed.merge(zip(keys.slots(ofKeys: key, count: read.count), read.offsets(at: key.count))) { $1 }
+            for present in try await committedRows(of: table, keys: key) {
+                for (slot, offset) in zip(keys.slots(of: present), present.offsets(at: table.columns.count + 1))
+                where changed[slot] == offset { changed[slot] = nil }
+            }
+        }
+        guard !changed.isEmpty else { return }
+        guard ended.isImplicit, !rows.isOfNewVersion else {
             throw SessionError(
                 .node(.conflict), .serializationFailure, "could not serialize access due to concurrent update",
                 hint: "A push has changed a row of \"\(table.name)\" since it was read. Run the transaction again.")
         }
+        let outdated: [Int64] = try keys.rows(rows.records).changes.flatMap { own in
+            zip(keys.slots(of: own), own.offsets(at: table.columns.count + 1)).filter { changed[$0.0] != nil }.map(\.1)
+        }
+        rows.void = OffsetSet(offsets: [0: outdated])
+        try rows.dropVoid()
+        ended.work.topics[table.topic] = rows.records.count > 0 ? rows : nil
     }
 }
 

@@ -168,7 +168,7 @@ extension SQLSession {
         // With `newest_by`, only a deletion makes room for a row that is older.
         let removesFirst: Bool = !deletes && (rules.rewrite.movesKey || write.target.keepsNewest)
         var moved: [(rows: Delta, formerKeys: [RunningWrite.RecordKey?])] = []
-        let takesBasis: Bool = await platform.coordinator.takesWorkflows && !removesFirst
+        let takesBasis: Bool = await platform.coordinator.takesWorkflows && !removesFirst && !deletes
         while let batch: Delta = try await source.pull() {
             let slots: [Int32] = keys.slots(of: batch)
             let old: Delta = batch.kept { row in
@@ -189,7 +189,7 @@ extension SQLSession {
             if !write.presentOffsets.isEmpty {
                 offsets = keys.slots(of: old).map { write.presentOffsets[$0] ?? OwnTable.firstOffset }
             }
-            if !offsets.isEmpty { write.note(updated: old, offsets: Column.bigints(offsets), haveBasis: takesBasis) }
+            if !offsets.isEmpty { write.note(updated: old, offsets: Column.bigints(offsets)) }
             guard removesFirst else {
                 let bases: [RunningWrite.RecordKey?] =
                     takesBasis ? offsets.map { $0 < OwnTable.firstOffset ? .basis($0) : nil } : []

@@ -75,7 +75,7 @@ extension SQLSession {
     private func requireNoRecords(of table: TableSchema) async throws(SessionError) {
         let coordinator: Coordinator = platform.coordinator
         do throws(CoordinationError) {
-            if isPushed(table), try await !coordinator.hasTopic(table.topic) { return }
+            if isPushed(table), try await !coordinator.hasUsedTopic(table.topic) { return }
         } catch { throw SessionError(error) }
         throw SessionError(
             .statement, .featureNotSupported,

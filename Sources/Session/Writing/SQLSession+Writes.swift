@@ -38,7 +38,7 @@ extension SQLSession {
         guard readsNewest, Set(read).count < read.count else { return statement }
         do throws(CoordinationError) {
             statement.pin = try await platform.coordinator.pin(
-                after: settings.after.merging(seen), needsClock: false,
+                for: read, after: settings.after.merging(seen), needsClock: false,
                 timeout: min(settings.waitLimit, deadline - .now))
         } catch { throw SessionError(error) }
         return statement

@@ -141,10 +141,8 @@ struct WriteBinder {
         try checkChangeable(target, by: verb, at: syntax.name.location)
         let carries: Bool = !syntax.clauses.items.isEmpty && !syntax.clauses.from.isEmpty
         let all: ExpressionSyntax = ExpressionSyntax(.star(qualifier: carries ? nil : syntax.tableName))
-        // An amendment names records, and an update of a row names the one that it has read.
-        let readsOffset: Bool =
-            verb == .update && !target.schema.primaryKey.isEmpty && target.relation.standby == nil
-            && !target.relation.isUncommittedVersion
+        // An amendment names records, and COMMIT checks that a changed row is still the one that was read.
+        let readsOffset: Bool = !target.schema.primaryKey.isEmpty && target.relation.standby == nil
         let names: [String] =
             target.schema.primaryKey.isEmpty ? ["_partition", "_offset"] : readsOffset ? ["_offset"] : []
         let place: [ExpressionSyntax] = names.map { ExpressionSyntax(.column(qualifier: syntax.tableName, name: $0)) }

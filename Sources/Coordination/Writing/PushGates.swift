@@ -1,0 +1,74 @@
+internal import Actors
+internal import Log
+internal import Synchronization
+
+/// Holds back this node's pushes to a topic while a COMMIT checks the rows that it has read, and appends its own.
+final class PushGates: Sendable {
+    private struct Gate {
+        /// The transaction that has closed it, and what tells that one that no push is running.
+        var closer: (holder: UInt64, drained: Doorbell)?
+        var running: Int = 0
+        var waiting: [CheckedContinuation<Void, Never>] = []
+        /// Covers the pushes that have passed. Kafka may tell a topic's end a little later.
+        var end: Frontier = Frontier()
+
+        mutating func open() {
+            closer.take()?.drained.ring()
+            running += waiting.count
+            for push in exchange(&waiting, with: []) { push.resume() }
+        }
+    }
+
+    private let gates: Mutex<[String: Gate]> = Mutex([:])
+
+    /// Returns when a push may be appended. Then ``leave(_:at:)`` must follow.
+    func enter(_ topic: String) async {
+        func passes(_ gate: inout Gate) -> Bool {
+            if gate.closer == nil { gate.running += 1 }
+            return gate.closer == nil
+        }
+        if gates.withLock({ passes(&$0[topic, default: Gate()]) }) { return }
+        await withCheckedContinuation { push in
+            gates.withLock {
+                if passes(&$0[topic, default: Gate()]) { push.resume() } else { $0[topic]?.waiting.append(push) }
+            }
+        }
+    }
+
+    /// `end` is nil if the push has failed.
+    func leave(_ topic: String, at end: Frontier?) {
+        gates.withLock { gates in
+            guard var gate: Gate = gates.removeValue(forKey: topic) else { return }
+            gate.running -= 1
+            if let end { gate.end = gate.end.merging(end) }
+            if gate.running == 0 { gate.closer?.drained.ring() }
+            if gate.running > 0 || gate.closer != nil || !gate.end.isEmpty { gates[topic] = gate }
+        }
+    }
+
+    /// Lets no new push through. The bell rings when none is running.
+    func close(_ topic: String, for holder: UInt64) -> Doorbell {
+        let drained: Doorbell = Doorbell()
+        gates.withLock { gates in
+            // The former closer no longer has the topic's lock.
+            gates[topic, default: Gate()].open()
+            gates[topic]?.closer = (holder, drained)
+            if gates[topic]?.running == 0 { drained.ring() }
+        }
+        return drained
+    }
+
+    func end(of topic: String) -> Frontier { gates.withLock { $0[topic]?.end ?? Frontier() } }
+
+    func open(_ topic: String, for holder: UInt64) {
+        gates.withLock { if $0[topic]?.closer?.holder == holder { $0[topic]?.open() } }
+    }
+
+    /// Topics may have gone, and the offsets of a later one with the same name begin anew.
+    func forgetEnds() {
+        gates.withLock { gates in
+            gates = gates.filter { $0.value.running > 0 || $0.value.closer != nil }
+            for topic in Array(gates.keys) { gates[topic]?.end = Frontier() }
+        }
+    }
+}
