@@ -122,6 +122,34 @@ def test_a_sink_follows_any_series_of_amendments(bare, db, folder, paused):
     until("the difference", lambda: written(folder) == list(range(13, 22)))
 
 
+@pytest.mark.parametrize(("source", "crashes"), [("t", False), ("v", False), ("v", True)])
+def test_a_paused_sink_takes_back_rows_of_columns_that_it_had_long_ago(bare, db, folder, source, crashes):
+    db.execute("CREATE TABLE t (id int); INSERT INTO t SELECT generate_series(1, 12); CREATE MATERIALIZED VIEW v AS TABLE t")
+    db.execute(f"CREATE SINK s FROM {source} WITH (connector = 'file', path = '{folder}', interval = '50 milliseconds')")
+    until("the first rows", lambda: written(folder) == list(range(1, 13)))
+    db.execute("ALTER SINK s PAUSE")
+    db.execute("ALTER TABLE t ALTER id TYPE bigint")
+    for number in range(1, 12):
+        db.execute(f"DELETE FROM t WHERE id = {number}")
+    if crashes:
+        bare.kill()
+        db = connect(bare.start())
+    db.execute("ALTER SINK s RESUME")
+    until("the difference", lambda: written(folder) == [12])
+
+
+def test_a_truncation_is_replayed_when_another_node_fails(cluster):
+    first, second = cluster.start(2)
+    db = connect(first)
+    db.execute("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 100)")
+    db.execute("CREATE MATERIALIZED VIEW v AS SELECT id % 7 AS id, count(*) FROM t GROUP BY 1")
+    order(first, "snapshots/create")
+    db.execute("TRUNCATE t")
+    second.kill()
+    until("the recovery", lambda: state_of(db, "INSERT INTO t VALUES (1) ON CONFLICT DO NOTHING") is None and state_of(db, "TABLE v") is None)
+    assert db.execute("TABLE v").fetchall() == [(1, 1)]
+
+
 def test_a_refused_commit_has_changed_nothing(bare, db):
     db.execute("CREATE TABLE old (id int PRIMARY KEY); CREATE TABLE a (id int); CREATE TABLE b (id int)")
     db.execute("INSERT INTO old VALUES (1); INSERT INTO a VALUES (1), (2); INSERT INTO b VALUES (1), (2)")

@@ -221,6 +221,13 @@ def test_large_states_are_kept_and_a_key_fails_alone(node: Single, folder: Path)
     assert send(10, dict.fromkeys(sizes, 1)) == list((sizes | {2: 0}).items())
     [letter] = until("the dead letter", lambda: node.sql('TABLE "kept.dead"'))
     assert "an unlucky state" in json.dumps(letter)
+    # The second snapshot has only the keys that have changed.
+    node.command("snapshot", "create")
+    send(20, {4: 100})
+    node.command("snapshot", "create")
+    node.kill()
+    node.start()
+    assert send(30, {4: 1})[0][1] >= 100
 
 
 def test_impure_processors_are_named_and_a_trap_suspends_its_view(bare: Bare, folder: Path) -> None:

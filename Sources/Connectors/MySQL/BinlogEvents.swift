@@ -135,12 +135,13 @@ final class BinlogEvents {
     private func commit(_ end: UInt64, _ tables: CapturedTables) {
         tables.commit(id: 0, end: end)
         isInTransaction = false
+        if maps.count > Self.mapsMax { maps = [:] }
     }
 
     // MARK: Rows
 
     private func readMap(_ body: inout WireCursor, _ tables: CapturedTables) throws(ConnectorError) {
-        if version != tables.version || maps.count > Self.mapsMax { (maps, version) = ([:], tables.version) }
+        if version != tables.version { (maps, version) = ([:], tables.version) }
         let number: UInt64 = body.little(6)
         let bytes: UnsafeBufferPointer<UInt8> = body.rest()
         guard maps[number]?.bytes.withUnsafeBufferPointer({ $0.elementsEqual(bytes) }) != true else { return }

@@ -43,8 +43,11 @@ extension CatalogChanges {
                 history.inputs[history.inputs.count - 1].tables = state.wholeTables(under: last)
             }
             let written: Set<Int64> = generation.progress.inputs(writtenBy: history.id)
+            // Without its own input, a later snapshot would be taken for one of a written input.
+            let saved: [Int64] = state.snapshots.compactMap { $0.inputThen(of: old) }
+            let kept: Set<Int64> = written.union(saved.filter { $0 > written.min() ?? .max })
             let needed: [SinkInput] = (old.history?.inputs ?? []).filter {
-                written.contains($0.sequence) && $0.sequence < history.inputs[0].sequence
+                kept.contains($0.sequence) && $0.sequence < history.inputs[0].sequence
             }
             history.inputs = needed + history.inputs
             new.relation.history = history

@@ -88,9 +88,11 @@ extension ControlState {
 extension SnapshotManifest {
     /// The place in the order of creation under which it has a relation: for a sink, that may be the place of a former
     /// input. nil if it does not have it.
-    func input(of relation: Relation) -> Int64? {
-        let sequences = (relation.history?.inputs.map(\.sequence) ?? []) + [relation.sequence]
-        return sequences.last { $0 >> 16 <= controlVersion }.flatMap { without.contains($0) ? nil : $0 }
+    func input(of relation: Relation) -> Int64? { inputThen(of: relation).flatMap { without.contains($0) ? nil : $0 } }
+
+    /// The same, also if it lacks the relation's state.
+    func inputThen(of relation: Relation) -> Int64? {
+        ((relation.history?.inputs.map(\.sequence) ?? []) + [relation.sequence]).last { $0 >> 16 <= controlVersion }
     }
 }
 

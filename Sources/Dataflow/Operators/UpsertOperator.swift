@@ -143,11 +143,15 @@ final class UpsertOperator: Operator {
         guard let partition: Int = truncation.columns.firstIndex(where: { !$0.isNull(0) }) else { return }
         let number: Int32 = insert(one: truncation.columns)
         let end: Int64 = UpsertWeight.swept(by: truncation.weight(at: 0)) ?? .max
-        for slot in 0..<current.count
-        where current[slot] >= 0 && rows.compare(column: partition, current[slot], number) == 0 {
-            guard end == .max || rows.timestamp(column: partition + 1, row: current[slot]) < end else { continue }
-            set(Int32(slot), to: -1)
+        let slots: [Int32] = KeyTable.select(0..<Int32(current.count)) { slot in
+            let row: Int32 = current[Int(slot)]
+            return row >= 0 && rows.compare(column: partition, row, number) == 0
+                && (end == .max || rows.timestamp(column: partition + 1, row: row) < end)
         }
+        for start in stride(from: 0, to: slots.count, by: Delta.rowsMax) {
+            slots[start...].prefix(Delta.rowsMax).withUnsafeBufferPointer { keys.willChange($0) }
+        }
+        for slot in slots { set(slot, to: -1) }
         rows.remove(number)
     }
 

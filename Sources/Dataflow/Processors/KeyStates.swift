@@ -45,10 +45,7 @@ final class KeyStates {
             let wake: Int64 = wake(of: item.number)
             if wake <= limit, wake != .max { slots.append(item.number) } else { queue(item.number) }
         }
-        slots.withUnsafeBufferPointer {
-            keys.willChange($0)
-            keys.noteChanges($0)
-        }
+        slots.withUnsafeBufferPointer { keys.willChange($0) }
         return slots
     }
 
@@ -84,6 +81,7 @@ final class KeyStates {
     }
 
     func set(_ states: Column, wakes: [Int64], of slots: UnsafeBufferPointer<Int32>) {
+        keys.noteChanges(slots)
         var places: [Int32] = []
         states.withText { offsets, bytes in
             for place in 0..<slots.count {

@@ -90,8 +90,15 @@ extension Deployment {
             case .sink(let former)? = before.nodes.first(where: { $0.id == old.node })?.kind
         else { preconditionFailure("a sink's own node is its last") }
         var shapes: [SinkShape] = former.shapes ?? []
-        if !ColumnMap(from: old.columns, to: relation.columns).isSame { shapes.append(SinkShape(of: old)) }
-        shapes.removeAll { $0.lastInput < relation.history?.inputs.first?.sequence ?? .max }
+        // One that has no place yet comes from the same change, and never runs.
+        let last: Int64? = old.sequence > 0 ? old.sequence : old.history?.inputs.last?.sequence
+        if let last, shapes.last?.lastInput != last, !ColumnMap(from: old.columns, to: relation.columns).isSame {
+            shapes.append(SinkShape(of: old))
+            shapes[shapes.count - 1].lastInput = last
+        }
+        // The driver keeps older inputs than the new sink names, if its last batch is of them.
+        let oldest: SinkInput? = beginsAnew ? nil : old.history?.inputs.first ?? relation.history?.inputs.first
+        if beginsAnew || old.sequence > 0 { shapes.removeAll { $0.lastInput < oldest?.sequence ?? .max } }
         sink.shapes = shapes.isEmpty ? nil : shapes
         node.kind = .sink(sink)
         let spread: OperatorKind = .exchange(key: relation.key.isEmpty ? Array(node.types.indices) : relation.key)
