@@ -227,7 +227,7 @@ def test_large_states_are_kept_and_a_key_fails_alone(node: Single, folder: Path)
     node.command("snapshot", "create")
     node.kill()
     node.start()
-    assert send(30, {4: 1})[0][1] >= 100
+    assert send(30, {4: 1}) == [(4, 100)]
 
 
 def test_impure_processors_are_named_and_a_trap_suspends_its_view(bare: Bare, folder: Path) -> None:
