@@ -10,10 +10,13 @@ Without KAFKA_BROKERS, it runs on the tests' broker. A topic has EVENTS records 
   copy     a source copies the topic to a log in Kafka
   append   LogStress, which lies beside the binary, appends as many records in transactions, with 256 appends of 1 000 under way
   latency  the time from a push to an answer that covers it, at 5 000 events a second, on both kinds of log
+  row      the same for lone pushes, 20 ms apart, beside one acknowledged produce and its fetch by librdkafka alone
 
 The first three count the processor's time from the start of the process. They take turns three times with kcat, which prints the records to /dev/null.
 """
 
+import http.client
+import json
 import os
 import resource
 import statistics
@@ -35,6 +38,7 @@ CREATE MATERIALIZED VIEW totals AS SELECT k, count(*) AS events, sum(price) AS p
 READS = {"place": "read in place", "log": "read from a log in Kafka", "copy": "copied to a log in Kafka"}
 ROUNDS = int(os.environ.get("ROUNDS", "3"))
 PARTITIONS = "2"
+PUSHES = 40
 
 
 def measured(work: Callable[[], object]) -> tuple[float, float]:
@@ -120,9 +124,37 @@ class Bench:
             subprocess.run([os.path.join(ROOT, "bench", "latency.py"), sys.argv[1]], check=True,
                            env=os.environ | log | {"LATENCY_RATE": "5000"})
 
+    def row(self) -> None:
+        self.table("echo").start().stop()
+        node = self.table("row").start()
+        connection = http.client.HTTPConnection("127.0.0.1", node.port, timeout=60)
+
+        def post(path: str, body: bytes) -> dict:
+            connection.request("POST", path, body)
+            return json.loads(connection.getresponse().read())
+
+        def push(count: int) -> tuple[float, float]:
+            time.sleep(0.02)
+            began = time.monotonic()
+            token = post("/topics/events/records", b'{"id":1,"k":1}')["token"]
+            answered = time.monotonic()
+            if (row := post(f"/sql?after={token}", b"SELECT events FROM totals WHERE k = 1")) != {"events": count}:
+                sys.exit(f"bench: after {count} pushes, the view has {row}")
+            return answered - began, time.monotonic() - began
+
+        try:
+            for number in range(ROUNDS):
+                times = run(self.alone, "echo", self.broker.address, f"{self.broker.prefix}echo.events", "1", str(PUSHES))
+                alone = statistics.median(map(float, times.split()))
+                answer, row = map(statistics.median, zip(*(push(number * PUSHES + 1 + step) for step in range(PUSHES)), strict=True))
+                print(f"p50: librdkafka alone {alone * 1e3:.1f} ms, a push's answer {answer * 1e3:.1f} ms, its row {row * 1e3:.1f} ms: "
+                      f"{row / alone:.1f} times as long", flush=True)
+        finally:
+            node.kill()
+
 
 def main() -> None:
-    known = [*READS, "append", "latency"]
+    known = [*READS, "append", "latency", "row"]
     parts = sys.argv[3:] or known
     if len(sys.argv) < 2 or set(parts) - set(known):
         sys.exit(__doc__)
@@ -137,6 +169,8 @@ def main() -> None:
                 bench.append()
             if "latency" in parts:
                 bench.latency()
+            if "row" in parts:
+                bench.row()
         finally:
             broker.stop()
 

@@ -67,7 +67,7 @@ struct EmbeddedLogTests {
             try await log.createTopic("t", TopicConfiguration(partitions: 1))
             let writer = try await log.openWriter("w")
             var sets: [RecordSet] = []
-            for (number, size) in [40_000, 10, 50_000, 60_000].enumerated() {
+            for (number, size) in [40_000, 10, 50_000, 600_000].enumerated() {
                 var set = RecordSet()
                 set.append(value: Array(repeating: UInt8(number) + 10 * round, count: size))
                 sets.append(set)

@@ -185,7 +185,7 @@ package struct EpochLog: Sendable {
             kind: ControlCodec.Kind.epoch.rawValue, offsets: Frontier.text(of: rest), epoch: record,
             isWhole: isWhole ? true : nil, pieces: records.count > 0 ? records.count : nil)
         stored.epoch?.frontier = Frontier()
-        records.append(value: try ControlCodec.encodeValue(stored))
+        records.append(key: EpochTopic.quickKey, value: try ControlCodec.encodeValue(stored))
         return records
     }
 }

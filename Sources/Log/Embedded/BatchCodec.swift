@@ -20,6 +20,11 @@ enum BatchCodec {
     /// zstd's fastest levels are negative. For records of JSON this one takes two thirds of level 1's time, and a third
     /// more room.
     private static let compressionLevel: Int32 = -1
+    /// Large parts are searched less thoroughly: see docs/decisions/0059-log-costs.md.
+    private static let largeBytesMin: Int = 256 << 10
+    private static let largeSettings: [(ZSTD_cParameter, Int32)] = [
+        (ZSTD_c_hashLog, 12), (ZSTD_c_minMatch, 7), (ZSTD_c_windowLog, 21),
+    ]
     /// Compressing less gains nothing.
     private static let compressedBytesMin: Int = 256
 
@@ -70,8 +75,12 @@ enum BatchCodec {
             var size = 0
             for part in parts {
                 let space = UnsafeMutableRawBufferPointer(rebasing: target[size...])
-                let written = ZSTD_compressCCtx(
-                    context, space.baseAddress, space.count, part.baseAddress, part.count, compressionLevel)
+                ZSTD_CCtx_reset(context, ZSTD_reset_session_and_parameters)
+                ZSTD_CCtx_setParameter(context, ZSTD_c_compressionLevel, compressionLevel)
+                for (name, value) in largeSettings where part.count >= largeBytesMin {
+                    ZSTD_CCtx_setParameter(context, name, value)
+                }
+                let written = ZSTD_compress2(context, space.baseAddress, space.count, part.baseAddress, part.count)
                 // The target has room for the worst case, so only memory can be missing.
                 precondition(ZSTD_isError(written) == 0, "zstd cannot compress \(part.count) bytes")
                 size += written

@@ -59,7 +59,7 @@ struct Checkpoint {
 /// number, so missing commits are noticed, whatever the cause. The row is next to the partitions' ends, which nearly
 /// every commit writes anyway. No topic has the id 0, and builds that do not know the row leave it alone.
 enum CommitNumber {
-    static let next = "UPDATE partitions SET next = next + 1 WHERE topic = 0 AND partition = 0 RETURNING next"
+    static let next = "UPDATE partitions SET next = next + 1 WHERE topic = 0 AND partition = 0"
     static let make = "INSERT OR IGNORE INTO partitions VALUES (0, 0, 0, 0, 0)"
     static let read = "SELECT next FROM partitions WHERE topic = 0 AND partition = 0"
 }

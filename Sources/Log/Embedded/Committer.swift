@@ -301,7 +301,11 @@ private final class GroupCommit {
     /// Commits. If the last write or sync fails, it is unknown whether the data on disk is complete.
     private func end(_ hasWritten: Bool) throws(LogError) {
         var number: Int64 = 0
-        if hasWritten { try connection.run(CommitNumber.next) { row throws(LogError) in number = row.integer(0) } }
+        if hasWritten {
+            // RETURNING would make a temporary table each time.
+            try connection.run(CommitNumber.next)
+            number = try connection.number(CommitNumber.read)
+        }
         do throws(LogError) {
             try connection.run("COMMIT")
         } catch  where error.code == .storage {

@@ -31,6 +31,8 @@ final class RecentBatches: Sendable {
         state.withLock { $0.batches[place].map { $0.bytes.count + 8 * $0.count } }
     }
 
+    func peek(at place: BatchCodec.Place) -> RecordSet? { state.withLock { $0.batches[place] } }
+
     func take(at place: BatchCodec.Place) -> RecordSet? {
         state.withLock { state in
             guard let records: RecordSet = state.batches.removeValue(forKey: place) else { return nil }

@@ -159,7 +159,8 @@ enum Schema {
             }
             let isWanted: (Int) -> Bool = { [bytes, isFirst = batches.isEmpty] in isFirst || bytes + $0 <= bytesMax }
             if let size: Int = recent.contentBytes(at: place), !isWanted(size) { return false }
-            var found: RecordSet? = recent.take(at: place)
+            // Who asks for one byte wants only the batch's time. Its reader is still to come.
+            var found: RecordSet? = bytesMax > 1 ? recent.take(at: place) : recent.peek(at: place)
             if found == nil { found = try stored(row.integer(3), place, of: partition, if: isWanted, connection) }
             guard let records: RecordSet = found else { return false }
             bytes += records.bytes.count + 8 * records.count

@@ -8,11 +8,18 @@ final class BatchReader {
     private var time: Int64 = 0
     private var bytes: [UInt8] = []
     private var lengths: [RecordSet.Lengths] = []
+    /// Whether the topic is that of the epochs, whose void records are left out.
+    private let hasEpochs: Bool
 
-    init(from offset: Int64) { (next, first) = (offset, offset) }
+    init(from offset: Int64, hasEpochs: Bool) { (next, first, self.hasEpochs) = (offset, offset, hasEpochs) }
 
     func append(_ message: UnsafePointer<rd_kafka_message_t>) {
         let offset = message.pointee.offset
+        if hasEpochs,
+            EpochTopic.isVoid(key: .init(start: message.pointee.key, count: message.pointee.key_len), at: offset)
+        {
+            return
+        }
         // A stored record that has no time has always had this one.
         let time: Int64 = KafkaTime.microseconds(of: message) ?? -1000
         if offset != next || time != self.time || lengths.isEmpty {

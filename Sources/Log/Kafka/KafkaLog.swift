@@ -157,6 +157,7 @@ package final class KafkaLog: EventLog {
                 known.committed[append.partition] = (place.end, until)
             }
         }
+        if appends.contains(where: { !$0.partition.topic.hasPrefix(Self.ownPrefix) }) { tail.watchers.yield() }
     }
 
     /// The name of a partition in Kafka.
@@ -286,7 +287,7 @@ package final class KafkaLog: EventLog {
             }
             if offset == bounds.end { return [] }
         }
-        let reader = BatchReader(from: offset)
+        let reader = BatchReader(from: offset, hasEpochs: partition == EpochTopic.partition)
         let position = try await readers.read(kafka(partition), from: offset, bytesMax: bytesMax) { reader.append($0) }
         return reader.end(at: position)
     }
@@ -348,7 +349,7 @@ package final class KafkaLog: EventLog {
         var ends = try await ends(of: Set(partitions), and: open)
         for (partition, committed) in zip(partitions, committed) {
             while let committed, ends[partition] ?? 0 < committed.end, .now < committed.until {
-                try await KafkaConsumer.pause(.milliseconds(2))
+                try await KafkaConsumer.pause(.milliseconds(1))
                 ends = try await self.ends(of: Set(partitions), and: open)
             }
             if let reached = before[partition], ends[partition] ?? 0 < reached, try await hasReached(reached, partition)
@@ -460,7 +461,8 @@ package final class KafkaLog: EventLog {
 
     package func openWriter(_ id: String) async throws(LogError) -> any LogWriter {
         let (producer, epoch) = try await register(id, epoch: nil)
-        return KafkaWriter(log: self, id: id, epoch: epoch, producer: producer)
+        let writer: KafkaWriter = KafkaWriter(log: self, id: id, epoch: epoch, producer: producer)
+        return id == EpochTopic.writerID ? try await KafkaEpochWriter(writer, self) : writer
     }
 
     package func openAppender(_ id: String) async throws(LogError) -> any LogWriter { KafkaAppender(log: self, id: id) }
@@ -532,7 +534,7 @@ package final class KafkaLog: EventLog {
     }
 
     private func makeProducer(_ name: KafkaRegistrations.Name) throws(LogError) -> KafkaProducer {
-        let (plain, notices, length) = (plain, prefix + Self.noticeTopic, prefix.count)
+        let (plain, tail, notices, length) = (plain, tail, prefix + Self.noticeTopic, prefix.count)
         return try KafkaProducer(settings, transactionalID: prefix + name.text) { (places) throws(LogError) in
             var ranges: [(partition: TopicPartition, start: Int64, end: Int64)] = []
             for (append, place) in places where !place.runs.isEmpty {
@@ -542,6 +544,7 @@ package final class KafkaLog: EventLog {
                 ranges.append((TopicPartition(topic, append.partition ?? 0), place.first, place.end))
             }
             guard !ranges.isEmpty else { return }
+            tail.seen.withLock { [ranges] seen in for range in ranges { seen.ownEnds[range.partition] = range.end } }
             let records = AppendNotice(isAtomic: true, ranges: ranges).records
             _ = try plain.appendWaiting([KafkaAppend(topic: notices, partition: 0, records: records)])
         }

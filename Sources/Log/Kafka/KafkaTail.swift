@@ -18,6 +18,8 @@ final class KafkaTail: @unchecked Sendable {
         fileprivate(set) var keysBegin: Int64 = 0
         /// Topics that were created since the log last looked here.
         var created: Set<String> = []
+        /// Where this process' appends end whose notices are on their way. Their writers tell the watchers themselves.
+        var ownEnds: [TopicPartition: Int64] = [:]
         fileprivate var waiters: [Waiter] = []
         fileprivate var isClosed = false
     }
@@ -111,6 +113,9 @@ final class KafkaTail: @unchecked Sendable {
                     guard let message = messages[index] else { continue }
                     note(message, &seen, &appended)
                     rd_kafka_message_destroy(message)
+                }
+                for (partition, end) in appended where seen.ownEnds.removeValue(forKey: partition) == end {
+                    appended[partition] = nil
                 }
                 return Self.takeDue(&seen)
             }

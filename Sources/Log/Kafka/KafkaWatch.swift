@@ -17,6 +17,7 @@ final class KafkaWatch: @unchecked Sendable {
     private var wait = KafkaWatch.shortest
     private var failures = 0
     private var nextLook = ContinuousClock.now
+    private var nextLookAround = ContinuousClock.now
 
     private static let shortest = Duration.milliseconds(1)
     private static let longest = Duration.milliseconds(50)
@@ -38,8 +39,11 @@ final class KafkaWatch: @unchecked Sendable {
             (wait, nextLook) = (Self.shortest, .now)
         }
         guard !awaited.isEmpty else {
-            lookAround()
-            return Self.idle
+            if .now >= nextLookAround {
+                lookAround()
+                nextLookAround = .now + Self.idle
+            }
+            return max(.zero, nextLookAround - .now) + Self.shortest
         }
         guard .now >= nextLook else { return Self.shortest }
         do throws(LogError) {

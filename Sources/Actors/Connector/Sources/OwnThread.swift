@@ -1,3 +1,4 @@
+internal import Dataflow
 internal import Glibc
 
 /// A thread for code that blocks, such as a C library's. The thread ends when this object is released.
@@ -82,7 +83,8 @@ private final class JobThread: @unchecked Sendable {
         let result: Int32 = pthread_create(
             &thread, nil,
             { own in
-                if let own { Unmanaged<JobThread>.fromOpaque(own).takeRetainedValue().run() }
+                // Otherwise the kernel would clear new pages for each large batch.
+                if let own { ProcessMemory.reserving(Unmanaged<JobThread>.fromOpaque(own).takeRetainedValue().run) }
                 return nil
             }, Unmanaged.passRetained(self).toOpaque())
         precondition(result == 0, "no thread for a connector: error \(result)")

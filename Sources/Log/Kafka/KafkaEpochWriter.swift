@@ -1,0 +1,85 @@
+internal import Synchronization
+
+/// What the log knows of the epochs' records.
+package enum EpochTopic {
+    /// The key of a record that may be stored without a transaction. Earlier releases must refuse its value, because
+    /// they neither fence such records nor pass over void ones.
+    package static var quickKey: [UInt8] { [UInt8(ascii: "@")] }
+
+    static let partition: TopicPartition = TopicPartition("_dataprism.epochs", 0)
+    static let writerID: String = "_dataprism.coordinator"
+
+    /// The key of a record that counts only at this offset.
+    static func key(at offset: Int64) -> [UInt8] { quickKey + String(offset).utf8 }
+
+    static func isVoid(key: UnsafeRawBufferPointer, at offset: Int64) -> Bool {
+        key.count > quickKey.count && !key.elementsEqual(Self.key(at: offset))
+    }
+}
+
+/// The driver's writer. It stores an epoch's record with one request, where a transaction takes three.
+///
+/// Such a record names the offset right behind the writer's last one, and is void anywhere else. So a newer writer
+/// fences it by taking that offset. After any surprise, a transaction shows whether this writer is still the newest.
+/// See docs/decisions/0060-epochs-in-kafka.md.
+final class KafkaEpochWriter: LogWriter {
+    private let writer: KafkaWriter
+    private let log: KafkaLog
+    /// Where its last append ended. nil if the next one must be a transaction.
+    private let last: Mutex<(end: Int64, wasTransaction: Bool)?> = Mutex(nil)
+
+    var id: String { writer.id }
+    var epoch: Int64 { writer.epoch }
+
+    /// - Parameter writer: it has ended the transactions of older writers.
+    init(_ writer: KafkaWriter, _ log: KafkaLog) async throws(LogError) {
+        (self.writer, self.log) = (writer, log)
+        guard let newest = try await log.last(1, of: EpochTopic.partition).last?.records.records.last,
+            newest.key?.starts(with: EpochTopic.quickKey) == true
+        else { return }
+        // One alone could be taken for the marker that ends a transaction. Their value stops earlier releases.
+        var void: RecordSet = RecordSet()
+        for _ in 0..<2 { void.append(key: EpochTopic.key(at: -1), value: newest.value) }
+        _ = try await send(void)
+    }
+
+    func append(_ appends: [PartitionAppend], idempotency: Idempotency?) async throws(LogError) -> AppendResult {
+        guard appends.contains(where: { $0.partition == EpochTopic.partition }) else {
+            return try await writer.append(appends, idempotency: idempotency)
+        }
+        let before: (end: Int64, wasTransaction: Bool)? = last.withLock { $0.take() }
+        guard appends.count == 1, appends[0].count == 1, idempotency == nil,
+            let record = appends[0].records.records.first, record.key == EpochTopic.quickKey
+        else { return try await writer.append(appends, idempotency: idempotency) }
+        if let before, let offset: Int64 = before.wasTransaction ? try await end(behind: before.end) : before.end {
+            var placed: RecordSet = RecordSet()
+            placed.append(key: EpochTopic.key(at: offset), value: record.value)
+            let places: [KafkaPlaces] = try await send(placed)
+            if places[0].first == offset {
+                last.withLock { $0 = (offset + 1, false) }
+                await log.trimUnneeded(appends, places)
+                return AppendResult(appends: places)
+            }
+        }
+        let result: AppendResult = try await writer.append(appends, idempotency: nil)
+        last.withLock { $0 = (result.firstOffsets[0] + 1, true) }
+        return result
+    }
+
+    /// The topic's end, if at most a transaction's marker lies between it and `offset`.
+    private func end(behind offset: Int64) async throws(LogError) -> Int64? {
+        let end: Int64 = try await log.bounds([EpochTopic.partition])[EpochTopic.partition]?.end ?? 0
+        return (offset...offset + 1).contains(end) ? end : nil
+    }
+
+    private func send(_ records: RecordSet) async throws(LogError) -> [KafkaPlaces] {
+        do throws(LogError) {
+            return try await log.plain.append([
+                KafkaAppend(topic: log.kafka(EpochTopic.partition).topic, partition: 0, records: records)
+            ])
+        } catch {
+            // That is about the shared producer, and not about this writer.
+            throw error.code == .fenced ? LogError(.indefinite, error.message) : error
+        }
+    }
+}
