@@ -53,7 +53,7 @@ final class ChangeNotifier: Sendable {
 
     /// After so many commits that closely follow each other, those of a pause share one notice.
     private static let (closeCommitsMin, pauseMilliseconds): (Int, Int32) = (16, 4)
-    private static let closeTime: Duration = .microseconds(1200)
+    private static let closeTime: Duration = .microseconds(700)
 
     private static func watch(_ inotify: Int32, _ stop: Int32, _ watchers: Watchers) {
         var closeCommits: Int = 0
