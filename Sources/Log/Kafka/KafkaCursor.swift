@@ -120,17 +120,6 @@ package final class KafkaCursor: @unchecked Sendable {
         }
     }
 
-    /// Moves past the end of a transaction, if it came with the records that were just taken. The news of the partition's
-    /// end would take another request, which the broker holds back.
-    func passMarker() {
-        guard failure == nil else { return }
-        let list = rd_kafka_topic_partition_list_new(1)
-        defer { rd_kafka_topic_partition_list_destroy(list) }
-        let place = rd_kafka_topic_partition_list_add(list, topic, Int32(partition))
-        rd_kafka_position(consumer.client.pointer, list)
-        if place?.pointee.offset == position + 1 { position += 1 }
-    }
-
     /// nil if there is nothing yet.
     private func takeWaiting(
         bytesMax: Int, _ each: (UnsafePointer<rd_kafka_message_t>) -> Void

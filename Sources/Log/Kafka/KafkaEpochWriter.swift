@@ -74,7 +74,7 @@ final class KafkaEpochWriter: LogWriter {
 
     private func send(_ records: RecordSet) async throws(LogError) -> [KafkaPlaces] {
         do throws(LogError) {
-            return try await log.plain.append([
+            return try await log.epochs.append([
                 KafkaAppend(topic: log.kafka(EpochTopic.partition).topic, partition: 0, records: records)
             ])
         } catch {

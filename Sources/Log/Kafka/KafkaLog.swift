@@ -27,6 +27,8 @@ package final class KafkaLog: EventLog {
     let tail: KafkaTail
     /// Writes records that are not part of a transaction.
     let plain: KafkaPlainProducer
+    /// For the records of epochs. If their broker hangs, other writes go on.
+    let epochs: KafkaPlainProducer
     private let known = Mutex(Known())
 
     private struct Known {
@@ -83,6 +85,7 @@ package final class KafkaLog: EventLog {
         asker = try KafkaConsumer(settings, sideThreads: 3)
         readers = KafkaReaders(settings, aheadBytes: options.readAheadBytes)
         plain = KafkaPlainProducer(writing)
+        epochs = KafkaPlainProducer(writing)
         tail = try KafkaTail(
             settings, ranges: self.prefix + Self.noticeTopic, keys: self.prefix + Self.keyTopic,
             writers: self.prefix + Self.writerTopic)
@@ -569,6 +572,7 @@ package final class KafkaLog: EventLog {
         tail.close()
         await readers.close()
         await plain.close()
+        await epochs.close()
         await asker.close()
     }
 }

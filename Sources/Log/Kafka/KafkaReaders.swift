@@ -61,7 +61,6 @@ final class KafkaReaders: Sendable {
             // An end from before the last records arrived means nothing.
             while case .end = progress, position == offset {
                 progress = try await loan.cursor.take(bytesMax: max(1, bytesMax), atMost: patience, each)
-                if case .records = progress { loan.cursor.passMarker() }
                 position = loan.cursor.position
             }
         } catch {
