@@ -533,3 +533,23 @@ def test_a_staged_version_gets_a_constraint_that_is_committed_with_an_amendment(
     db.execute("BEGIN; DELETE FROM t WHERE id < 0; ALTER TABLE t ADD CONSTRAINT positive CHECK (id > 0); COMMIT")
     db.execute("SWITCH RELEASE 1")
     assert state_of(db, "INSERT INTO t VALUES (-2)") == "23514"
+
+
+def test_a_sink_follows_a_release_under_the_former_name_of_another(db, folder):
+    db.execute("CREATE TABLE t (id int); INSERT INTO t VALUES (1), (2)")
+    for name in "ab":
+        (folder / name).mkdir()
+        db.execute(f"CREATE SINK {name} FROM t WITH (connector = 'file', path = '{folder / name}', interval = '50 milliseconds')")
+    db.execute("ALTER SINK a RENAME TO c; ALTER SINK b RENAME TO a")
+    db.execute("DELETE FROM t WHERE id = 1")
+    until("the difference", lambda: written(folder / "a") == written(folder / "b") == [2])
+
+
+def test_an_erasure_that_cannot_end_is_refused(bare, db):
+    db.execute("CREATE TABLE t (id int) WITH (retention = '1 second'); INSERT INTO t VALUES (1)")
+    expire(bare, db)
+    db.execute("ALTER TABLE t SET (retention = '30 days')")
+    db.execute("CREATE MATERIALIZED VIEW v AS SELECT count(*) FROM t; INSERT INTO t VALUES (2), (3)")
+    assert state_of(db, "ERASE FROM t WHERE id = 2 CONFIRM") == "55000"
+    db.execute("ERASE FROM t WHERE id = 2 CONFIRM ACCEPT LOSS")
+    assert (column(db, "TABLE v"), "erasing" in states(db)) == ([1], False)

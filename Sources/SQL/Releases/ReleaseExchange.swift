@@ -241,7 +241,9 @@ package struct ReleaseExchange: Sendable {
         let (old, former): (Relation?, Catalog) = (follows ? catalog[named: sink.name] : nil, catalog)
         if let old { add([.drop([old.id])]) }
         let statement: ReleaseDraft.Statement = ReleaseDraft.Statement(sink.statement)
-        guard case .create(var new, _) = try statement.bind(catalog, connectors, subject: "sink \"\(sink.name)\"")
+        var own: Catalog = catalog
+        own.replaced = old?.id
+        guard case .create(var new, _) = try statement.bind(own, connectors, subject: "sink \"\(sink.name)\"")
         else {
             return
         }

@@ -81,8 +81,10 @@ struct Erasure: Sendable {
         // What an earlier erasure or a retention has removed from the log may still be elsewhere.
         if !found.all.isEmpty || !unread.isEmpty || !schema.erased.isEmpty || table.cut != nil {
             let counted: OffsetSet = OffsetSet(offsets: found.rows).inOwnTopic.subtracting(schema.erased)
-            try await coordinator.checkErasable(
-                table, rebuilds: catalog.rebuildsToErase(table) && !counted.isEmpty && !acceptsLoss)
+            let mayLose: Bool = catalog.rebuildsToErase(table) && !counted.isEmpty && !acceptsLoss
+            try await coordinator.checkErasable(table, rebuilds: mayLose)
+            // The workflow's amendment must not be refused either.
+            try context.checkLosses(below: [table.id], catalog, accepted: !mayLose)
             var erasure: Release.Erasure = Release.Erasure(topic: schema.topic, acceptsLoss: acceptsLoss)
             (erasure.records, erasure.formerRecords) = (withReplaced(found.all.inOwnTopic), found.all.inFormerTopic)
             erasure.unreadRecords = unread.isEmpty ? nil : unread

@@ -138,7 +138,7 @@ extension Action.Context {
                 .statement, .objectNotInPrerequisiteState,
                 "\(catalog.limited(to: rights).names(of: losing).joined(separator: ", ")) would be built again, and lose what came of records that were deleted",
                 hint:
-                    "For an amendment, SET accept_loss = on allows that. A replay of a later range of time needs no such records."
+                    "SET accept_loss = on allows that for an amendment, and ACCEPT LOSS for an erasure. A replay of a later range of time needs no such records."
             )
         }
     }
