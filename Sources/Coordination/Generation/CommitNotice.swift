@@ -59,6 +59,11 @@ package struct CommitNotice: Sendable, Codable, Hashable {
         self.builds = builds
         self.stale = stale
     }
+
+    /// A later notice of the same generation may overtake it. Relations also come and go without an epoch.
+    package func isOlder(than other: CommitNotice) -> Bool {
+        (epoch, activeVersion ?? 0, controlVersion) < (other.epoch, other.activeVersion ?? 0, other.controlVersion)
+    }
 }
 
 /// A notice that says only what is new to its receiver.

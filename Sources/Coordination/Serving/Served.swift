@@ -106,7 +106,7 @@ internal import Synchronization
                 .superseded, "generation \(notice.generation) is not the one that this node takes part in")
         }
         if let known = self.notice, known.generation == notice.generation, known.isReady,
-            !notice.isReady || notice.epoch < known.epoch
+            !notice.isReady || notice.isOlder(than: known)
         {
             return
         }
