@@ -105,6 +105,7 @@ bench: build ## runs the benchmarks and prints them beside the peers' figures
 bench-peers: build ## runs the same jobs on Dataprism, Flink (needs Java 17), DuckDB and PostgreSQL, in turn
 	@scripts/setup test bench
 	@bench/run peers
+	@bench/run peers nexmark
 
 clean: ## removes what was built, and the demo's data
 	@rm -rf .build .build-quick data bench/data dataprism_*.deb dataprism_*.oci.tar

@@ -4,6 +4,7 @@
 #include <cstdlib>
 #include <cstring>
 #include <string_view>
+#include <utility>
 
 #ifdef __SSE2__
 #include <emmintrin.h>
@@ -38,6 +39,13 @@ template <typename Matches> DP_INLINE unsigned bits(Matches matches) {
 #endif
 }
 
+// As memcpy, but short texts need no call. Up to 63 more bytes are read and written.
+DP_INLINE void copy_padded(char *target, const char *source, size_t size) {
+    if (DP_LIKELY(size <= 32)) std::memcpy(target, source, 32);
+    else if (size <= 96) std::memcpy(target, source, 96);
+    else std::memcpy(target, source, size);
+}
+
 // The length of the character at `at`, which is not ASCII; 0 if that is not valid UTF-8 or goes beyond `end`.
 inline size_t character_length(const char *at, const char *end) {
     auto byte = [&](size_t index) { return uint8_t(at[index]); };
@@ -68,6 +76,10 @@ public:
 
     Bytes() { grow(0); }
     Bytes(Bytes &&other) noexcept : base(other.base), capacity(other.capacity), size(other.size) { other.base = nullptr; }
+    Bytes &operator=(Bytes &&other) noexcept {
+        std::swap(base, other.base), std::swap(capacity, other.capacity), std::swap(size, other.size);
+        return *this;
+    }
     ~Bytes() { std::free(base); }
 
     char *data() const { return base; }
@@ -88,13 +100,12 @@ public:
     }
     // For a text with padding behind it.
     DP_INLINE void append_padded(std::string_view text) {
-        char *target = reserve(text.size());
-        if (DP_LIKELY(text.size() <= 32)) std::memcpy(target, text.data(), 32);
-        else std::memcpy(target, text.data(), text.size());
+        copy_padded(reserve(text.size()), text.data(), text.size());
         size += text.size();
     }
-    void fill(char byte, size_t count) {
-        std::memset(reserve(count), byte, count);
+    DP_INLINE void fill(char byte, size_t count) {
+        if (DP_LIKELY(count <= 32)) std::memset(reserve(count), byte, 32);
+        else std::memset(reserve(count), byte, count);
         size += count;
     }
 };

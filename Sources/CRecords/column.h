@@ -11,8 +11,18 @@
 // What somebody reads of a value. Only that must be built.
 struct dp_need {
     dp_extent extent = DP_WHOLE;
-    // Of parts: the members of an object, and all elements of an array.
-    std::vector<std::pair<std::string, std::unique_ptr<dp_need>>> members;
+    struct Member {
+        dp::Bytes key;
+        std::unique_ptr<dp_need> need;
+
+        // The name has padding behind it.
+        DP_INLINE bool has(std::string_view name) const {
+            if (name.size() != key.size) return false;
+            return name.size() > 16 ? name == key.view() : size_t(__builtin_ctz(~dp::bits(dp::load(name.data()) == dp::load(key.data())))) >= name.size();
+        }
+    };
+    // Of parts: the members of an object in jsonb's order, and all elements of an array.
+    std::vector<Member> members;
     std::unique_ptr<dp_need> elements;
 };
 

@@ -196,7 +196,12 @@ dp_need *dp_decoder_need(dp_decoder *decoder, size_t column) { return &decoder->
 void dp_need_set(dp_need *need, dp_extent extent) { *need = dp_need{extent, {}, nullptr}; }
 
 dp_need *dp_need_add_member(dp_need *need, const char *key, size_t length) {
-    return need->members.emplace_back(std::string(key, length), std::make_unique<dp_need>()).second.get();
+    dp_need::Member member{{}, std::make_unique<dp_need>()};
+    member.key.append(std::string_view(key, length));
+    auto later = std::find_if(need->members.begin(), need->members.end(), [&](auto &other) {
+        return std::pair(other.key.size, other.key.view()) > std::pair(length, member.key.view());
+    });
+    return need->members.insert(later, std::move(member))->need.get();
 }
 
 dp_need *dp_need_add_elements(dp_need *need) { return (need->elements = std::make_unique<dp_need>()).get(); }

@@ -23,16 +23,17 @@ class Stops {
     }
 
 public:
-    explicit Stops(const char *start) { move(start); }
+    DP_INLINE explicit Stops(const char *start) { move(start); }
 
-    // The first one from `at` on, or `end`.
-    DP_INLINE const char *next(const char *at, const char *end) {
-        while (at < end) {
-            if (at - base >= 64) move(at);
-            if (uint64_t ahead = found >> (at - base)) return std::min(at + __builtin_ctzll(ahead), end);
-            at = base + 64;
+    // Takes the next one, or returns `end`.
+    DP_INLINE const char *next(const char *end) {
+        while (!DP_LIKELY(found)) {
+            if (end - base <= 64) return end;
+            move(base + 64);
         }
-        return end;
+        const char *at = base + __builtin_ctzll(found);
+        found &= found - 1;
+        return std::min(at, end);
     }
 };
 
@@ -42,6 +43,8 @@ class QuickReader {
         Key key;
         Column *column;
         Field *next;
+        // The one that followed before that, as where a field is optional.
+        Field *other = nullptr;
     };
     static constexpr size_t fields_max = 1024, name_bytes_max = 64;
 
@@ -78,12 +81,15 @@ public:
         uint32_t unknown = 0;
         Field *field = &head;
         do {
-            at = Scanner::blanks(at + 1);
-            if (*at++ != '"') return false;
+            if (!Scanner::is_next('"', ++at)) return false;
+            at++;
             const FieldName &expected = field->next->key.field;
             if (DP_LIKELY(expected.plain_size && expected.is_at(at))) {
                 at += expected.plain_size;
                 field = field->next;
+            } else if (Field *other = field->other; other && other->key.field.plain_size && other->key.field.is_at(at)) {
+                at += other->key.field.plain_size;
+                field = other;
             } else {
                 std::string_view name;
                 if (!(at = scanner.string(at, name)) || !(field = follow(field, name))) return false;
@@ -100,8 +106,7 @@ public:
                 if (unknown & bit) return false;
                 unknown |= bit;
             }
-            at = Scanner::blanks(at);
-        } while (*at == ',');
+        } while (Scanner::is_next(',', at));
         if (at != last || (found < seen.size() && !fill_missing())) return false;
         for (; unknown; unknown &= unknown - 1) decoder.unknowns[size_t(__builtin_ctz(unknown))].records++;
         return true;
@@ -115,11 +120,17 @@ public:
             std::string_view text;
             const bool is_quoted = at < end && *at == '"';
             if (is_quoted) {
-                if (!(at = read_quoted(at + 1, end, text)) || (at < end && *at != ',')) return false;
+                std::string_view quoted;
+                if (!(at = read_quoted(at + 1, end, quoted)) || (at < end && *at != ',')) return false;
+                text = quoted;
+                while (stops.next(end) < at) {}
             } else {
                 const char *start = at;
-                at = stops.next(at, end);
-                if (at < end && *at != ',' && !(at = find(',', at, end))) return false;
+                at = stops.next(end);
+                if (!DP_LIKELY(*at == ',') && at < end) {
+                    if (!(at = find(',', at, end))) return false;
+                    stops = Stops(at + 1);
+                }
                 text = std::string_view(start, size_t(at - start));
             }
             at++;
@@ -133,6 +144,7 @@ public:
 private:
     // The field with this name, which follows another. NULL if the general reader must see it first.
     __attribute__((noinline)) Field *follow(Field *before, std::string_view name) {
+        before->other = before->next;
         auto known = fields_by_name.find(name);
         if (known != fields_by_name.end()) return before->next = known->second;
         Key key = decoder.find(name, name);
@@ -305,8 +317,10 @@ private:
     DP_INLINE bool put_field(Column &column, std::string_view text) {
         const char *end = text.data() + text.size();
         Number number;
+        if (column.type == DP_TEXT) return put_padded_text(column, text), true;
         switch (column.type) {
         case DP_INT16: case DP_INT32: case DP_INT64: case DP_NUMERIC: case DP_REAL: case DP_DOUBLE:
+            if (scan_short_number(text, number)) return put_number(column, number);
             return scan_number(text.data(), end, number) == end && put_number(column, number);
         case DP_JSON: return column.detail == DP_JSONB && put_document(column, text);
         default: return put_string(column, text);
@@ -342,6 +356,8 @@ size_t dp_decoder_add_ordinary(dp_decoder *decoder, int is_csv, const char *byte
             for (auto &column : decoder->columns)
                 if (column.text.size > text_bytes_max) return index;
         }
+        // Another thread has written the records, so they are not in this core's cache.
+        for (size_t ahead = start + 2048; ahead < std::min(start + 2048 + length, size); ahead += 64) __builtin_prefetch(bytes + ahead);
         const char *record = size - start < length + dp::padding ? reader.padded(bytes + start, length) : bytes + start;
         if (!(is_csv ? reader.read_fields(record, length) : reader.read_object(record, length))) {
             decoder->end("");

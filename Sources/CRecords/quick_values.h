@@ -25,16 +25,13 @@ template <typename Real> DP_INLINE bool put_real(Column &column, const Number &n
 }
 
 DP_INLINE bool put_numeric(Column &column, const Number &number) {
-    Numeric value{number.mantissa(), int32_t(number.scale), {}};
-    if (number.is_short() && column.precision == 0) return column.put(value), true;
+    const int scale = int(number.scale);
+    if (number.is_short() && column.precision == 0) return column.put(Numeric{number.mantissa(), scale, {}}), true;
     // Most need no rounding, and have room.
-    if (number.is_short() && value.scale <= column.scale && column.scale <= 18 && int(number.whole) <= column.precision - column.scale) {
-        value.mantissa = __int128(number.mantissa()) * tens[column.scale - value.scale];
-        value.scale = column.scale;
-    } else if (!parse_numeric(number.token, column, value)) {
-        return false;
-    }
-    return column.put(value), true;
+    if (number.is_short() && scale <= column.scale && column.scale <= 18 && int(number.whole) <= column.precision - column.scale)
+        return column.put(Numeric{__int128(number.mantissa()) * tens[column.scale - scale], column.scale, {}}), true;
+    Numeric value;
+    return parse_numeric(number.token, column, value) && (column.put(value), true);
 }
 
 // For a column of numbers.
@@ -60,11 +57,11 @@ DP_INLINE bool read_date(const char *at, int32_t &days) {
     unsigned century = two_digits(at), rest = two_digits(at + 2), month = two_digits(at + 5), day = two_digits(at + 8);
     unsigned year = century * 100 + rest;
     if (at[4] != '-' || at[7] != '-' || century > 99 || rest > 99 || year == 0 || month - 1 > 11 || day - 1 >= lengths[month - 1]) return false;
-    if (month == 2 && day == 29 && (rest == 0 ? century : rest) % 4 != 0) return false;
+    if (month * 32 + day == 2 * 32 + 29 && (rest == 0 ? century : rest) % 4 != 0) return false;
     // Years begin in March here, so that a leap day is the last one.
+    static constexpr uint16_t before[] = {306, 337, 0, 31, 61, 92, 122, 153, 184, 214, 245, 275};
     year -= month <= 2;
-    unsigned before = (153 * (month > 2 ? month - 3 : month + 9) + 2) / 5;
-    days = int32_t(year * 365 + year / 4 - year / 100 + year / 400 + before + day - 1) - 719468;
+    days = int32_t(year * 365 + year / 4 - year / 100 + year / 400 + before[month - 1] + day - 1) - 719468;
     return true;
 }
 
@@ -111,6 +108,7 @@ DP_INLINE void put_padded_text(Column &column, std::string_view text) {
 
 DP_INLINE size_t count_characters(std::string_view text) {
     size_t count = text.size();
+    if (count <= 32 && !bits((load(text.data()) | load(text.data() + 16)) < 0)) return count;
     for (size_t at = 0; at < text.size(); at += 16) {
         unsigned following = bits(load(text.data() + at) < -64) & (text.size() - at < 16 ? (1u << (text.size() - at)) - 1 : 0xFFFF);
         for (; following; following &= following - 1) count--;
@@ -122,8 +120,8 @@ DP_INLINE size_t count_characters(std::string_view text) {
 DP_INLINE bool put_string(Column &column, std::string_view text) {
     int64_t micros;
     int32_t days;
+    if (DP_LIKELY(column.type == DP_TEXT)) return put_padded_text(column, text), true;
     switch (column.type) {
-    case DP_TEXT: return put_padded_text(column, text), true;
     case DP_TIMESTAMP: case DP_TIMESTAMPTZ: return read_timestamp(text, column.type == DP_TIMESTAMPTZ, micros) && (column.put(micros), true);
     case DP_DATE: return text.size() == 10 && read_date(text.data(), days) && (column.put(days), true);
     default: break;

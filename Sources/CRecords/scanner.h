@@ -11,20 +11,26 @@ constexpr int64_t tens[] = {1, 10, 100, 1000, 10000, 100000, 1000000, 10000000, 
     100000000000, 1000000000000, 10000000000000, 100000000000000, 1000000000000000, 10000000000000000,
     100000000000000000, 1000000000000000000};
 
+// The top bit of each byte that is above 9. Behind a byte above 137, others may have it too.
+DP_INLINE uint64_t above_nine(uint64_t word) { return ((word + 0x7676767676767676) | word) & 0x8080808080808080; }
+
+// The number whose digits are the bytes. Neighbours are joined: to pairs, to fours, to eight.
+DP_INLINE uint32_t join_digits(uint64_t word) {
+    word = (word * 10 + (word >> 8)) & 0x00FF00FF00FF00FF;
+    word = (word * 100 + (word >> 16)) & 0x0000FFFF0000FFFF;
+    return uint32_t(word * 10000 + (word >> 32));
+}
+
 // Adds the digits from `at` on to a number, eight at a time. There is padding behind `end`.
 DP_INLINE const char *scan_digits(const char *at, const char *end, uint64_t &digits) {
     while (true) {
         uint64_t word;
         std::memcpy(&word, at, 8);
         word ^= 0x3030303030303030;
-        const uint64_t others = ((word + 0x7676767676767676) | word) & 0x8080808080808080;
+        const uint64_t others = above_nine(word);
         const ptrdiff_t count = std::min<ptrdiff_t>(others ? __builtin_ctzll(others) / 8 : 8, end - at);
         if (count <= 0) return at;
-        // Zeros come first. Then neighbours are joined: to pairs, to fours, to eight.
-        word <<= 64 - 8 * count;
-        word = (word * 10 + (word >> 8)) & 0x00FF00FF00FF00FF;
-        word = (word * 100 + (word >> 16)) & 0x0000FFFF0000FFFF;
-        digits = digits * uint64_t(tens[count]) + uint32_t(word * 10000 + (word >> 32));
+        digits = digits * uint64_t(tens[count]) + join_digits(word << (64 - 8 * count));
         at += count;
         if (count < 8) return at;
     }
@@ -73,9 +79,28 @@ DP_INLINE const char *scan_number(const char *start, const char *end, Number &nu
     return at - start <= size_max ? at : nullptr;
 }
 
+// The same for a whole text of 1 to 8 bytes, if it has only digits and at most one point. It needs no loop.
+DP_INLINE bool scan_short_number(std::string_view text, Number &number) {
+    if (text.size() > 8) return false;
+    uint64_t word;
+    std::memcpy(&word, text.data(), 8);
+    word = (word ^ 0x3030303030303030) << (64 - 8 * text.size());
+    size_t whole = text.size(), scale = 0;
+    if (const uint64_t others = above_nine(word)) {
+        scale = 7 - size_t(__builtin_ctzll(others)) / 8;
+        whole -= scale + 1;
+        if ((others & (others - 1)) || scale == 0 || whole == 0 || text[whole] != '.') return false;
+        word = (word & ((others >> 7) - 1)) << 8 | (word & -(others << 1));
+    }
+    number = Number{text, join_digits(word), whole, scale, 0, false, false};
+    return (text[0] == '0') * whole <= 1;
+}
+
 class Scanner {
     enum Tag : char { null_tag, string_tag, number_tag, false_tag, true_tag, array_tag, object_tag };
     static constexpr int depth_max = 48;
+    // If more members of an object are needed, it is built whole.
+    static constexpr size_t members_max = 64;
     // A longer text is built whole. Its parts may be too large for a function, which must fail whoever else reads them.
     static constexpr ptrdiff_t parted_bytes_max = 64 << 10;
 
@@ -99,16 +124,24 @@ public:
     // Behind a string's first quote. Its contents have padding behind them, and are valid until the next call.
     DP_INLINE const char *string(const char *start, std::string_view &text) {
         const char *at = plain_end(start);
-        if (!DP_LIKELY(at && *at == '"')) return at ? special_string(start, at, text) : nullptr;
+        if (!DP_LIKELY(at && *at == '"')) {
+            // With a variable of its own here, `text` can stay in registers.
+            std::string_view special;
+            at = at ? special_string(start, at, special) : nullptr;
+            text = special;
+            return at;
+        }
         text = std::string_view(start, size_t(at - start));
         return at + 1;
     }
 
     // Behind a key: the colon, up to the value.
     static DP_INLINE const char *colon(const char *at) {
-        at = blanks(at);
-        return DP_LIKELY(*at == ':') ? blanks(at + 1) : nullptr;
+        return is_next(':', at) ? blanks(at + 1) : nullptr;
     }
+
+    // Passes over blanks, and tells whether this byte follows.
+    static DP_INLINE bool is_next(char byte, const char *&at) { return DP_LIKELY(*at == byte) || *(at = blanks(at)) == byte; }
 
     template <size_t size> static DP_INLINE const char *word(const char *at, const char (&word)[size], const char *last) {
         return std::memcmp(at, word, size - 1) == 0 && at + size - 1 <= last ? at + size - 1 : nullptr;
@@ -134,8 +167,7 @@ public:
             while (true) {
                 if (close == '}' && *at++ != '"') return nullptr;
                 if (!(at = element(at))) return nullptr;
-                at = blanks(at);
-                if (*at != ',') break;
+                if (!is_next(',', at)) break;
                 at = blanks(at + 1);
             }
         }
@@ -143,16 +175,21 @@ public:
     }
 
 private:
-    // The first quote, backslash, control character or byte beyond ASCII.
+    // Quotes, backslashes, control characters and bytes beyond ASCII. With one bit flipped, a quote follows the control characters.
+    static DP_INLINE uint64_t specials(const char *at) {
+        Block block = load(at);
+        return bits((block == '\\') | ((block ^ 2) < 0x21));
+    }
+
+    // The first of them. Long strings differ in length, and large steps leave the processor less to guess.
     DP_INLINE const char *plain_end(const char *at) const {
-        for (; DP_LIKELY(at < last); at += 16) {
-            Block block = load(at);
-            unsigned found = bits((block == '"') | (block == '\\') | (block < 0x20));
-            if (!found) continue;
-            at += __builtin_ctz(found);
-            return DP_LIKELY(at < last) ? at : nullptr;
+        uint64_t found = specials(at);
+        if (!DP_LIKELY(found)) {
+            for (at += 16; !(found = specials(at) | specials(at + 16) << 16 | specials(at + 32) << 32 | specials(at + 48) << 48);)
+                if ((at += 64) >= last) return nullptr;
         }
-        return nullptr;
+        at += __builtin_ctzll(found);
+        return DP_LIKELY(at < last) ? at : nullptr;
     }
 
     __attribute__((noinline)) const char *special_string(const char *start, const char *at, std::string_view &text) {
@@ -227,15 +264,19 @@ private:
     }
 
     // Without `parts`, all is needed.
-    const char *build(const char *at, const dp_need *parts, Bytes &out, int depth) {
+    DP_INLINE const char *build(const char *at, const dp_need *parts, Bytes &out, int depth) {
+        if (*at != '"') return build_other(at, parts, out, depth);
+        std::string_view text;
+        if (!(at = string(at + 1, text))) return nullptr;
+        char *target = out.reserve(1 + text.size());
+        out.size += 1 + text.size();
+        *target = string_tag;
+        copy_padded(target + 1, text.data(), text.size());
+        return at;
+    }
+
+    const char *build_other(const char *at, const dp_need *parts, Bytes &out, int depth) {
         switch (*at) {
-        case '"': {
-            std::string_view text;
-            if (!(at = string(at + 1, text))) return nullptr;
-            out.add(string_tag);
-            out.append_padded(text);
-            return at;
-        }
         case '{': return depth > depth_max ? nullptr : build_object(at, parts, out, depth);
         case '[': return depth > depth_max ? nullptr : build_array(at, parts, out, depth);
         case 't': return out.add(true_tag), word(at, "true", last);
@@ -266,7 +307,7 @@ private:
             at = skip_other(at, depth);
         } else {
             const dp_need *inner = parts ? parts_of(parts->elements.get()) : nullptr;
-            at = each<']'>(at, [&](const char *at) {
+            at = each<']'>(at, [&](const char *at) __attribute__((always_inline)) {
                 at = build(at, inner, out, depth + 1);
                 entries.push_back(Entry{0, 0, out.size});
                 return at;
@@ -286,24 +327,58 @@ private:
     }
 
     const char *build_object(const char *at, const dp_need *parts, Bytes &out, int depth) {
+        if (parts && parts->members.size() <= members_max) return build_members(at, *parts, out, depth);
         const size_t start = out.size, first = entries.size();
         at = each<'}'>(at, [&](const char *at) __attribute__((always_inline)) -> const char * {
             std::string_view key;
             if (!(at = string(at, key)) || !(at = colon(at))) return nullptr;
-            const dp_need *inner = nullptr;
-            if (parts) {
-                for (auto &member : parts->members)
-                    if (member.first.size() == key.size() && compare(key.data(), member.first.data(), key.size()) == 0) inner = member.second.get();
-                if (!inner) return skip(at, depth + 1);
-            }
             Entry entry{out.size, out.size + key.size(), 0};
             out.append_padded(key);
-            at = build(at, parts_of(inner), out, depth + 1);
+            at = build(at, nullptr, out, depth + 1);
             entry.end = out.size;
             entries.push_back(entry);
             return at;
         });
         if (at) end_object(start, first, out);
+        return at;
+    }
+
+    // An object with only the members that are needed. Their order is known, so nothing is sorted.
+    const char *build_members(const char *at, const dp_need &parts, Bytes &out, int depth) {
+        const size_t start = out.size, wanted = parts.members.size();
+        const dp_need::Member *const members = parts.members.data();
+        size_t starts[members_max], ends[members_max], count = 0, key_bytes = 0;
+        uint64_t found = 0;
+        at = each<'}'>(at, [&](const char *at) __attribute__((always_inline)) -> const char * {
+            std::string_view key;
+            if (!(at = string(at, key)) || !(at = colon(at))) return nullptr;
+            size_t index = 0;
+            while (index < wanted && !members[index].has(key)) index++;
+            if (index == wanted) return skip(at, depth + 1);
+            if (!(found >> index & 1)) count++, key_bytes += key.size();
+            found |= uint64_t(1) << index;
+            starts[index] = out.size;
+            at = build(at, parts_of(members[index].need.get()), out, depth + 1);
+            ends[index] = out.size;
+            return at;
+        });
+        if (!at) return nullptr;
+        char *const object = out.reserve(padding + 5 + 8 * count + key_bytes + out.size - start) + padding;
+        char *const base = out.data(), *const keys = object + 5 + 8 * count, *words = object, *target = keys;
+        *words++ = object_tag;
+        write_word(words, count);
+        for (uint64_t left = found; left; left &= left - 1) {
+            const Bytes &key = members[__builtin_ctzll(left)].key;
+            copy_padded(target, key.data(), key.size);
+            write_word(words, size_t((target += key.size) - keys));
+        }
+        for (uint64_t left = found; left; left &= left - 1) {
+            const size_t from = starts[__builtin_ctzll(left)], size = ends[__builtin_ctzll(left)] - from;
+            copy_padded(target, base + from, size);
+            write_word(words, size_t((target += size) - keys) - key_bytes);
+        }
+        std::memmove(base + start, object, size_t(target - object));
+        out.size = start + size_t(target - object);
         return at;
     }
 

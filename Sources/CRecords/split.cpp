@@ -6,6 +6,8 @@ using namespace dp;
 
 namespace {
 
+DP_INLINE auto is_special(Block block) { return (block == ',') | (block == '"') | (block == '\n') | (block == '\r'); }
+
 // The delimiters and the bytes that need quotes among those from `start` on, up to 64: one bit for each.
 struct Window {
     size_t start = 0, end = 0;
@@ -21,7 +23,7 @@ struct Window {
         for (unsigned at = 0; at < 64; at += 16) {
             Block block = load(bytes + at);
             delimiters |= uint64_t(bits(block == delimiter)) << at;
-            specials |= uint64_t(bits((block == ',') | (block == '"') | (block == '\n') | (block == '\r'))) << at;
+            specials |= uint64_t(bits(is_special(block))) << at;
         }
     }
 };
@@ -59,4 +61,59 @@ size_t dp_split(const char *record, size_t length, char delimiter, char quote, b
         count++;
         if (position >= length) return count;
     }
+}
+
+// Whether a number has at most 15 bytes: perhaps a minus, digits, and at most one decimal mark behind a digit. Makes a point of the
+// mark in its copy.
+static DP_INLINE bool respell_number(const char *text, size_t size, char decimal, char *copy) {
+    const Block block = load(text);
+    const unsigned is_negative = *text == '-';
+    if (size > 15 || size == is_negative) return false;
+    const unsigned others = bits((block < '0') | (block > '9')) & ((1u << size) - 1) & ~is_negative;
+    if (!others) return true;
+    const unsigned mark = unsigned(__builtin_ctz(others));
+    copy[mark] = '.';
+    return others == 1u << mark && mark > is_negative && decimal != 0 && text[mark] == decimal;
+}
+
+size_t dp_respell_room(size_t length, size_t count) { return 2 * (length + count + padding); }
+
+size_t dp_respell(const char *record, size_t length, char delimiter, char decimal, const bool *is_number, size_t count, char *row) {
+    if (std::memchr(record, '"', length)) return 0;
+    // A copy with padding, in which the last field has a delimiter too.
+    char *const text = row + dp_respell_room(length, count) - length - padding, *target = row;
+    std::memcpy(text, record, length);
+    text[length] = delimiter;
+    const char *start = text, *const end = text + length;
+    size_t field = 0;
+    bool needs_quotes = false;
+    for (const char *base = text; base <= end; base += 64) {
+        uint64_t stops = 0;
+        for (unsigned part = 0; part < 64; part += 16) {
+            Block block = load(base + part);
+            stops |= uint64_t(bits((block == static_cast<signed char>(delimiter)) | is_special(block))) << part;
+        }
+        if (end - base < 63) stops &= (uint64_t(2) << (end - base)) - 1;
+        for (; stops; stops &= stops - 1) {
+            const char *const at = base + __builtin_ctzll(stops);
+            if (!DP_LIKELY(*at == delimiter)) {
+                needs_quotes = true;
+                continue;
+            }
+            const size_t size = size_t(at - start);
+            if (field < count) {
+                const bool is_quoted = std::exchange(needs_quotes, false) && !is_number[field];
+                if (is_quoted) *target++ = '"';
+                copy_padded(target, start, size);
+                if (is_number[field++] && size > 0 && !respell_number(start, size, decimal, target)) return 0;
+                target += size;
+                if (is_quoted) *target++ = '"';
+                *target++ = ',';
+            } else if (size > 0) {
+                return 0;
+            }
+            start = at + 1;
+        }
+    }
+    return field == count ? size_t(target - row) - 1 : 0;
 }

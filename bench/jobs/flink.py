@@ -23,12 +23,20 @@ HEAP_MB, FRAMEWORK_MB = 5 * 1024, 128
 OPENED = ["java.lang", "java.lang.reflect", "java.net", "java.nio", "java.time", "java.util", "java.util.concurrent", "sun.nio.ch"]
 
 
-class Flink:
-    """`with Flink() as flink: flink.run(job)`."""
+def home() -> Path:
+    installed(f"apache-flink-libraries=={VERSION}", "--no-deps")
+    return next(TOOLS.glob("lib/python*/site-packages/pyflink"))
 
-    def __init__(self) -> None:
-        installed(f"apache-flink-libraries=={VERSION}", "--no-deps")
-        self.home = next(TOOLS.glob("lib/python*/site-packages/pyflink"))
+
+def jars() -> list[str]:
+    return sorted(map(str, home().glob("lib/*.jar")))
+
+
+class Flink:
+    """`with Flink() as flink: flink.run(job)`. `added` are folders with more classes and native libraries."""
+
+    def __init__(self, *added: Path) -> None:
+        self.added = [*map(str, added)]
         self.folder = Path(tempfile.mkdtemp(prefix="flink-"))
         self.processes: list[subprocess.Popen[str]] = []
         self.port = free_port()
@@ -78,8 +86,8 @@ class Flink:
         command = ["java", f"-Xms{heap_mb}m", f"-Xmx{heap_mb}m", f"-Djava.io.tmpdir={self.folder}",
                    f"-Dlog4j.configurationFile={self.folder}/log4j.properties",
                    *(f"--add-opens=java.base/{package}=ALL-UNNAMED" for package in OPENED),
-                   "-cp", ":".join(map(str, sorted(self.home.glob("lib/*.jar")))), *arguments]
-        environment = {**os.environ, "FLINK_CONF_DIR": str(self.folder), "FLINK_PLUGINS_DIR": str(self.home / "plugins")}
+                   f"-Djava.library.path={':'.join(self.added)}", "-cp", ":".join(jars() + self.added), *arguments]
+        environment = {**os.environ, "FLINK_CONF_DIR": str(self.folder), "FLINK_PLUGINS_DIR": str(home() / "plugins")}
         with open(self.folder / f"{name}.log", "wb") as log:
             self.processes.append(subprocess.Popen(command, stdin=pipe or subprocess.DEVNULL, stdout=pipe or log, stderr=log,
                                                    env=environment, encoding="utf-8"))
@@ -130,8 +138,11 @@ class Flink:
         return list(rows.elements())
 
     def submit(self, job: Job, data: Path, out: str = "") -> tuple[float, float]:
-        """Runs the job to its end. Returns its seconds, and the worker's CPU seconds."""
-        statements = [" ".join(statement.split()).replace("{data}", str(data)) for statement in job.flink]
+        return self.execute([statement.replace("{data}", str(data)) for statement in job.flink], out)
+
+    def execute(self, statements: list[str], out: str = "") -> tuple[float, float]:
+        """Runs a job to its end. Returns its seconds, and the worker's CPU seconds."""
+        statements = [" ".join(statement.split()) for statement in statements]
         before = self.worker_seconds()
         print(out, *statements, sep="\t", file=self.client.stdin, flush=True)
         finished = next((line for line in self.client.stdout if line.startswith("finished ")), None)

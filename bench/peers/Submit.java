@@ -11,7 +11,8 @@ import org.apache.flink.table.api.TableEnvironment;
  * Runs jobs on the Flink cluster of FLINK_CONF_DIR, each to its end, and prints "finished" and its id.
  *
  * <p>Each line of the input is a job, with tabs between its parts: a folder, statements, and a query. The query's changes are
- * written to the folder. If that part is empty, they go nowhere. A statement "SET key=value" changes a setting for the job.
+ * written to the folder. If that part is empty, they go nowhere. With "nexmark:" before the folder, only their checksum is
+ * written. A statement "SET key=value" changes a setting for the job.
  */
 public class Submit {
     public static void main(String[] arguments) {
@@ -38,6 +39,8 @@ public class Submit {
         var changes = FormatDescriptor.forFormat("debezium-json").option("encode.decimal-as-plain-number", "true").build();
         var sink = parts[0].isEmpty()
                 ? TableDescriptor.forConnector("blackhole")
+                : parts[0].startsWith("nexmark:")
+                ? TableDescriptor.forConnector("nexmark").option("path", parts[0].split(":", 2)[1])
                 : TableDescriptor.forConnector("filesystem").option("path", "file://" + parts[0]).format(changes);
         var result = flink.sqlQuery(parts[parts.length - 1]).executeInsert(sink.build());
         result.await();

@@ -109,6 +109,13 @@ package final class WorkerExecutor: SerialExecutor, @unchecked Sendable {
         return body()
     }
 
+    /// Whether a job or the stepper was called for while the present job ran.
+    var isWanted: Bool {
+        pthread_mutex_lock(mutex)
+        defer { pthread_mutex_unlock(mutex) }
+        return isWoken || !jobs.isEmpty
+    }
+
     /// Lets the dataflow go on, from within a job that takes long.
     func giveTurn() { turn?() }
 

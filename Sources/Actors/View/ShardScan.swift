@@ -7,6 +7,8 @@ extension ViewShard {
     private static let slotsPerPart: Int32 = 1 << 13
     /// Nanoseconds after which a part that takes longer gives the dataflow a turn.
     private static let turnLength: Int64 = 4_000_000
+    /// Nanoseconds after which work that was waiting before the scan gets the thread.
+    private static let yieldInterval: Int64 = 1_000_000
     /// A query whose part takes more turns leaves the worker's thread. Turns are counted instead of time, so that a
     /// wait for the processor does not make a query slow.
     private static let turnsMax = 4
@@ -87,6 +89,7 @@ extension ViewShard {
         var starts: [Int32] = Array(stride(from: 0, to: max(slotEnd, 1), by: Int(Self.slotsPerPart)))
         // Later rows tend to have greater values. The sooner the first rows are found, the more the sieve leaves out.
         if access.order.first?.descending == true { starts.reverse() }
+        var yielded: Int64 = MonotonicClock.nanoseconds
         for start in starts {
             guard !Task.isCancelled else { throw .cancelled }
             let slots: Range<Int32> = start..<start + Self.slotsPerPart
@@ -97,7 +100,11 @@ extension ViewShard {
                 return try await scan(asOf: epoch, fragment, access, in: room, beforePart: beforePart, isOver: isOver)
             }
             try push(part.rows)
-            if start != starts.last { await Task.yield() }
+            // A yield goes by way of another thread, and costs more than a part.
+            if start != starts.last, executor.isWanted || MonotonicClock.nanoseconds - yielded > Self.yieldInterval {
+                await Task.yield()
+                yielded = MonotonicClock.nanoseconds
+            }
         }
         return try runner.finish()
     }

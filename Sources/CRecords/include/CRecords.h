@@ -135,6 +135,11 @@ typedef struct {
 // `quote` is 0 for none. With `is_spaced`, a blank behind a delimiter belongs to no field.
 size_t dp_split(const char *record, size_t length, char delimiter, char quote, bool is_spaced, dp_field *fields, size_t capacity);
 
+// Writes a record of `count` fields, at least one, with commas and decimal points. Returns its length, or 0 unless the record is simple:
+// it has no double quote, and its numbers have no other marks than `decimal`. `row` must have dp_respell_room bytes.
+size_t dp_respell(const char *record, size_t length, char delimiter, char decimal, const bool *is_number, size_t count, char *row);
+size_t dp_respell_room(size_t length, size_t count);
+
 #ifdef __cplusplus
 }
 #endif

@@ -1,4 +1,5 @@
 internal import Actors
+internal import CXXHash
 internal import Dataflow
 internal import Glibc
 internal import Log
@@ -9,7 +10,7 @@ package struct FileMark: Hashable, Sendable, Codable {
     /// Decompressed bytes up to the end of the last record.
     package var bytes: Int64 = 0
     package var records: Int64 = 0
-    /// The hash of these bytes (``FileMark/mix(_:)``).
+    /// The hash of these bytes (``FileMark/Hashing``).
     package var hash: UInt64 = 0
 
     package init() {}
@@ -20,10 +21,22 @@ package struct FileMark: Hashable, Sendable, Codable {
         self.hash = hash
     }
 
+    /// How the hash goes on with each record. Both are stored formats.
+    enum Hashing {
+        /// ``FileMark/mix(_:)``.
+        case folded
+        /// The record's XXH3 is folded in, which is quicker.
+        case xxh3
+    }
+
     /// Counts one record's bytes, with its line end.
     @inline(__always)
-    mutating func add(_ record: UnsafeRawBufferPointer, isHashed: Bool) {
-        if isHashed { mix(record) }
+    mutating func add(_ record: UnsafeRawBufferPointer, _ hashing: Hashing?) {
+        switch hashing {
+        case .folded: mix(record)
+        case .xxh3: hash = Self.fold(hash ^ xxh3_inline(record.baseAddress, record.count))
+        case nil: break
+        }
         bytes += Int64(record.count)
         records += 1
     }
@@ -66,8 +79,8 @@ final class FileCursor {
     private let reader: any RecordReader
     private let input: FormatInput
     private let isFollowed: Bool
-    /// Whether the mark's hash is kept up to date. A reader behind an index that hashes does not need it.
-    private let isHashing: Bool
+    /// How the mark's hash is kept up to date. A reader behind an index that hashes does not need it.
+    let hashing: FileMark.Hashing?
     /// How many records at the start are not data.
     private var toSkip: Int
     private(set) var mark: FileMark
@@ -93,15 +106,15 @@ final class FileCursor {
 
     /// Starts at `mark`, which must belong to the same file. It must be 0 if the file is not seekable.
     init(
-        path: String, of files: TableFiles, _ layout: InputLayout, isFollowed: Bool, isHashing: Bool,
+        path: String, of files: TableFiles, _ layout: InputLayout, isFollowed: Bool, hashing: FileMark.Hashing?,
         from mark: FileMark = FileMark()
     ) throws(ConnectorError) {
-        stream = try FileStream(path: path, in: files.folders, files.reading, isWatched: isHashing)
+        stream = try FileStream(path: path, in: files.folders, files.reading, isWatched: hashing != nil)
         input = FormatInput(files.schema, layout: layout)
         reader = layout.addingFolderValues(to: files.format.reader(input))
         joinsGaps = layout.shape == .documents && files.schema.rules >= ReadingRules.exact
         self.isFollowed = isFollowed
-        self.isHashing = isHashing
+        self.hashing = hashing
         self.mark = mark
         toSkip = mark.bytes == 0 ? layout.skipped : 0
         if mark.bytes > 0 { try stream.seek(to: mark.bytes) }
@@ -186,7 +199,7 @@ final class FileCursor {
                 guard let piece = reader.next(in: text, from: pendingUsed, isLast: true), piece.record.isEmpty else {
                     return false
                 }
-                mark.add(UnsafeRawBufferPointer(rebasing: text[pendingUsed..<piece.end]), isHashed: isHashing)
+                mark.add(UnsafeRawBufferPointer(rebasing: text[pendingUsed..<piece.end]), hashing)
                 mark.records -= 1
                 pendingUsed = piece.end
                 return true
@@ -218,7 +231,7 @@ final class FileCursor {
                 let next: RecordCutter.Piece? = reader.next(in: all, from: pendingUsed, isLast: isLast)
                 if joinsGaps { isInGap = next?.record.isEmpty == true && next?.end == all.count }
                 guard let piece = next, !isInGap else { return }
-                mark.add(UnsafeRawBufferPointer(rebasing: all[pendingUsed..<piece.end]), isHashed: isHashing)
+                mark.add(UnsafeRawBufferPointer(rebasing: all[pendingUsed..<piece.end]), hashing)
                 pendingUsed = piece.end
                 guard !piece.record.isEmpty, toSkip == 0 else {
                     mark.records -= 1
@@ -241,7 +254,7 @@ final class FileCursor {
         _ lengths: inout [RecordSet.Lengths]
     ) {
         guard let base: UnsafeRawPointer = all.baseAddress else { return }
-        let isHashing: Bool = isHashing
+        let hashing: FileMark.Hashing? = hashing
         var (position, mark): (Int, FileMark) = (pendingUsed, mark)
         let room: Int = collecting ? all.count - position : 0
         bytes.append(addingCapacity: room) { output in
@@ -250,7 +263,7 @@ final class FileCursor {
                     let found: UnsafeMutableRawPointer = memchr(base + position, 0x0A, all.count &- position)
                 {
                     let size: Int = UnsafeRawPointer(found) - (base + position)
-                    mark.add(UnsafeRawBufferPointer(start: base + position, count: size &+ 1), isHashed: isHashing)
+                    mark.add(UnsafeRawBufferPointer(start: base + position, count: size &+ 1), hashing)
                     if collecting {
                         let length: Int = all[position &+ size &- 1] == 0x0D ? size &- 1 : size
                         memcpy(target.baseAddress.unsafelyUnwrapped + used, base + position, length)

@@ -52,16 +52,20 @@ final class FileIndex {
         (self.opening, self.files, isFollowed) = (opening, files, FileOptions.isFollowed(files.schema))
         partitions = []
         for number in opening.partitions.indices {
-            partitions.append(Partition(index: try cursor(number, isHashing: true)))
+            partitions.append(Partition(index: try cursor(number, hashing: hashing)))
         }
     }
 
-    private func cursor(_ number: Int, isHashing: Bool, from mark: FileMark = FileMark()) throws(ConnectorError)
+    /// Nodes that do not know these rules do not know that hash: see docs/decisions/0079-hashes-of-files.md.
+    private var hashing: FileMark.Hashing { files.schema.rules >= ReadingRules.exact ? .xxh3 : .folded }
+
+    private func cursor(_ number: Int, hashing: FileMark.Hashing?, from mark: FileMark = FileMark())
+        throws(ConnectorError)
         -> FileCursor
     {
         let layout = opening.layouts?[number] ?? files.firstLayout ?? files.format.assumedLayout(for: files.schema)
         return try FileCursor(
-            path: opening.partitions[number], of: files, layout, isFollowed: isFollowed, isHashing: isHashing,
+            path: opening.partitions[number], of: files, layout, isFollowed: isFollowed, hashing: hashing,
             from: mark)
     }
 
@@ -117,6 +121,11 @@ final class FileIndex {
         }
         if index.mark.records == expected.records {
             guard try index.pass(to: expected) == .same else {
+                // A table with other rules may have recorded the mark.
+                if index.hashing == hashing {
+                    let other: FileCursor = try cursor(number, hashing: hashing == .xxh3 ? .folded : .xxh3)
+                    return partitions[number] = Partition(index: other, expected: expected)
+                }
                 throw ConnectorError(
                     "\"\(opening.partitions[number])\" has changed: its first \(expected.records) records differ from those read before",
                     isFinal: true)
@@ -137,7 +146,7 @@ final class FileIndex {
         } else {
             let isSeekable = partitions[reader.partition].index.isSeekable
             let mark = isSeekable ? partitions[reader.partition].marks.last { $0.records <= offset } : nil
-            cursor = try self.cursor(reader.partition, isHashing: false, from: mark ?? FileMark())
+            cursor = try self.cursor(reader.partition, hashing: nil, from: mark ?? FileMark())
             readers[reader] = cursor
         }
         while cursor.mark.records < offset {

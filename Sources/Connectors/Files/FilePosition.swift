@@ -123,7 +123,7 @@ struct RecordSamples: Codable, Sendable, Equatable {
         return records.bytes.withUnsafeBytes { bytes in
             sizes.map { size in
                 var mark = FileMark()
-                mark.add(UnsafeRawBufferPointer(rebasing: bytes[start..<start + size]), isHashed: true)
+                mark.add(UnsafeRawBufferPointer(rebasing: bytes[start..<start + size]), .folded)
                 start += size
                 return mark.hash
             }

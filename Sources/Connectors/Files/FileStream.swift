@@ -199,7 +199,7 @@ final class FileStream {
             headRest += part
             rest = rest.dropFirst(part.count)
             guard headRest.count == Self.blockBytes else { break }
-            headRest.withUnsafeBytes { head.add($0, isHashed: true) }
+            headRest.withUnsafeBytes { head.add($0, .folded) }
             headRest.removeAll(keepingCapacity: true)
         }
         tail = Array((tail + bytes.suffix(Self.blockBytes)).suffix(Self.blockBytes))
@@ -209,7 +209,7 @@ final class FileStream {
         var now = FileMark()
         try bytes(at: 0, count: Int(head.bytes)).withUnsafeBytes { all in
             for start in stride(from: 0, to: all.count, by: Self.blockBytes) {
-                now.add(UnsafeRawBufferPointer(rebasing: all[start...].prefix(Self.blockBytes)), isHashed: true)
+                now.add(UnsafeRawBufferPointer(rebasing: all[start...].prefix(Self.blockBytes)), .folded)
             }
         }
         guard now == head else { return false }

@@ -10,7 +10,7 @@ struct FileText {
     var isFollowed: Bool = true
 
     func open() throws(ConnectorError) -> FileCursor {
-        try FileCursor(path: path, of: files, layout, isFollowed: isFollowed, isHashing: true)
+        try FileCursor(path: path, of: files, layout, isFollowed: isFollowed, hashing: .folded)
     }
 
     /// The hash up to the end of the first record. nil if there is none yet.

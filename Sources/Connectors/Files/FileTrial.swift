@@ -89,7 +89,7 @@ struct FileTrial {
         let format = ConnectorRegistry.shared.formats.format(of: description.schema)
         return try FileCursor(
             path: path, of: TableFiles(description.schema, format: format, in: folders), description.layout,
-            isFollowed: false, isHashing: false)
+            isFollowed: false, hashing: nil)
     }
 }
 

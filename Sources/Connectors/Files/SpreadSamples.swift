@@ -64,7 +64,7 @@ struct SpreadSamples: Codable, Sendable, Equatable {
 
     private static func hash(_ record: UnsafeRawBufferPointer) -> UInt32 {
         var mark = FileMark()
-        mark.add(record, isHashed: true)
+        mark.add(record, .folded)
         return UInt32(truncatingIfNeeded: mark.hash)
     }
 

@@ -35,7 +35,7 @@ package struct TableFiles: Sendable {
     /// Reads a whole file once.
     func cursor(_ path: String) throws(ConnectorError) -> FileCursor {
         let layout: InputLayout = try layout(of: path, isFollowed: false) ?? format.assumedLayout(for: schema)
-        return try FileCursor(path: path, of: self, layout, isFollowed: false, isHashing: false)
+        return try FileCursor(path: path, of: self, layout, isFollowed: false, hashing: nil)
     }
 
     /// Finds a file's first records, or its columns if the table has none.

@@ -11,6 +11,7 @@ final class BoundedTopNOperator: Operator {
     private let keys: KeyTable
     private let rows: RowStore
     private let encoded = EncodedKeys()
+    private var partial: PartialRows = PartialRows()
     /// For each key slot a ``Head``, then the numbers of the rows shown, in order; a row that occurs several times is
     /// repeated.
     private var records: UnsafeMutableRawPointer
@@ -116,6 +117,7 @@ final class BoundedTopNOperator: Operator {
             guard count > 0 else { return }
             rows.insert(delta.columns, rows: UnsafeBufferPointer(start: chosen, count: count), numbers: numbers)
             for index in 0..<count {
+                if index &+ 8 < count { keys.prepareEntry(of: slots[Int(chosen[index &+ 8])]) }
                 add(numbers[index], weight: delta.weight(at: Int(chosen[index])), to: slots[Int(chosen[index])])
             }
         }
@@ -166,6 +168,12 @@ final class BoundedTopNOperator: Operator {
         let (count, limit) = (Int(head.pointee.count), spec.limit)
         var place = count
         var isEqual = false
+        // The head knows the last row's key, so that row need not be read.
+        if count == limit, let leadingKey, !hasNullKeys,
+            normalised(rows.timestamp(column: leadingKey.column, row: added)) < head.pointee.worst
+        {
+            place -= 1
+        }
         while place > 0 {
             let result = order(added, places[place - 1])
             if result > 0 { break }
@@ -212,16 +220,30 @@ final class BoundedTopNOperator: Operator {
         }
     }
 
-    override func flush(_ emit: (Delta) -> Void) {
+    private typealias Batches = ((_ needs: [Need]?) -> Delta) -> Void
+
+    override func flush(_ emit: (Delta) -> Void) { flushParts { emit($0(nil)) } }
+
+    override var flushesParts: Bool { true }
+
+    override func flushParts(_ body: ((_ needs: [Need]?) -> Delta) -> Void) {
         var changes = Changes()
         captured.withUnsafeBufferPointer { captured in
-            for (slot, start, count) in touched {
+            for (index, (slot, start, count)) in touched.enumerated() {
+                if index + 16 < touched.count, let leadingKey {
+                    cache_prefetch(head(touched[index + 16].slot))
+                    let soon = touched[index + 8]
+                    if soon.count > 0 {
+                        rows.prefetch(column: leadingKey.column, row: captured[soon.start])
+                        rows.prefetch(column: leadingKey.column, row: places(soon.slot)[0])
+                    }
+                }
                 let before = UnsafeBufferPointer(rebasing: captured[start..<start + Int(count)])
-                compare(before, with: slot, &changes, emit)
+                compare(before, with: slot, &changes, body)
             }
         }
-        pass(&changes, emit)
-        for row in leaving { rows.remove(row) }
+        pass(&changes, body)
+        rows.remove(all: leaving)
         leaving.removeAll(keepingCapacity: true)
         for (slot, _, _) in touched where head(slot).pointee.count == 0 { remove(slot) }
         touched.removeAll(keepingCapacity: true)
@@ -233,24 +255,31 @@ final class BoundedTopNOperator: Operator {
 
     override func showAll(_ emit: (Delta) -> Void) {
         var changes = Changes()
-        for slot in keys.liveSlots() { compare(UnsafeBufferPointer(start: nil, count: 0), with: slot, &changes, emit) }
-        pass(&changes, emit)
+        for slot in keys.liveSlots() {
+            compare(UnsafeBufferPointer(start: nil, count: 0), with: slot, &changes) { emit($0(nil)) }
+        }
+        pass(&changes) { emit($0(nil)) }
     }
 
     @inline(__always)
     private func compare(
-        _ before: UnsafeBufferPointer<Int32>, with slot: Int32, _ changes: inout Changes, _ emit: (Delta) -> Void
+        _ before: UnsafeBufferPointer<Int32>, with slot: Int32, _ changes: inout Changes, _ body: Batches
     ) {
         let now = UnsafeBufferPointer(start: places(slot), count: Int(head(slot).pointee.count))
         if spec.emitsRowNumber { compareRanks(before, now, &changes) } else { merge(before, now, &changes) }
-        if changes.rows.count >= Delta.rowsMax { pass(&changes, emit) }
+        // The changes of the next partition must fit into the batch.
+        if changes.rows.count > Delta.rowsMax - 2 * Self.limitMax { pass(&changes, body) }
     }
 
-    private func pass(_ changes: inout Changes, _ emit: (Delta) -> Void) {
+    private func pass(_ changes: inout Changes, _ body: Batches) {
         guard !changes.rows.isEmpty else { return }
-        var columns = changes.rows.withUnsafeBufferPointer { rows.gather($0) }
-        if spec.emitsRowNumber { columns.append(Column.bigints(changes.ranks)) }
-        Delta(columns: columns, weights: Column.bigints(changes.weights), count: changes.rows.count).forEachBatch(emit)
+        body { [changes] needs in
+            var columns: [Column] = partial.columns(rows.types, count: changes.rows.count, needs) { index in
+                changes.rows.withUnsafeBufferPointer { rows.gather(column: index, $0) }
+            }
+            if spec.emitsRowNumber { columns.append(Column.bigints(changes.ranks)) }
+            return Delta(columns: columns, weights: Column.bigints(changes.weights), count: changes.rows.count)
+        }
         changes.rows.removeAll(keepingCapacity: true)
         changes.ranks.removeAll(keepingCapacity: true)
         changes.weights.removeAll(keepingCapacity: true)

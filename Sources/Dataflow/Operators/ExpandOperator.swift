@@ -3,6 +3,7 @@
 final class ExpandOperator: Operator {
     private let spec: OperatorKind.Expand
     private let calls: [Call]
+    private var partial: PartialRows = PartialRows()
     /// How many input rows are expanded at once. It begins with one, because that may give a million rows, and grows
     /// while rows give few.
     private var step = 1
@@ -62,10 +63,7 @@ final class ExpandOperator: Operator {
         var start = 0
         while start < delta.count, stop?.endsWork() != true {
             let count = min(step, delta.count - start)
-            let whole = start == 0 && count == delta.count
-            let rows = (start..<start + count).map { Int32($0) }
-            let part = whole ? delta : rows.withUnsafeBufferPointer { delta.gather($0) }
-            let made = expand(part, emit)
+            let made = expand(count == delta.count ? delta : delta.neighbours(start..<start + count), emit)
             start += count
             // Keeps output batches near the usual size, however many rows each input row gives.
             if made > 2 * Delta.rowsMax, step > 1 { step = max(step / 2, 1) }
@@ -91,20 +89,19 @@ final class ExpandOperator: Operator {
         report(first, of: delta)
         if results.count == 1, failed.isEmpty, !spec.keepsEmpty, !spec.hasOrdinality {
             // The function's rows are the output as they are.
-            var rows: Delta = results[0].inputs.withUnsafeBufferPointer { delta.gather($0) }
+            var rows: Delta = results[0].inputs.withUnsafeBufferPointer { partial.gather($0, of: delta, presentNeeds) }
             rows.columns += results[0].columns
             rows.forEachBatch(emit)
             return rows.count
         }
         let plan = arrange(results, delta.count, failed)
         guard !plan.inputs.isEmpty else { return 0 }
-        var columns = plan.inputs.withUnsafeBufferPointer { rows in delta.columns.map { $0.gather(rows) } }
+        var rows: Delta = plan.inputs.withUnsafeBufferPointer { partial.gather($0, of: delta, presentNeeds) }
         for (index, result) in results.enumerated() {
-            for column in result.columns { columns.append(Self.pick(column, plan.places[index])) }
+            for column in result.columns { rows.columns.append(Self.pick(column, plan.places[index])) }
         }
-        if spec.hasOrdinality { columns.append(Self.ordinality(plan.numbers)) }
-        let weights = delta.weights.map { weights in plan.inputs.withUnsafeBufferPointer { weights.gather($0) } }
-        Delta(columns: columns, weights: weights, count: plan.inputs.count).forEachBatch(emit)
+        if spec.hasOrdinality { rows.columns.append(Self.ordinality(plan.numbers)) }
+        rows.forEachBatch(emit)
         return plan.inputs.count
     }
 

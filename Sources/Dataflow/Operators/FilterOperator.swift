@@ -1,6 +1,7 @@
 /// Rows where the condition is true. Linear: weights pass on.
 final class FilterOperator: Operator {
     private let condition: CompiledExpression
+    private var partial: PartialRows = PartialRows()
 
     init(_ expression: Expression) throws(GraphError) {
         condition = try CompiledExpression(expression)
@@ -28,7 +29,7 @@ final class FilterOperator: Operator {
             if count == delta.count {
                 emit(delta)
             } else if count > 0 {
-                emit(delta.gather(UnsafeBufferPointer(rebasing: kept[0..<count])))
+                emit(partial.gather(UnsafeBufferPointer(rebasing: kept[0..<count]), of: delta, presentNeeds))
             }
         }
     }

@@ -8,6 +8,10 @@ package class Operator {
 
     /// While this is set, errors are only counted here.
     final var heldErrors: Int?
+    /// What is read of the rows that it emits.
+    final var outputNeeds: [Need]?
+    /// What its next rows must have; nil for all. Only while errors are held back can nobody see the rest.
+    final var presentNeeds: [Need]? { heldErrors == nil ? nil : outputNeeds }
 
     /// Set when nobody needs the operator's rows any more. It may then stop within a batch, so it checks this between
     /// the parts of long work.
@@ -20,6 +24,14 @@ package class Operator {
 
     /// All inputs have reached the barrier.
     func flush(_ emit: (Delta) -> Void) {}
+
+    /// Whether it has ``flushParts(_:)``.
+    var flushesParts: Bool { false }
+
+    /// Flushes in batches. Each makes its rows when it is called, with the columns that are needed or all.
+    func flushParts(_ body: ((_ needs: [Need]?) -> Delta) -> Void) {
+        preconditionFailure("\(Self.self) flushes whole rows")
+    }
 
     /// A new epoch begins. `watermarks` are those of the tables after the last one.
     func beginEpoch(watermarks: [RelationID: Int64]) {}
@@ -100,14 +112,40 @@ extension Delta {
             if count > 0 { body(self) }
             return
         }
-        var start = 0
-        withUnsafeTemporaryAllocation(of: Int32.self, capacity: Delta.rowsMax) { indices in
-            while start < count {
-                let size = min(Delta.rowsMax, count - start)
-                for index in 0..<size { indices[index] = Int32(start + index) }
-                body(gather(UnsafeBufferPointer(rebasing: indices[0..<size])))
-                start += size
+        for start in stride(from: 0, to: count, by: Delta.rowsMax) {
+            body(neighbours(start..<min(start + Delta.rowsMax, count)))
+        }
+    }
+
+    /// A copy of these rows.
+    func neighbours(_ rows: Range<Int>) -> Delta {
+        Delta(columns: columns.map { $0.neighbours(rows) }, weights: weights?.neighbours(rows), count: rows.count)
+    }
+}
+
+extension Column {
+    fileprivate func neighbours(_ rows: Range<Int>) -> Column {
+        func copy(_ source: UnsafeRawPointer, _ size: Int) -> ColumnBuffer {
+            let buffer: ColumnBuffer = ColumnBuffer(capacity: size)
+            buffer.base.copyMemory(from: source, byteCount: size)
+            return buffer
+        }
+        let (first, count): (Int, Int) = (rows.lowerBound, rows.count)
+        let valid: Validity? = validity.map { all in Validity(count: count) { all.isValid(first &+ $0) } }
+        guard type.storage == .bytes else {
+            return withExtendedLifetime(self) {
+                let part: ColumnBuffer = copy(values.base + first * type.storage.stride, count * type.storage.stride)
+                let column: Column = Column(type: type, count: count, validity: valid, values: part, bytes: nil)
+                return wides == nil ? column : column.owningWides()
             }
+        }
+        return withText { offsets, source in
+            let (start, ends): (UInt32, ColumnBuffer) = (offsets[first], ColumnBuffer(capacity: 4 * (count + 1)))
+            let target: UnsafeMutablePointer<UInt32> = ends.base.assumingMemoryBound(to: UInt32.self)
+            for row in 0..<count + 1 { target[row] = offsets[first &+ row] &- start }
+            return Column(
+                type: type, count: count, validity: valid, values: ends,
+                bytes: copy(source + Int(start), Int(target[count])))
         }
     }
 }

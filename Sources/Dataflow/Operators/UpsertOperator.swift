@@ -13,7 +13,7 @@ final class UpsertOperator: Operator {
     private var before = StateArray<Int32>()
     /// Slots touched in this epoch.
     private var touched: [Int32] = []
-    private var unread: [UnreadColumn]
+    private var partial: PartialRows = PartialRows()
     /// Set if queries read the rows. It then decides when replaced rows go.
     weak var reader: TableRows?
     /// Queries read it after its worker has stopped, so it must not change again.
@@ -26,7 +26,6 @@ final class UpsertOperator: Operator {
         self.newestBy = newestBy
         keys = KeyTable(encoder: KeyEncoder(types: key.map { types[$0] }, equality: .sql))
         rows = RowStore(types: types)
-        unread = types.map { UnreadColumn($0) }
     }
 
     /// An operator with the same keys in the same slots, as if the other had flushed. It only reads the other one.
@@ -34,7 +33,6 @@ final class UpsertOperator: Operator {
         (key, newestBy) = (other.key, other.newestBy)
         keys = KeyTable(copying: other.keys, into: nil)
         rows = RowStore(types: other.rows.types)
-        unread = other.rows.types.map { UnreadColumn($0) }
         super.init()
         current.grow(to: other.current.count, with: -1)
         before.grow(to: current.count, with: Self.untouched)
@@ -106,7 +104,7 @@ final class UpsertOperator: Operator {
 
     /// Replaces a new row by one that has the stored row's values in the columns that it keeps.
     private func merge(_ number: Int32, with stored: Int32, _ weight: Int64) -> Int32 {
-        let columns: [Column] = unread.indices.map { column in
+        let columns: [Column] = rows.types.indices.map { column in
             withUnsafePointer(to: UpsertWeight.keeps(column, weight) ? stored : number) {
                 rows.gather(column: column, UnsafeBufferPointer(start: $0, count: 1))
             }
@@ -151,10 +149,11 @@ final class UpsertOperator: Operator {
         rows.remove(number)
     }
 
-    override func flush(_ emit: (Delta) -> Void) { flush(batches: { emit($0(nil)) }) }
+    override func flush(_ emit: (Delta) -> Void) { flushParts { emit($0(nil)) } }
 
-    /// Passes on the changes in batches. Each makes its rows when it is called, with the columns that are needed or all.
-    func flush(batches body: ((_ needs: [Need]?) -> Delta) -> Void) {
+    override var flushesParts: Bool { true }
+
+    override func flushParts(_ body: ((_ needs: [Need]?) -> Delta) -> Void) {
         var retracted: [Int32] = []
         var inserted: [Int32] = []
         for slot in touched {
@@ -182,14 +181,13 @@ final class UpsertOperator: Operator {
             if now < 0 { keys.remove(slot) }
         }
         touched.removeAll(keepingCapacity: true)
-        guard let reader else { return removed.forEach(rows.remove) }
+        guard let reader else { return rows.remove(all: removed) }
         if !added.isEmpty || !removed.isEmpty { reader.note(added: added, removed: removed, hashes: hashes) }
     }
 
     private func gather(_ numbers: ArraySlice<Int32>, _ needs: [Need]?) -> Delta {
-        let columns: [Column] = unread.indices.map { index in
-            if needs?[index] == .nothing { return unread[index].column(count: numbers.count) }
-            return numbers.withUnsafeBufferPointer { rows.gather(column: index, $0) }
+        let columns: [Column] = partial.columns(rows.types, count: numbers.count, needs) { index in
+            numbers.withUnsafeBufferPointer { rows.gather(column: index, $0) }
         }
         return Delta(columns: columns, count: numbers.count)
     }

@@ -80,7 +80,7 @@ package struct KeyEncoder: Sendable {
             measure(columns, count, keys)
             // Each row's write position moves on from column to column.
             let cursor = keys.cursors
-            for row in 0..<count { cursor[row] = keys.offsets[row] }
+            cursor.update(from: keys.offsets, count: count)
             for (index, (column, type)) in zip(columns, types).enumerated() {
                 if type.storage == .bytes {
                     writeText(column, count, keys.bytes, cursor)
@@ -119,19 +119,21 @@ package struct KeyEncoder: Sendable {
 
     private func measure(_ columns: [Column], _ count: Int, _ keys: EncodedKeys) {
         let fixed = types.reduce(0) { $0 + 1 + Self.width($1) }
-        for row in 0..<count { keys.cursors[row] = fixed }
+        let (sizes, starts) = (keys.cursors, keys.offsets)
+        sizes.update(repeating: fixed, count: count)
         for column in columns where column.type.storage == .bytes {
+            let hasNulls: Bool = column.validity != nil
             column.withText { offsets, _ in
-                for row in 0..<count where !column.isNull(row) {
-                    keys.cursors[row] += Int(offsets[row + 1] - offsets[row])
+                for row in 0..<count where !hasNulls || !column.isNull(row) {
+                    sizes[row] &+= Int(offsets[row &+ 1] &- offsets[row])
                 }
             }
         }
         var total = 0
-        keys.offsets[0] = 0
+        starts[0] = 0
         for row in 0..<count {
-            total += keys.cursors[row]
-            keys.offsets[row + 1] = total
+            total &+= sizes[row]
+            starts[row &+ 1] = total
         }
         keys.reserve(bytes: total)
     }

@@ -164,7 +164,7 @@ package final class KeyTable {
     }
 
     /// How many rows ahead the probe prefetches the table's cache lines, and half as many for the keys'.
-    private static var lookAhead: Int { 16 }
+    private static var lookAhead: Int { 32 }
 
     /// Writes the slot of each key; new keys get new slots.
     package func findOrInsert(_ keys: EncodedKeys, _ slots: UnsafeMutablePointer<Int32>) {
@@ -290,14 +290,22 @@ package final class KeyTable {
         _ keys: EncodedKeys, _ rows: Range<Int>, _ slots: UnsafeMutablePointer<Int32>, _ inserts: Bool
     ) {
         let (table, mask, hashes, count) = (table, mask, keys.hashes, keys.count)
+        // Most keys are in one of their first two places. Slot 0 stands in for the others.
+        func likelySlot(_ hash: UInt64) -> Int {
+            let (position, tag): (Int, UInt32) = (Int(truncatingIfNeeded: hash), UInt32(truncatingIfNeeded: hash >> 32))
+            let place: Place = table[(position &+ (table[position & mask].tag == tag ? 0 : 1)) & mask]
+            return max(Int(place.slot) &* (place.tag == tag ? 1 : 0) &- 1, 0)
+        }
+        // A small table is in the cache.
+        let prefetchEnd: Int = slotEnd > 1024 ? count &- Self.lookAhead : 0
         for row in rows {
             // Finding a key takes three memory accesses: the table's entry, the key's span, its bytes.
-            if row &+ Self.lookAhead < count {
+            if row < prefetchEnd {
                 cache_prefetch(table + Int(truncatingIfNeeded: hashes[row &+ Self.lookAhead]) & mask)
-                let near = table[Int(truncatingIfNeeded: hashes[row &+ Self.lookAhead / 2]) & mask].slot
-                if near > 0 { cache_prefetch(spans + Int(near &- 1)) }
-                let next = table[Int(truncatingIfNeeded: hashes[row &+ Self.lookAhead / 4]) & mask].slot
-                if next > 0 { cache_prefetch(arena + spans[Int(next &- 1)].offset) }
+                cache_prefetch(spans + likelySlot(hashes[row &+ Self.lookAhead / 2]))
+                let span: Span = spans[likelySlot(hashes[row &+ Self.lookAhead / 4])]
+                cache_prefetch(arena + span.offset)
+                cache_prefetch(arena + (span.offset &+ span.length))
             }
             let hash = hashes[row]
             let tag = UInt32(truncatingIfNeeded: hash >> 32)

@@ -1,6 +1,9 @@
+internal import CXXHash
 import Glibc
 
 /// Rows by number, kept column by column in growing raw buffers. Numbers of removed rows are reused.
+///
+/// A column begins narrow, and is widened when a value does not fit: see docs/decisions/0074-narrow-columns.md.
 package final class RowStore {
     package let types: [DataType]
     /// The number of rows.
@@ -25,6 +28,10 @@ package final class RowStore {
         var heapCapacity = 0
         var heapUsed = 0
         var heapDead = 0
+        /// From the first row on, until a text gets no code.
+        var codes: TextCodes?
+        /// The texts that had codes lie at the heap's start. They stay, because many rows may have each.
+        var heapShared: Int = 0
         /// For each length, where the heap has a gap of just that size; −1 for none. A gap begins with the place of the
         /// next one. So rows that are replaced by similar ones do not let the heap grow. A small heap has no such list.
         var gaps: UnsafeMutablePointer<Int>?
@@ -37,41 +44,46 @@ package final class RowStore {
         func isNull(_ number: Int32) -> Bool { mayHaveNulls && valid[Int(number)] == 0 }
 
         /// Of a numeric column: whether all its values so far are kept as ``ShortDecimal``.
-        var isShort: Bool { stride == MemoryLayout<ShortDecimal>.stride }
+        var isShort: Bool { stride <= MemoryLayout<ShortDecimal>.stride }
+
+        /// Of a column of words: whether all so far are kept in 32 bits.
+        var isHalved: Bool { stride == 4 }
+
+        /// Of a column with a heap: whether all its values so far have ``codes``.
+        var isCoded: Bool { stride == 1 }
+
+        /// A 64-bit integer, or the bits of a ``ShortDecimal``.
+        @inline(__always)
+        func word(_ number: Int32) -> Int64 {
+            isHalved
+                ? Int64(values.assumingMemoryBound(to: Int32.self)[Int(number)])
+                : values.assumingMemoryBound(to: Int64.self)[Int(number)]
+        }
 
         @inline(__always)
         func decimal(_ number: Int32) -> Decimal {
-            isShort
-                ? values.assumingMemoryBound(to: ShortDecimal.self)[Int(number)].value
-                : values.assumingMemoryBound(to: Decimal.self)[Int(number)]
+            isShort ? ShortDecimal(bits: word(number)).value : values.assumingMemoryBound(to: Decimal.self)[Int(number)]
+        }
+
+        @inline(__always)
+        func place(_ number: Int32) -> TextPlace {
+            guard let codes else { return values.assumingMemoryBound(to: TextPlace.self)[Int(number)] }
+            return codes.places[Int(values.assumingMemoryBound(to: UInt8.self)[Int(number)])]
         }
     }
 
-    /// A numeric of up to 16 digits in a quarter of the room: the mantissa, and the scale in the lowest byte.
+    /// A numeric of up to 17 digits in one word: the mantissa, and the scale in the lowest six bits.
     private struct ShortDecimal: BitwiseCopyable {
-        private var bits: Int64
+        let bits: Int64
+
+        init(bits: Int64) { self.bits = bits }
 
         /// Of a value that does not fit, it keeps something else.
         @inline(__always)
-        init(_ value: Decimal) { bits = Int64(truncatingIfNeeded: value.mantissa) &<< 8 | Int64(value.scale & 0x3F) }
+        init(_ value: Decimal) { bits = Int64(truncatingIfNeeded: value.mantissa) &<< 6 | Int64(value.scale & 0x3F) }
 
         @inline(__always)
-        var value: Decimal { Decimal(mantissa: Int128(bits >> 8), scale: Int32(truncatingIfNeeded: bits & 0x3F)) }
-    }
-
-    /// Where the heap has a text value.
-    private struct TextPlace: BitwiseCopyable {
-        // Three halves instead of two words.
-        private var low, high, size: UInt32
-
-        init(offset: Int, length: Int) {
-            (low, high, size) = (
-                UInt32(truncatingIfNeeded: offset), UInt32(truncatingIfNeeded: offset >> 32), UInt32(length)
-            )
-        }
-
-        var offset: Int { Int(high) << 32 | Int(low) }
-        var length: Int { Int(size) }
+        var value: Decimal { Decimal(mantissa: Int128(bits >> 6), scale: Int32(truncatingIfNeeded: bits & 0x3F)) }
     }
 
     private static var gapLengths: Range<Int> { 8..<2_048 }
@@ -83,8 +95,8 @@ package final class RowStore {
         columns = types.map { type in
             let stride: Int =
                 switch type.storage {
-                case .bytes: MemoryLayout<TextPlace>.stride
-                case .decimal: MemoryLayout<ShortDecimal>.stride
+                case .bytes: 1
+                case .decimal, .int64: 4
                 default: type.storage.stride
                 }
             return Storage(
@@ -101,10 +113,16 @@ package final class RowStore {
             StateMemory.free(column.valid, count: capacity)
             StateMemory.free(column.heap, count: column.heapCapacity)
             column.gaps?.deallocate()
+            column.codes?.free()
         }
     }
 
-    package var byteCount: Int { columns.reduce(0) { $0 + capacity * ($1.stride + 1) + $1.heapCapacity } }
+    package var byteCount: Int {
+        columns.reduce(0) { (sum: Int, column: Storage) -> Int in
+            let codes: Int = column.codes == nil ? 0 : TextCodes.byteCount
+            return sum + capacity * (column.stride + 1) + column.heapCapacity + codes
+        }
+    }
 
     private func reserve(_ rows: Int) {
         guard rows > capacity else { return }
@@ -144,7 +162,8 @@ package final class RowStore {
             case .uint8: store(index, column, rows, numbers, UInt8.self)
             case .int16: store(index, column, rows, numbers, Int16.self)
             case .int32: store(index, column, rows, numbers, Int32.self)
-            case .int64: store(index, column, rows, numbers, Int64.self)
+            case .int64:
+                column.withValues(as: Int64.self) { source in storeWords(index, column, rows, numbers) { source[$0] } }
             case .float32: store(index, column, rows, numbers, Float.self)
             case .float64: store(index, column, rows, numbers, Double.self)
             case .decimal:
@@ -153,7 +172,9 @@ package final class RowStore {
                 if column.wides != nil { keepWides(index, numbers, rows.count) }
             case .interval: store(index, column, rows, numbers, Interval.self)
             case .uuid: store(index, column, rows, numbers, UUIDValue.self)
-            case .bytes: storeText(index, column, rows, numbers)
+            case .bytes:
+                if columns[index].isCoded, storeCodes(index, column, rows, numbers) { break }
+                storeText(index, column, rows, numbers)
             }
         }
     }
@@ -168,29 +189,79 @@ package final class RowStore {
         }
     }
 
+    /// Gives all rows of a column a larger form.
+    @inline(__always)
+    private func widen<Value: BitwiseCopyable>(_ index: Int, _ value: (Storage, Int32) -> Value) {
+        let (old, wide): (Storage, UnsafeMutablePointer<Value>) = (columns[index], StateMemory.allocate(capacity))
+        for number in 0..<rowEnd { wide[Int(number)] = value(old, number) }
+        StateMemory.freeRaw(old.values, bytes: capacity * old.stride)
+        (columns[index].values, columns[index].stride) = (UnsafeMutableRawPointer(wide), MemoryLayout<Value>.stride)
+    }
+
+    @inline(__always)
+    private func storeWords(
+        _ index: Int, _ column: Column, _ rows: UnsafeBufferPointer<Int32>, _ numbers: UnsafeMutablePointer<Int32>,
+        _ word: (_ row: Int) -> Int64
+    ) {
+        if columns[index].isHalved {
+            let halves: UnsafeMutablePointer<Int32> = columns[index].values.assumingMemoryBound(to: Int32.self)
+            var fits: Bool = true
+            for position in 0..<rows.count {
+                let value: Int64 = word(Int(rows[position]))
+                halves[Int(numbers[position])] = Int32(truncatingIfNeeded: value)
+                if Int64(Int32(truncatingIfNeeded: value)) != value {
+                    fits = fits && column.isNull(Int(rows[position]))
+                }
+            }
+            if fits { return }
+            widen(index) { $0.word($1) }
+        }
+        let words: UnsafeMutablePointer<Int64> = columns[index].values.assumingMemoryBound(to: Int64.self)
+        for position in 0..<rows.count { words[Int(numbers[position])] = word(Int(rows[position])) }
+    }
+
     /// If a value does not fit, it gives all rows of the column their full size, and returns false.
     private func storeShort(
         _ index: Int, _ column: Column, _ rows: UnsafeBufferPointer<Int32>, _ numbers: UnsafeMutablePointer<Int32>
     ) -> Bool {
-        let shorts: UnsafeMutablePointer<ShortDecimal> = columns[index].values.assumingMemoryBound(
-            to: ShortDecimal.self)
         var fits: Bool = true
         column.withValues(as: Decimal.self) { source in
-            for position in 0..<rows.count {
-                let value: Decimal = source[Int(rows[position])]
-                let short: ShortDecimal = ShortDecimal(value)
-                shorts[Int(numbers[position])] = short
-                if short.value.mantissa != value.mantissa || short.value.scale != value.scale {
-                    fits = fits && column.isNull(Int(rows[position]))
-                    shorts[Int(numbers[position])] = ShortDecimal(Decimal(0))
+            storeWords(index, column, rows, numbers) { row in
+                let short: ShortDecimal = ShortDecimal(source[row])
+                if short.value.mantissa == source[row].mantissa, short.value.scale == source[row].scale {
+                    return short.bits
                 }
+                fits = fits && column.isNull(row)
+                return 0
             }
         }
+        if !fits { widen(index) { $0.decimal($1) } }
+        return fits
+    }
+
+    /// If a text gets no code, it gives all rows of the column their places, and returns false.
+    private func storeCodes(
+        _ index: Int, _ column: Column, _ rows: UnsafeBufferPointer<Int32>, _ numbers: UnsafeMutablePointer<Int32>
+    ) -> Bool {
+        let fits: Bool = column.withText { offsets, source in
+            var (codes, used): (TextCodes, Int) = (columns[index].codes ?? TextCodes(), columns[index].heapUsed)
+            defer { (columns[index].codes, columns[index].heapUsed, columns[index].heapShared) = (codes, used, used) }
+            reserveHeap(index, min(Int(offsets[column.count]), TextCodes.heapBytesMax - used))
+            let (heap, target) = (columns[index].heap, columns[index].values.assumingMemoryBound(to: UInt8.self))
+            for position in 0..<rows.count {
+                let (start, end): (Int, Int) = (
+                    Int(offsets[Int(rows[position])]), Int(offsets[Int(rows[position]) + 1])
+                )
+                guard let code: UInt8 = codes.code(of: source + start, end &- start, heap, used: &used) else {
+                    return false
+                }
+                target[Int(numbers[position])] = code
+            }
+            return true
+        }
         if fits { return true }
-        let full: UnsafeMutablePointer<Decimal> = StateMemory.allocate(capacity)
-        for number in 0..<Int(rowEnd) { full[number] = shorts[number].value }
-        StateMemory.free(shorts, count: capacity)
-        (columns[index].values, columns[index].stride) = (UnsafeMutableRawPointer(full), MemoryLayout<Decimal>.stride)
+        widen(index) { $0.place($1) }
+        columns[index].codes.take()?.free()
         return false
     }
 
@@ -264,15 +335,35 @@ package final class RowStore {
                 Self.freeWide(columns[index], number)
             }
         }
-        for index in heapColumns {
+        for index in heapColumns where !columns[index].isCoded {
             let places = columns[index].values.assumingMemoryBound(to: TextPlace.self)
+            guard places[Int(number)].offset >= columns[index].heapShared else { continue }
             columns[index].heapDead += places[Int(number)].length
             if columns[index].heapUsed >= Self.gapsHeapMin { keepGap(places[Int(number)], index) }
             places[Int(number)] = TextPlace(offset: 0, length: 0)
-            if columns[index].heapDead > 1 << 16, columns[index].heapDead * 2 > columns[index].heapUsed {
+            if columns[index].heapDead > max(1 << 16, Int(rowEnd)),
+                columns[index].heapDead * 2 > columns[index].heapUsed
+            {
                 packHeap(index)
             }
         }
+    }
+
+    /// Removes many rows, without waiting for memory at each.
+    func remove(all numbers: [Int32]) {
+        for (position, number) in numbers.enumerated() {
+            for index in heapColumns where position + 16 < numbers.count && !columns[index].isCoded {
+                prefetch(column: index, row: numbers[position + 16])
+                cache_prefetch(columns[index].heap + columns[index].place(numbers[position + 8]).offset)
+            }
+            remove(number)
+        }
+    }
+
+    /// This value will be read soon.
+    @inline(__always)
+    func prefetch(column index: Int, row number: Int32) {
+        cache_prefetch(columns[index].values + Int(number) &* columns[index].stride)
     }
 
     private func keepGap(_ place: TextPlace, _ index: Int) {
@@ -292,8 +383,10 @@ package final class RowStore {
         let live = columns[index].heapUsed - columns[index].heapDead
         let newCapacity = max(live + live / 2, 1024)
         let heap = StateMemory.allocate(newCapacity, of: UInt8.self)
-        var used = 0
-        for row in 0..<Int(rowEnd) where places[row].length > 0 {
+        let shared: Int = columns[index].heapShared
+        heap.update(from: columns[index].heap, count: shared)
+        var used: Int = shared
+        for row in 0..<Int(rowEnd) where places[row].length > 0 && places[row].offset >= shared {
             (heap + used).update(from: columns[index].heap + places[row].offset, count: places[row].length)
             places[row] = TextPlace(offset: used, length: places[row].length)
             used += places[row].length
@@ -318,14 +411,19 @@ package final class RowStore {
         case .uint8: return gather(storage, numbers, validity, UInt8.self)
         case .int16: return gather(storage, numbers, validity, Int16.self)
         case .int32: return gather(storage, numbers, validity, Int32.self)
-        case .int64: return gather(storage, numbers, validity, Int64.self)
+        case .int64:
+            return Column(type: storage.type, count: numbers.count, validity: validity) {
+                (out: UnsafeMutableBufferPointer<Int64>) in
+                for position in 0..<numbers.count { out[position] = storage.word(numbers[position]) }
+            }
         case .float32: return gather(storage, numbers, validity, Float.self)
         case .float64: return gather(storage, numbers, validity, Double.self)
         case .decimal where storage.isShort:
-            let source: UnsafeMutablePointer<ShortDecimal> = storage.values.assumingMemoryBound(to: ShortDecimal.self)
             return Column(type: .numeric, count: numbers.count, validity: validity) {
                 (out: UnsafeMutableBufferPointer<Decimal>) in
-                for position in 0..<numbers.count { out[position] = source[Int(numbers[position])].value }
+                for position in 0..<numbers.count {
+                    out[position] = ShortDecimal(bits: storage.word(numbers[position])).value
+                }
             }
         case .decimal:
             let column = gather(storage, numbers, validity, Decimal.self)
@@ -333,20 +431,22 @@ package final class RowStore {
         case .interval: return gather(storage, numbers, validity, Interval.self)
         case .uuid: return gather(storage, numbers, validity, UUIDValue.self)
         case .bytes:
-            let places = storage.values.assumingMemoryBound(to: TextPlace.self)
             let offsets = ColumnBuffer(capacity: (numbers.count + 1) * 4)
             let target = offsets.base.assumingMemoryBound(to: UInt32.self)
             var total = 0
             target[0] = 0
             for position in 0..<numbers.count {
-                total += places[Int(numbers[position])].length
+                total += storage.place(numbers[position]).length
                 target[position + 1] = UInt32(total)
             }
             // A short text is copied as 16 bytes, which needs no call.
             let bytes = ColumnBuffer(capacity: total + 16)
             let (base, heap, lastShort) = (bytes.base, storage.heap, storage.heapCapacity - 16)
             for position in 0..<numbers.count {
-                let place = places[Int(numbers[position])]
+                if position &+ 12 < numbers.count {
+                    cache_prefetch(heap + storage.place(numbers[position &+ 12]).offset)
+                }
+                let place: TextPlace = storage.place(numbers[position])
                 if place.length <= 16, place.offset <= lastShort {
                     memcpy(base + Int(target[position]), heap + place.offset, 16)
                 } else {
@@ -387,7 +487,7 @@ package final class RowStore {
         case .int64:
             let (least, most): (Int64, Int64) = ends { (value: Int64) in value }
             let width: UInt64 = UInt64(bitPattern: most &- least)
-            return Self.select(range, values, valid) { (value: Int64) in
+            return selectWords(range, index, valid) { (value: Int64) in
                 UInt64(bitPattern: value &- least) <= width ? 1 : 0
             }
         case .decimal where columns[index].isShort:
@@ -398,11 +498,19 @@ package final class RowStore {
             let (least, most): (Int64, Int64) = ends { (value: Decimal) in Int64(value.mantissa) }
             let (width, own): (UInt64, Int64) = (UInt64(bitPattern: most &- least), Int64(scale))
             // The bits of a ShortDecimal. One with another scale may be anywhere.
-            return Self.select(range, values, valid) { (bits: Int64) in
-                (UInt64(bitPattern: bits >> 8 &- least) <= width ? 1 : 0) | (bits & 0x3F != own ? 1 : 0)
+            return selectWords(range, index, valid) { (bits: Int64) in
+                (UInt64(bitPattern: bits >> 6 &- least) <= width ? 1 : 0) | (bits & 0x3F != own ? 1 : 0)
             }
         default: return nil
         }
+    }
+
+    @inline(__always)
+    private func selectWords(
+        _ range: Range<Int32>, _ index: Int, _ valid: UnsafeMutablePointer<UInt8>?, _ isKept: (Int64) -> UInt32
+    ) -> [Int32] {
+        guard columns[index].isHalved else { return Self.select(range, columns[index].values, valid, isKept) }
+        return Self.select(range, columns[index].values, valid) { (half: Int32) in isKept(Int64(half)) }
     }
 
     /// The rows that are NULL, or for whose value `isKept` gives 1.
@@ -435,8 +543,7 @@ package final class RowStore {
 
     /// A timestamp of a row; for NULL the largest one, which never expires.
     package func timestamp(column index: Int, row number: Int32) -> Int64 {
-        columns[index].isNull(number)
-            ? .max : columns[index].values.load(fromByteOffset: Int(number) * 8, as: Int64.self)
+        columns[index].isNull(number) ? .max : columns[index].word(number)
     }
 
     /// Compares two rows' values in a column by SQL's order; NULL comes last.
@@ -448,7 +555,7 @@ package final class RowStore {
         case .uint8: return order(storage, a, b, UInt8.self)
         case .int16: return order(storage, a, b, Int16.self)
         case .int32: return order(storage, a, b, Int32.self)
-        case .int64: return order(storage, a, b, Int64.self)
+        case .int64: return storage.word(a) < storage.word(b) ? -1 : storage.word(a) > storage.word(b) ? 1 : 0
         case .float32: return RowOrder.compare(load(storage, a, Float.self), load(storage, b, Float.self))
         case .float64: return RowOrder.compare(load(storage, a, Double.self), load(storage, b, Double.self))
         case .decimal: return Decimal.compare(storage.decimal(a), storage.decimal(b))
@@ -458,7 +565,7 @@ package final class RowStore {
             guard storage.type == .text || storage.type == .bytea else {
                 return ValueBytes.compare(storage.type, raw(storage, a), raw(storage, b))
             }
-            let (x, y) = (load(storage, a, TextPlace.self), load(storage, b, TextPlace.self))
+            let (x, y) = (storage.place(a), storage.place(b))
             let result = memcmp(storage.heap + x.offset, storage.heap + y.offset, min(x.length, y.length))
             return result != 0 ? (result < 0 ? -1 : 1) : (x.length - y.length).signum()
         }
@@ -506,13 +613,13 @@ package final class RowStore {
         return 0
     }
 
-    /// The bytes of a value that is no numeric.
+    /// The bytes of a value that is neither a numeric nor a 64-bit integer.
     private func raw(_ storage: Storage, _ number: Int32) -> UnsafeRawBufferPointer {
         guard storage.type.storage == .bytes else {
             return UnsafeRawBufferPointer(
                 start: storage.values + Int(number) * storage.stride, count: storage.type.storage.size)
         }
-        let place = load(storage, number, TextPlace.self)
+        let place = storage.place(number)
         return UnsafeRawBufferPointer(start: storage.heap + place.offset, count: place.length)
     }
 

@@ -90,10 +90,8 @@ package final class TableRows: ShardRows {
         let count: Int = history.prefix { $0.epoch <= epoch }.count
         let store: RowStore = upsert.rows
         for change in history[..<count] {
-            for row in change.removed {
-                lives[Int(row)] = Life()
-                store.remove(row)
-            }
+            for row in change.removed { lives[Int(row)] = Life() }
+            store.remove(all: change.removed)
             indexes.remove(change.removed)
         }
         history.removeFirst(count)
@@ -139,6 +137,7 @@ package final class TableRows: ShardRows {
         let wanted: EncodedKeys = upsert.keys.encoder.encode(values, count: values[0].count)
         var (found, missed): ([Int32], Set<UInt64>) = ([], [])
         for (place, row) in upsert.flushedRows(of: wanted).enumerated() {
+            for column in types.indices where row >= 0 { upsert.rows.prefetch(column: column, row: row) }
             if row >= 0, lives[Int(row)].covers(epoch) {
                 found.append(row)
             } else {

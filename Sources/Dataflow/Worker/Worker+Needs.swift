@@ -36,12 +36,14 @@ extension Worker {
     private func findNeeds(of node: Node, _ readers: inout [Node]) -> [Need] {
         var needs: [Need] = node.spec.types.map { _ in node.taps.isEmpty ? .nothing : .whole }
         for (consumer, _) in consumers[node.spec.id] ?? [] where consumer.outlet(for: .ofTable) == nil {
-            guard consumer.spec.kind.isRowByRow else {
+            guard consumer.takesPartialRows else {
                 needs = needs.map { _ in .whole }
                 continue
             }
             readers.append(consumer)
-            consumer.spec.kind.addNeeds(findNeeds(of: consumer, &readers), to: &needs)
+            let output: [Need] = findNeeds(of: consumer, &readers)
+            consumer.operation.outputNeeds = output
+            consumer.spec.kind.addNeeds(output, to: &needs)
         }
         return needs
     }
@@ -64,19 +66,22 @@ extension Worker {
     }
 
     private func reportErrors(_ rows: Delta, behind node: Node) {
-        for (reader, _) in consumers[node.spec.id] ?? [] where reader.spec.kind.isRowByRow && !reader.stop.endsWork() {
+        for (reader, _) in consumers[node.spec.id] ?? [] where reader.takesPartialRows && !reader.stop.endsWork() {
             run(reader) { reader.operation.process(rows, port: 0) { reportErrors($0, behind: reader) } }
         }
     }
 
-    /// Has an operator emit its changes. An upsert keeps whole rows, but passes on only the columns that are read.
+    /// Has an operator emit its changes.
     func flush(_ node: Node) {
-        guard let upsert: UpsertOperator = node.operation as? UpsertOperator else {
-            return node.operation.flush { emit($0, from: node) }
-        }
-        upsert.flush(batches: { rows in
+        guard node.operation.flushesParts else { return node.operation.flush { emit($0, from: node) } }
+        node.operation.flushParts { rows in
             guard let needs: [Need] = needs(of: node.spec.id) else { return emit(rows(nil), from: node) }
             passPartialRows(of: node, { emit(rows(needs), from: node) }, whole: { rows(nil) })
-        })
+        }
     }
+}
+
+extension Worker.Node {
+    /// A sieve may read any column.
+    fileprivate var takesPartialRows: Bool { spec.kind.isRowByRow && sieves.isEmpty }
 }

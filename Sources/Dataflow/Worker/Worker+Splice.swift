@@ -3,13 +3,17 @@
 extension Worker {
     /// From now on, these nodes take only some rows.
     package func narrow(_ sieves: [OperatorID: [RowSlice]]) throws(GraphError) {
+        demands = [:]
         for (id, slices) in sieves {
             nodes[id]?.sieves = try slices.map { slice throws(GraphError) in try SliceSieve(slice) }
         }
     }
 
     /// All nodes take all rows again.
-    package func widen(_ ids: some Sequence<OperatorID>) { for id in ids { nodes[id]?.sieves = [] } }
+    package func widen(_ ids: some Sequence<OperatorID>) {
+        for id in ids { nodes[id]?.sieves = [] }
+        demands = [:]
+    }
 
     /// nil if the node is no view.
     package func view(at id: OperatorID) -> (id: RelationID, types: [DataType])? {

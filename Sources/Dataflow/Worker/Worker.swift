@@ -27,7 +27,7 @@ package final class Worker {
     var unrouted: [Node] = []
     /// Nodes that were given up, and may still keep state.
     var givenUp: [Node] = []
-    /// What is read of the rows of sources and upserts. It is found when it is first needed after a change of the graph.
+    /// What is read of the rows of sources, upserts and top-ns. It is found anew after a change of the graph.
     var demands: [OperatorID: Demand] = [:]
     /// The nodes that take part in the epoch, in topological order.
     private var active: [Node] = []

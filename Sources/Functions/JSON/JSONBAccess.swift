@@ -7,17 +7,11 @@ enum JSONBAccess {
     // MARK: members
 
     private static let members: [ScalarFunction] = [
-        part("->", .text, "The member of an object by its key.") { row in
-            let value = row.jsonb(0)
-            return value.kind == .object ? value.member(row.text(1)) : nil
-        },
+        member("->", .jsonb, "The member of an object by its key."),
         part("->", .integer, "The element of an array by its index from 0, or from −1 at the end.") { row in
             element(row.jsonb(0), row.integer(1))
         },
-        partText("->>", .text, "The member of an object by its key, as text.") { row in
-            let value = row.jsonb(0)
-            return value.kind == .object ? value.member(row.text(1)) : nil
-        },
+        member("->>", .text, "The member of an object by its key, as text."),
         partText("->>", .integer, "The element of an array by its index, as text.") { row in
             element(row.jsonb(0), row.integer(1))
         },
@@ -67,6 +61,39 @@ enum JSONBAccess {
             }
         },
     ]
+
+    /// The most frequent ones have a loop of their own.
+    private static func member(_ name: String, _ result: DataType, _ documentation: String) -> ScalarFunction {
+        let isText: Bool = result == .text
+        return ScalarFunction(name, [.jsonb, .text], result, isStrict: true, documentation) {
+            columns, count, validity, errors in
+            ArgumentRow.with(columns) { row in
+                // Objects tend to have the same keys, so the last place is tried first.
+                var place: Int = 0
+                return TextKernels.rows(count, validity, count * 16, type: result, &errors) { index, out in
+                    row.move(to: index)
+                    let (object, key): (JSONB, JSONB.Bytes) = (row.jsonb(0), row.text(1))
+                    guard object.bytes[0] == JSONB.Kind.object.rawValue else { return out.setNull() }
+                    if place >= object.count || !isSame(object.key(place), key) {
+                        guard let found: Int = object.index(of: key) else { return out.setNull() }
+                        place = found
+                    }
+                    let value: JSONB = object.value(place)
+                    guard isText else { return out.append(value.bytes) }
+                    // Only strings and numbers have a text and no parts.
+                    if value.isContainer || value.text.isEmpty { return appendText(value, to: &out) }
+                    out.append(value.text)
+                }
+            }
+        }
+    }
+
+    @inline(__always)
+    private static func isSame(_ a: JSONB.Bytes, _ b: JSONB.Bytes) -> Bool {
+        guard a.count == b.count else { return false }
+        for index in 0..<a.count where a[index] != b[index] { return false }
+        return true
+    }
 
     @inline(__always)
     private static func part(

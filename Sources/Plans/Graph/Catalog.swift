@@ -309,7 +309,9 @@ package struct Catalog: Sendable {
 extension Catalog: Hashable {
     // The rest follows from these.
     package static func == (first: Catalog, second: Catalog) -> Bool {
-        first.nextOperator == second.nextOperator && first.byID == second.byID && first.nodes == second.nodes
+        // Each prepared statement asks. Arrays that share their memory are compared in no time.
+        first.nextOperator == second.nextOperator && (first.ordered == second.ordered || first.byID == second.byID)
+            && first.nodes == second.nodes
             && first.namespaces == second.namespaces && first.connections == second.connections
             && first.releases == second.releases
     }

@@ -2,7 +2,8 @@ internal import Dataflow
 
 /// The rules in the order in which they run. Each turns a plan into an equivalent plan.
 enum Optimiser {
-    static func optimise(_ plan: Plan, for mode: QueryBinder.Mode) throws(Failure) -> Plan {
+    /// `takesParts` is for ``EarlyParts``.
+    static func optimise(_ plan: Plan, for mode: QueryBinder.Mode, takesParts: Bool = false) throws(Failure) -> Plan {
         var plan = SharedPlans.apply(plan)
         plan = try FilterPushdown.apply(plan)
         plan = ProductRule.apply(plan, mode)
@@ -10,6 +11,7 @@ enum Optimiser {
         plan = GroupKeyReduction.apply(plan)
         plan = ColumnPruning.apply(plan)
         plan = ProjectMerge.apply(plan)
+        if takesParts { plan = EarlyParts.apply(plan) }
         plan = ProjectMerge.apply(LateValues(mode: mode).apply(plan))
         return SessionGroups.apply(UnboundedRowNumber.apply(plan))
     }

@@ -235,4 +235,20 @@ import Dataflow
         let table = TextTable(types.map { ColumnSchema(name: $0.name, type: $0) }, .csv)
         #expect(try table.read("1,\"\",\"\"\n2,,\n").rows == ["1||-", "2|-|-"])
     }
+
+    /// A record without quotes is converted in one pass.
+    @Test(arguments: [".", ","]) func quotesAroundTheFirstFieldChangeNothing(decimal: String) throws {
+        let table = TextTable.orders(.csv, ["delimiter": "|", "header": "false", "decimal": decimal])
+        var rng = EngineRandom(seed: 1)
+        let lines: [String] = (0..<1000).map { _ in
+            let name: String = (0..<rng.below(130)).map { _ in rng.pick(["a", "b", " ", "é", ","]) }.joined()
+            let total: String = (0..<rng.below(7)).map { _ in rng.pick(["0", "1", "23", "456", ".", ",", "-", " "]) }
+                .joined()
+            return "|\(name)|\(total)|2026-03-17" + rng.pick(["|t", "|t", "|", "|t||", "|t|x", ""])
+        }
+        let (plain, quoted) = (
+            try table.read(lines.map { "7\($0)\n" }.joined()), try table.read(lines.map { "\"7\"\($0)\n" }.joined())
+        )
+        #expect(plain == quoted && plain.rows.count > 200 && plain.refused.count > 200)
+    }
 }

@@ -26,6 +26,8 @@ final class CSVReader: RecordReader {
     private let takesHourForYear: Bool
     /// For each column without a field: the value that a folder gives it. Empty if folders give none.
     private let folderTexts: [[UInt8]?]
+    /// If only delimiters and numbers differ from the log's form: whether each field is a number to convert. Else it is empty.
+    private var respelled: [Bool] = []
 
     init(_ layout: InputLayout, rules: Int = ReadingRules.newest) {
         self.layout = layout
@@ -37,6 +39,12 @@ final class CSVReader: RecordReader {
             && layout.null == nil && layout.decimal == 0x2E && layout.dateOrder == nil && layout.refusal == nil
         null = layout.null.map { Array($0.utf8) }
         convertsNumbers = layout.decimal != 0x2E || layout.hasProvenPoint == true
+        guard layout.quote == 0x22 || layout.quote == 0, !layout.isSpaced, layout.null == nil,
+            layout.dateOrder == nil, layout.deletion == nil, !isPlain,
+            [0, layout.columns.count].contains(layout.fieldCount),
+            layout.columns.indices.allSatisfy({ layout.columns[$0].field == $0 })
+        else { return }
+        respelled = layout.columns.map { convertsNumbers && $0.kind == .number }
     }
 
     deinit {
@@ -128,6 +136,7 @@ final class CSVReader: RecordReader {
 
     private func makeRow(_ record: UnsafeRawBufferPointer) throws(RowFailure) -> Outcome {
         if let refusal = layout.refusal { throw RowFailure(.badCopyFileFormat, refusal) }
+        if respell(record) { return .value }
         guard split(record) else {
             throw RowFailure(.badCopyFileFormat, "a quoted field is not closed, or text follows its closing quote")
         }
@@ -157,6 +166,17 @@ final class CSVReader: RecordReader {
         case "", "false", "f", "0", "no": return .value
         default: throw RowFailure(.invalidTextRepresentation, "the deletion mark must be true, false, 1 or 0")
         }
+    }
+
+    /// Makes the row in one pass, if the record is simple.
+    private func respell(_ record: UnsafeRawBufferPointer) -> Bool {
+        guard !respelled.isEmpty, let text: UnsafeRawPointer = record.baseAddress else { return false }
+        rowBytes = 0
+        let target: UnsafeMutablePointer<UInt8> = room(dp_respell_room(record.count, respelled.count))
+        rowBytes = dp_respell(
+            text, record.count, CChar(truncatingIfNeeded: layout.delimiter), CChar(truncatingIfNeeded: layout.decimal),
+            respelled, respelled.count, target)
+        return rowBytes > 0
     }
 
     /// Where so many more bytes of the row go.

@@ -4,7 +4,10 @@ internal import Dataflow
 enum ViewBinder {
     // MARK: views
 
-    static func bind(_ create: CreateViewSyntax, _ statement: String, catalog: Catalog, unshared: Set<OperatorID> = [])
+    static func bind(
+        _ create: CreateViewSyntax, _ statement: String, catalog: Catalog, unshared: Set<OperatorID> = [],
+        takesParts: Bool = true
+    )
         throws(Failure) -> (
             Deployment, Lowering
         )
@@ -22,7 +25,7 @@ enum ViewBinder {
         try checkColumns(query.columns)
         try PlanCheck.check(query.visiblePlan, nil)
         let plan = try Optimiser.optimise(
-            ArrivalOrder(mode: .maintained).apply(query.visiblePlan), for: .maintained)
+            ArrivalOrder(mode: .maintained).apply(query.visiblePlan), for: .maintained, takesParts: takesParts)
         let lowering = Lowering(
             mode: .maintained, owner: id, catalog: catalog, unshared: catalog.sharing == .withState ? unshared : nil)
         let options: ViewOptions = try ViewOptions(create)
@@ -67,12 +70,19 @@ enum ViewBinder {
         guard catalog.sharing == .withState else { return (deployment, lowering) }
         // State that neither the operator nor the log can give again is of no use to new readers.
         let lost: Set<OperatorID> = Supply(for: lowering.nodes, catalog).lost
-        if !lost.isEmpty { return try bind(create, statement, catalog: catalog, unshared: unshared.union(lost)) }
+        if !lost.isEmpty {
+            return try bind(create, statement, catalog: catalog, unshared: unshared.union(lost), takesParts: takesParts)
+        }
         deployment.relation.sharesState = true
         if let old: Relation = catalog.replaced.flatMap({ catalog[$0] }),
             catalog.outlook(of: deployment).tablesRead.contains(where: { catalog[$0]?.lostRows != nil })
         {
             deployment.relation.inheritance = ViewTwins.inheritance(of: deployment, from: old, catalog)
+            // An earlier release may have planned the old version, with whole documents.
+            if deployment.relation.inheritance == nil, takesParts {
+                let former = try bind(create, statement, catalog: catalog, unshared: unshared, takesParts: false)
+                if former.0.relation.inheritance != nil { return former }
+            }
         }
         return (deployment, lowering)
     }

@@ -1,0 +1,68 @@
+internal import CXXHash
+import Glibc
+
+/// Where a ``RowStore``'s heap has a text value.
+struct TextPlace: BitwiseCopyable {
+    // Three halves instead of two words.
+    private var low, high, size: UInt32
+
+    init(offset: Int, length: Int) {
+        (low, high, size) = (
+            UInt32(truncatingIfNeeded: offset), UInt32(truncatingIfNeeded: offset >> 32), UInt32(length)
+        )
+    }
+
+    var offset: Int { Int(high) << 32 | Int(low) }
+    var length: Int { Int(size) }
+}
+
+/// The first few different texts of a column, such as states or countries. Each has a code of one byte.
+struct TextCodes: BitwiseCopyable {
+    /// By code. Codes that are not in use have the empty text.
+    let places: UnsafeMutablePointer<TextPlace>
+    /// By hash, the codes; −1 for none.
+    private let table: UnsafeMutablePointer<Int16>
+    private var count: Int = 0
+
+    private static var countMax: Int { 256 }
+    private static var lengthMax: Int { 128 }
+    private static var tableCount: Int { 2 * countMax }
+    /// All texts together have at most so many bytes.
+    static var heapBytesMax: Int { countMax * lengthMax }
+    static var byteCount: Int { countMax * MemoryLayout<TextPlace>.stride + 2 * tableCount }
+
+    init() {
+        (places, table) = (.allocate(capacity: Self.countMax), .allocate(capacity: Self.tableCount))
+        places.initialize(repeating: TextPlace(offset: 0, length: 0), count: Self.countMax)
+        table.initialize(repeating: -1, count: Self.tableCount)
+    }
+
+    func free() {
+        places.deallocate()
+        table.deallocate()
+    }
+
+    /// A new text is appended to the heap, which must have room. nil if it is too long, or one too many.
+    @inline(__always)
+    mutating func code(
+        of text: UnsafePointer<UInt8>, _ length: Int, _ heap: UnsafeMutablePointer<UInt8>, used: inout Int
+    ) -> UInt8? {
+        guard length <= Self.lengthMax else { return nil }
+        let hash: UInt64 = length == 1 ? UInt64(text[0]) : xxh3_inline(text, length)
+        var position: Int = Int(truncatingIfNeeded: hash) & (Self.tableCount - 1)
+        while table[position] >= 0 {
+            let place: TextPlace = places[Int(table[position])]
+            if place.length == length,
+                length == 1 ? heap[place.offset] == text[0] : memcmp(heap + place.offset, text, length) == 0
+            {
+                return UInt8(truncatingIfNeeded: table[position])
+            }
+            position = (position &+ 1) & (Self.tableCount - 1)
+        }
+        guard count < Self.countMax else { return nil }
+        memcpy(heap + used, text, length)
+        (places[count], table[position]) = (TextPlace(offset: used, length: length), Int16(count))
+        (used, count) = (used + length, count + 1)
+        return UInt8(count - 1)
+    }
+}
