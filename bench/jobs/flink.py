@@ -33,9 +33,13 @@ def jars() -> list[str]:
 
 
 class Flink:
-    """`with Flink() as flink: flink.run(job)`. `added` are folders with more classes and native libraries."""
+    """`with Flink() as flink: flink.run(job)`. `added` are folders with more classes and native libraries.
 
-    def __init__(self, *added: Path) -> None:
+    With `touches_heap`, the worker gets its pages at its start. Then no job pays for them, but its peak memory says nothing.
+    """
+
+    def __init__(self, *added: Path, touches_heap: bool = False) -> None:
+        self.worker_flags = ["-XX:+AlwaysPreTouch"] if touches_heap else []
         self.added = [*map(str, added)]
         self.folder = Path(tempfile.mkdtemp(prefix="flink-"))
         self.processes: list[subprocess.Popen[str]] = []
@@ -68,7 +72,7 @@ class Flink:
             self.start("jobmanager", 1024, [runtime + "entrypoint.StandaloneSessionClusterEntrypoint", *servers])
             # The compiler's threads must stay, or their time could not be told from the job's.
             self.worker = self.start("taskmanager", HEAP_MB + FRAMEWORK_MB, [
-                "-XX:-UseDynamicNumberOfCompilerThreads", runtime + "taskexecutor.TaskManagerRunner", *servers])
+                "-XX:-UseDynamicNumberOfCompilerThreads", *self.worker_flags, runtime + "taskexecutor.TaskManagerRunner", *servers])
             self.client = self.start("client", 512, ["-XX:TieredStopAtLevel=1", str(PEERS / "Submit.java")], subprocess.PIPE)
             self.wait_until_ready()
         except BaseException:

@@ -17,9 +17,9 @@ from .flink import Flink, jars
 from .shop import FLINK_SETTINGS
 
 # Millions of events, so that Flink works for some seconds. It cannot run q6, whose window is over rows that change.
-EVENTS = {"q0": 24, "q1": 24, "q2": 24, "q3": 32, "q4": 2, "q5": 4, "q7": 3, "q8": 24, "q9": 1, "q10": 4, "q11": 4, "q12": 8, "q13": 16,
-          "q14": 10, "q15": 3, "q16": 1, "q17": 4, "q18": 2, "q19": 2, "q20": 2, "q21": 4, "q22": 8}
-CHECKED_EVENTS = 300_000
+EVENTS = {"q0": 10, "q1": 10, "q2": 10, "q3": 24, "q4": 2, "q5": 4, "q7": 2, "q8": 16, "q9": 1, "q10": 4, "q11": 4, "q12": 6, "q13": 8,
+          "q14": 6, "q15": 3, "q16": 1, "q17": 4, "q18": 2, "q19": 2, "q20": 2, "q21": 4, "q22": 6}
+CHECKED_EVENTS, WARMING_EVENTS = 300_000, 10_000_000
 # These are slower with mini-batches.
 UNBATCHED = {"q15", "q16"}
 
@@ -101,7 +101,9 @@ def dataprism(session: Session, query: str, events: int) -> tuple[float, float, 
 
 def bench(session: Session, queries: list[str]) -> None:
     lines = []
-    with Flink(connector()) as flink:
+    with Flink(connector(), touches_heap=True) as flink:
+        for _ in range(session.warm_ups):
+            flink.execute(statements("q0", session.scaled(WARMING_EVENTS)))
         for query in queries or EVENTS:
             if query not in EVENTS:
                 print(f"{query} does not run on Flink")
