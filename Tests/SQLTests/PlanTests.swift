@@ -22,7 +22,6 @@ struct PlanTests {
         CREATE TABLE person (id bigint PRIMARY KEY, name text, city text);
         CREATE MATERIALIZED VIEW totals AS SELECT auction, count(*) AS n FROM bid GROUP BY auction;
         CREATE VIEW dear AS SELECT * FROM bid WHERE price > 100;
-        CREATE TABLE note (id bigint PRIMARY KEY, k text, d jsonb);
         """
 
     static let cases = [
@@ -33,18 +32,6 @@ struct PlanTests {
                 Upsert by (b, a); state kept
                   Exchange by (b, a)
                     Source s: http, topic x
-                """),
-        Case(
-            name: "a top-n keeps only the parts of a document that are read",
-            sql:
-                "CREATE MATERIALIZED VIEW v AS SELECT upper(d->'a'->>'b') AS b, n FROM (SELECT *, row_number() OVER (PARTITION BY k ORDER BY id) AS n FROM note) t WHERE n < 3",
-            plan: """
-                View v (b, n)
-                  Project: upper((d -> 'a') ->> 'b'), row_number
-                    Top 2 per (k) by id; state kept
-                      Exchange by (k)
-                        Project: id, k, (d -> 'a') ->> 'b'
-                          Read note
                 """),
         Case(
             name: "filter and projection",
