@@ -442,8 +442,11 @@ package final class RowStore {
             // A short text is copied as 16 bytes, which needs no call.
             let bytes = ColumnBuffer(capacity: total + 16)
             let (base, heap, lastShort) = (bytes.base, storage.heap, storage.heapCapacity - 16)
+            // A scan reads neighbouring rows, which the processor fetches by itself.
+            let isScan: Bool = Int(numbers.last ?? 0) - Int(numbers.first ?? 0) == numbers.count - 1
+            let prefetchEnd: Int = isScan || storage.isCoded ? 0 : numbers.count - 12
             for position in 0..<numbers.count {
-                if position &+ 12 < numbers.count {
+                if position < prefetchEnd {
                     cache_prefetch(heap + storage.place(numbers[position &+ 12]).offset)
                 }
                 let place: TextPlace = storage.place(numbers[position])
