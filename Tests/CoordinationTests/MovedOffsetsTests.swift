@@ -137,6 +137,9 @@ struct MovedOffsetsTests {
             #expect(brief.whole(after: sent) == notice)
             #expect(brief.whole(after: notices[place - 3]) == nil)
             #expect(notice.brief(after: sent, wire: 9).frontier == notice.frontier)
+            var later = notice
+            later.activeVersion? += 1
+            #expect(sent.isOlder(than: notice) && notice.isOlder(than: later) && !notice.isOlder(than: notice))
         }
     }
 }
