@@ -553,3 +553,22 @@ def test_an_erasure_that_cannot_end_is_refused(bare, db):
     assert state_of(db, "ERASE FROM t WHERE id = 2 CONFIRM") == "55000"
     db.execute("ERASE FROM t WHERE id = 2 CONFIRM ACCEPT LOSS")
     assert (column(db, "TABLE v"), "erasing" in states(db)) == ([1], False)
+
+
+def test_a_truncation_takes_nothing_that_came_of_another_table(bare, db):
+    db.execute("CREATE TABLE t (id int) WITH (retention = '1 second'); CREATE TABLE u (id int)")
+    db.execute("CREATE MATERIALIZED VIEW v AS TABLE t UNION ALL TABLE u")
+    db.execute("INSERT INTO t VALUES (1); INSERT INTO u VALUES (2)")
+    expire(bare, db)
+    assert (state_of(db, "TRUNCATE u"), column(db, "TABLE v ORDER BY id")) == ("55000", [1, 2])
+    db.execute("TRUNCATE t, u")
+    assert column(db, "TABLE v") == []
+
+
+def test_a_sink_stays_with_a_table_that_has_got_its_first_name_back(db, folder):
+    db.execute("CREATE TABLE t (id int); INSERT INTO t VALUES (1), (2)")
+    db.execute("ALTER TABLE t RENAME TO u")
+    db.execute(f"CREATE SINK s FROM u WITH (connector = 'file', path = '{folder}', interval = '50 milliseconds')")
+    db.execute("ALTER TABLE u RENAME TO t")
+    db.execute("DELETE FROM t WHERE id = 1")
+    until("the difference", lambda: written(folder) == [2])

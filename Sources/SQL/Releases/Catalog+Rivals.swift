@@ -98,9 +98,9 @@ extension Catalog {
         return nil
     }
 
-    package func readsDeletedRecords(_ relation: Relation) -> Bool {
+    package func readsDeletedRecords(_ relation: Relation, besides tables: [RelationID] = []) -> Bool {
         relation.dependencies.compactMap { self[$0] }.contains {
-            $0.kind == .view ? readsDeletedRecords($0) : $0.lostRows != nil
+            $0.kind == .view ? readsDeletedRecords($0, besides: tables) : $0.lostRows != nil && !tables.contains($0.id)
         }
     }
 

@@ -74,7 +74,15 @@ extension Relation {
     fileprivate func namesItsInputs(in catalog: Catalog) -> Bool {
         dependencies.allSatisfy { id in
             guard let input: Relation = catalog[id] else { return true }
-            return writtenName(of: id) == input.name
+            return writtenName(of: id) == input.name && (kind != .sink || isWritten(from: input.localName))
+        }
+    }
+
+    /// A sink has no bindings, and its input may have had another name for a while.
+    private func isWritten(from name: String) -> Bool {
+        (CreateText(statement)?.body ?? []).prefix { $0 != "(" }.contains { word in
+            word == SQLText.typed(name) || word.split { $0 == "." || $0 == "\"" }.contains(name[...])
+                || word == SQLText.typed(name + RelationID.deadSuffix)
         }
     }
 

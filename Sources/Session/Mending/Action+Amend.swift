@@ -56,12 +56,13 @@ extension Action.Context {
     {
         var draft: ReleaseDraft = ReleaseDraft(source: tables.map(\.source).joined(separator: "; "), tag: "ALTER TABLE")
         var (told, splice): ([String], Splice?) = ([], nil)
+        let emptied: [RelationID] = tables.filter { $0.changed.kind == .truncate }.map(\.table.id)
         for own in tables {
             let table: Relation = own.table
             guard catalog[table.id]?.kind == table.kind, catalog[table.id]?.standby == nil else {
                 throw Self.changedMeanwhile("\"\(table.name)\"")
             }
-            try checkLosses(below: [table.id], catalog, accepted: acceptsLoss || own.changed.kind == .truncate)
+            try checkLosses(below: [table.id], catalog, accepted: acceptsLoss, emptied: emptied)
             let isNew: Bool = own.all.last == own.changed
             let plan: SlicePlan = SlicePlan(
                 amending: table, rows: narrows ? try await rows(of: own.changed, table, catalog) : nil, isNew: isNew,
@@ -74,7 +75,7 @@ extension Action.Context {
             }
         }
         draft.rebuilt = Set(tables.map(\.table.id))
-        draft.acceptsLoss = acceptsLoss || tables.contains { $0.changed.kind == .truncate }
+        draft.acceptsLoss = acceptsLoss || !emptied.isEmpty
         // Old versions may give their state to the new ones, so nothing can go back to them.
         draft.keep = 0
         // No new version may begin with state that the void records are part of.
@@ -128,11 +129,15 @@ extension Action.Context {
         return rows
     }
 
-    /// Refuses if views would lose what came of deleted records when these relations are built again.
-    func checkLosses(below ids: Set<RelationID>, _ catalog: Catalog, accepted: Bool) throws(SessionError) {
+    /// Refuses if views would lose what came of deleted records when these relations are built again. The rows of
+    /// `emptied` tables are meant to go.
+    func checkLosses(below ids: Set<RelationID>, _ catalog: Catalog, accepted: Bool, emptied: [RelationID] = [])
+        throws(SessionError)
+    {
         let all: [Relation] = ids.flatMap { [catalog[$0]].compactMap { $0 } + catalog.dependents(of: $0) }
         let losing: Set<RelationID> = Set(
-            all.filter { $0.node != nil && $0.standby == nil && catalog.readsDeletedRecords($0) }.map(\.id))
+            all.filter { $0.node != nil && $0.standby == nil && catalog.readsDeletedRecords($0, besides: emptied) }.map(
+                \.id))
         guard accepted || losing.isEmpty else {
             throw SessionError(
                 .statement, .objectNotInPrerequisiteState,

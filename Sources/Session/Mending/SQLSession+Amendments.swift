@@ -66,9 +66,10 @@ extension Action.Context {
     /// Checks all that can refuse the amendments, and then appends their new rows. These count for nobody yet.
     func prepare(_ all: [PendingAmendment], acceptsLoss: Bool) async throws(SessionError) -> [AmendedTable] {
         let catalog: Catalog = await coordinator.catalog().0
+        let emptied: [RelationID] = all.filter { $0.kind == .truncate }.map(\.table.id)
         for own in all {
             try await caller.require([.own(own.table.id)], rights, in: catalog, for: "amend \(own.table.name)")
-            try checkLosses(below: [own.table.id], catalog, accepted: acceptsLoss || own.kind == .truncate)
+            try checkLosses(below: [own.table.id], catalog, accepted: acceptsLoss, emptied: emptied)
             _ = try await numbered(Amendment(own.kind, void: own.void), of: own.table)
         }
         var tables: [AmendedTable] = []
