@@ -112,7 +112,8 @@ struct LogOpening {
             stored = home
         }
         guard let place else { return }
-        if isAlone { await takeOverSnapshots(to: place, scratch) }
+        // A backup may have the log open while a copy's first node starts.
+        if isAlone || home.places.isEmpty && !home.inherited.isEmpty { await takeOverSnapshots(to: place, scratch) }
         await notePlace(place, stored)
     }
 
