@@ -1,5 +1,6 @@
 """A backup is one command and is known to restore. No copy harms its original, and a snapshot alone founds a new log."""
 
+import fcntl
 import json
 import os
 import random
@@ -103,6 +104,20 @@ def test_backup_restores_when_log_and_snapshots_are_lost(kept, target, folder):
     trim(node, 4)
     node.kill()
     assert total(node.start()) == (4, 23)
+
+
+def test_a_restored_log_starts_while_another_process_has_it_open(folder):
+    node = start(folder, DATAPRISM_SNAPSHOTS=folder / "state")
+    sell(node, 1, 2)
+    trim(node, 2)
+    tool(node, "backup", "create", folder / "backups", "--data", node.data)
+    lose(node)
+    tool(node, "backup", "restore", folder / "backups", "--data", node.data)
+    tool(node, "log", "read", "_dataprism.control", "--log", f"embedded:{node.data}/log")
+    with open(f"{node.data}/log/locks", "rb") as locks:
+        # As every user of the log does.
+        fcntl.lockf(locks, fcntl.LOCK_SH, 1, 1 << 20)
+        assert total(node.start()) == (2, 3)
 
 
 def test_later_backups_copy_what_is_new_and_old_ones_go(folder):
