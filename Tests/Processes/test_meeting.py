@@ -10,7 +10,7 @@ from pathlib import Path
 import psycopg
 import pytest
 from events import Events
-from node import binary
+from node import Refused, binary
 from postgres_client import connect
 from snapshots import order
 from support import succeed, until
@@ -572,3 +572,31 @@ def test_a_sink_stays_with_a_table_that_has_got_its_first_name_back(db, folder):
     db.execute("ALTER TABLE u RENAME TO t")
     db.execute("DELETE FROM t WHERE id = 1")
     until("the difference", lambda: written(folder) == [2])
+
+
+def test_a_subscriber_that_was_away_does_not_keep_an_erased_row(bare, db):
+    db.execute("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1), (2)")
+
+    def token():
+        with Events(bare, "t") as events:
+            assert events.read()
+            return events.token
+
+    before = token()
+    db.execute("ERASE FROM t WHERE id = 1 CONFIRM")
+    after = token()
+    db.execute("INSERT INTO t VALUES (3)")
+    bare.stop()
+    bare.start()
+    with pytest.raises(Refused, match="72000"):
+        Events(bare, "t", token=before)
+    with Events(bare, "t", token=after) as events:
+        assert [change["row"] for change in events.read()] == [{"id": 3}]
+
+
+def test_a_view_of_another_owner_follows_twice_in_one_transaction(bare):
+    admin, ada, _ = users(bare)
+    ada.sql("CREATE TABLE t (id int, more int); CREATE TABLE u (id int, more int); INSERT INTO t VALUES (1)")
+    admin.sql("CREATE VIEW v AS SELECT id FROM t UNION ALL SELECT id FROM u")
+    ada.sql("BEGIN; ALTER TABLE t DROP COLUMN more; ALTER TABLE u DROP COLUMN more; COMMIT")
+    assert admin.sql("TABLE v") == [{"id": 1}]

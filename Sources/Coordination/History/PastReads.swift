@@ -272,7 +272,24 @@ extension Coordinator {
             }
         }
         let result: ReplayWorkers = try await replay([view], at: moment)
+        let tables: [TableSchema] = Lineage(of: [view], state).topics.flatMap(\.tables).map(\.schema)
+        if let table: TableSchema = tables.first(where: { wasErased($0, after: moment) }) {
+            throw CoordinationError(.refused, "rows of \"\(state.catalog.name(of: table.id))\" were erased since then")
+        }
         return try await result.group().rows(.views, of: view, asOf: result.epoch)
+    }
+
+    /// Whether a replay may lack rows that a table had. One without a key gets a new version instead.
+    private func wasErased(_ table: TableSchema, after moment: Moment) -> Bool {
+        guard !table.primaryKey.isEmpty, let topic: String = state.topics[table.topic]?.frontierName else { return false }
+        // The deletions are erased too, but only at the end.
+        if state.catalog.releases.all.contains(where: { $0.erasure?.records.overlaps(table.void) == true && $0.erasure?.topic == table.topic }) {
+            return true
+        }
+        return table.erased.ranges.contains { partition, ranges in
+            let end: Int64 = moment.frontier[TopicPartition(topic, partition)]
+            return ranges.first?.lowerBound ?? end < end && ranges.last?.upperBound ?? end > end
+        }
     }
 
     // MARK: Replays

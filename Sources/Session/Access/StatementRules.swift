@@ -235,6 +235,10 @@ extension [CatalogOperation] {
             ids.append(member.new?.id)
             if member.change == .follows { ids.append(catalog[named: member.name]?.id) }
         }
+        // The same transaction may have replaced them before.
+        for case .standBy(let id, _) in self where catalog[id]?.standby?.serving.map(ids.contains) == true {
+            ids.append(id)
+        }
         return Set(ids.compactMap { $0 })
     }
 
