@@ -1,14 +1,14 @@
 #!/usr/bin/env python3
-"""State of four times --state-memory: records a second and memory, beside the same state in memory and beside RocksDB.
+"""State beyond memory: each job all in memory, and then in a control group that holds a quarter of that, the kernel's cache included.
 
-  bench/state_disk.py [--keys 10000000] [--budget 512] [--cgroup DIR] [--rocksdb PREFIX]
+  bench/state_disk.py [JOB ...] [--keys 3000000] [--flink] [--rocksdb PREFIX]
 
-The kernel keeps a file's pages while it has room. To see the disk, make a control group with a memory limit and name its folder.
---rocksdb names where RocksDB is installed: /usr for librocksdb-dev.
+Each key comes once, and then as many records again have keys at random. The time is that of both. It must run as root, in a control
+group that may have children with limits on memory. --rocksdb names where RocksDB 9 or later is installed.
 """
 
 import argparse
-import json
+import contextlib
 import os
 import random
 import re
@@ -16,80 +16,158 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Iterator
 from pathlib import Path
 
-ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-sys.path.insert(0, os.path.join(ROOT, "chaos"))
-from bids import NUMBER, events_with
+sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "chaos"))
 from cluster import until
-from node import Node
+from jobs import flink
+from jobs.common import PEERS, compiled, cpu_seconds, dataset, peak_mb, table
+from moves import metric
+from node import Node, watched
+from snapshots import order
 
-PIPELINE = """
-CREATE TABLE events (k bigint, price bigint) WITH (connector = 'http');
-CREATE SOURCE bid WITH (connector = 'generator', kind = 'bid', count = '{keys}', rate = '0', partitions = '1');
-CREATE MATERIALIZED VIEW sums AS SELECT k, count(*) AS n, sum(price) AS total
-FROM (SELECT {number} AS k, price FROM bid UNION ALL SELECT k, price FROM events) t GROUP BY k;
-"""
-SECONDS, BATCH = 8, 20_000
+COLUMNS = "k VARCHAR, amount BIGINT, ts TIMESTAMP(3), note VARCHAR"
+RANKED = "SELECT k, amount, note FROM (SELECT *, row_number() OVER (PARTITION BY k ORDER BY {}) AS r FROM events) t WHERE r = 1"
+SUMS = "SELECT k, count(*) AS amount, sum(amount) AS total, max(note) AS note FROM events GROUP BY k"
+JOIN = "SELECT o.amount, a.note FROM events o JOIN {} a ON a.k = o.k WHERE o.amount < 500"
+SESSIONS = "SELECT count(*) AS amount, max(note) AS note FROM {} GROUP BY k, window_start, window_end"
+# Our query and Flink's. Flink's sessions need a watermark, so theirs is too late to end any.
+JOBS = {
+    "table": ("SELECT amount, note FROM accounts", RANKED.format("ts DESC")),
+    "join": (JOIN.format("accounts"), JOIN.format(f"({RANKED.format('ts DESC')})")),
+    "duplicates": (RANKED.format("ts"),) * 2,
+    "sums": (SUMS, SUMS),
+    "sessions": (SESSIONS.format("session(events PARTITION BY k, ts, INTERVAL '1 minute')"),
+                 SESSIONS.format("SESSION(TABLE events PARTITION BY k, DESCRIPTOR(ts), INTERVAL '1' MINUTE)")),
+    "skewed": (SUMS, SUMS),
+}
+# A node needs so much. Flink gets so much more, for Java.
+LIMIT_MB_MIN, JAVA_MB = 256, 512
 
 
-def rate(node, first, end):
-    """Of pushed records with keys at random, each batch until it is in the view."""
-    count, spent = 0, 0
-    while spent < SECONDS:
-        body = "".join(f'{{"k":{key},"price":1}}\n' for key in random.choices(range(first, end), k=BATCH)).encode()
-        began = time.monotonic()
-        token = json.loads(node.request("POST", "/topics/events/records", body, timeout=300)[2])["token"]
-        until("the rows", 300, lambda token=token: node.sql("SELECT n FROM sums WHERE k = 0", after=token))
-        count, spent = count + BATCH, spent + time.monotonic() - began
-    return count / spent
+def generate(folder: Path, keys: int, is_skewed: bool) -> None:
+    """A key is always in the same file. If it `is_skewed`, nine of ten later records go to a twentieth of the keys."""
+    dice, half = random.Random(1), keys // 2
+    for part in range(2):
+        with open(folder / f"{part}.json", "w", encoding="ascii") as file:
+            for number in range(keys):
+                if number % 1000 == 0:
+                    second, notes = time.strftime("%F %T", time.gmtime(1_800_000_000 + number // 1000)), dice.randbytes(100_000).hex()
+                key = number if number < half else int(dice.random() * (half // 20 if is_skewed and number % 10 else half))
+                small = number % 1000
+                file.write(f'{{"k":"account-{(2 * key + part) * 0x9E3779B97F4A7C15 % 2**64:016x}","amount":{small},'
+                           f'"ts":"{second}.{small:03}","note":"{notes[200 * small:200 * small + 200]}"}}\n')
 
 
-def ours(folder, keys, environment, cgroup):
-    Path(folder, "p.sql").write_text(PIPELINE.format(number=NUMBER, keys=events_with(keys)))
-    node = Node(f"{folder}/data", f"{folder}/p.sql", workers=1, environment={"DATAPRISM_SNAPSHOTS": "none", **environment}).start(0)
+@contextlib.contextmanager
+def confined(megabytes: int) -> Iterator[None]:
+    """Processes that start within it share this much memory."""
+    groups = dict(line.split(":", 2)[1:] for line in Path("/proc/self/cgroup").read_text().splitlines())
+    parent = Path("/sys/fs/cgroup" + ("/memory" + groups["memory"] if "memory" in groups else groups[""]))
+    own = parent / f"dataprism-{os.getpid()}"
+    own.mkdir()
     try:
-        began = time.monotonic()
-        confine(node.process, cgroup)
-        until("all keys", 900, lambda: node.sql(f"SELECT n FROM sums WHERE k = {keys - 1}"))
-        rates = [keys / (time.monotonic() - began), rate(node, keys - keys // 20, keys), rate(node, 0, keys)]
-        peak = int(re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{node.process.pid}/status").read_text())[1]) >> 10
-        return [*rates, json.loads(node.request("GET", "/status")[2])["memory"]["views"] >> 20, peak]
+        (own / ("memory.limit_in_bytes" if "memory" in groups else "memory.max")).write_text(str(megabytes << 20))
+        (own / "cgroup.procs").write_text(str(os.getpid()))
+        yield
     finally:
-        node.kill()
+        (parent / "cgroup.procs").write_text(str(os.getpid()))
+        own.rmdir()
 
 
-def rocksdb(folder, arguments):
-    home = arguments.rocksdb
-    subprocess.run(["cc", "-O2", "-o", f"{folder}/peer", f"{ROOT}/bench/peers/rocksdb.c", f"-I{home}/include", f"-L{home}/lib",
-                    f"-Wl,-rpath,{home}/lib", "-lrocksdb"], check=True)
-    process = subprocess.Popen([f"{folder}/peer", f"{folder}/db", str(arguments.keys), str(arguments.budget << 20), str(SECONDS)],
-                               stdout=subprocess.PIPE)
-    confine(process, arguments.cgroup)
-    return [float(figure) for figure in process.communicate()[0].split()]
+def ours(job: str, data: Path, keys: int) -> tuple[dict[str, float], object]:
+    query = JOBS[job][0]
+    tables = {name: key for name, key in (("events", ""), ("accounts", ", PRIMARY KEY (k)")) if name in query}
+    statements = [f"CREATE TABLE {name} ({COLUMNS}{key}) WITH (connector = 'file', path = '{data}/*.json', storage = 'virtual', partitions = 2)"
+                  for name, key in tables.items()]
+    statements += [f"CREATE MATERIALIZED VIEW result AS SELECT count(*), sum(amount) AS amounts, sum(ascii(note)) AS notes FROM ({query}) t",
+                   "CREATE TABLE pings (id int PRIMARY KEY)"]
+    with tempfile.TemporaryDirectory() as folder, watched(node := Node(f"{folder}/data", f"{folder}/p.sql")):
+        Path(node.pipeline).write_text(";\n".join(statements))
+        began, pid = time.monotonic(), node.start(0).process.pid
+        until("all records", 3600, lambda: time.sleep(0.2) or covered(node) >= 2 * keys * len(tables))
+        seconds = time.monotonic() - began
+        pages = int(re.search(r"read_bytes: (\d+)", Path(f"/proc/{pid}/io").read_text())[1]) / 4096
+        figures = {"seconds": seconds, "cores": cpu_seconds(pid) / seconds, "peak MB": peak_mb(pid), "pages read/s": pages / seconds}
+        until("the compactions", 600, lambda: metric(node, "state_compactions") == 0)
+        figures |= {"disk MB": metric(node, "state_disk_bytes") / 2**20, "index B/key": metric(node, "state_disk_index_bytes") / keys}
+        if figures["disk MB"]:
+            order(node, "snapshots/create")
+            node.kill()
+            began = time.monotonic()
+            node.start(600).sql("TABLE pings", after=node.append("pings", [{"id": 1}])["token"])
+            figures["kill to row, s"] = time.monotonic() - began
+        return figures, node.sql("TABLE result")
 
 
-def confine(process, cgroup):
-    if cgroup:
-        Path(cgroup, "cgroup.procs").write_text(str(process.pid))
+def covered(node: Node) -> int:
+    if node.process.poll() is not None:
+        sys.exit(f"state_disk: the node has ended with {node.process.returncode}")
+    return sum(map(int, re.findall(r"^dataprism_source_records_total\S*=.read.} (\d+)", node.request("GET", "/metrics")[2].decode(), re.MULTILINE)))
 
 
-def main():
+def on_flink(job: str, data: Path, limit: int) -> dict[str, float]:
+    class Small(flink.Flink):
+        def start(self, name: str, heap_mb: int, arguments: list[str], pipe: int | None = None) -> subprocess.Popen[str]:
+            if name != "taskmanager":
+                return super().start(name, heap_mb, arguments, pipe)
+            self.worker_arguments = arguments
+            return self.processes[0]
+
+        def wait_until_ready(self) -> None:
+            """Only the worker is confined, so it starts last."""
+            stack.enter_context(confined(limit + JAVA_MB))
+            self.worker = super().start("taskmanager", 192, self.worker_arguments)
+            super().wait_until_ready()
+
+    cluster = Small()
+    cluster.settings |= {"state.backend.type": "rocksdb", "state.backend.rocksdb.use-bloom-filter": True,
+                         "taskmanager.memory.managed.size": f"{limit // 2}m", "taskmanager.memory.network.min": "32m",
+                         "taskmanager.memory.network.max": "32m"}
+    watermark = ", WATERMARK FOR ts AS ts - INTERVAL '9' DAY" if job == "sessions" else ""
+    source = (f"CREATE TABLE events ({COLUMNS.replace('VARCHAR', 'STRING')}{watermark}) WITH ('connector' = 'filesystem', 'path' = 'file://{data}', "
+              "'source.path.regex-pattern' = '.*[.]json', 'format' = 'json')")
+    with contextlib.ExitStack() as stack, cluster:
+        seconds, cpu = cluster.execute([source, JOBS[job][1]])
+    return {"seconds": seconds, "cores": cpu / seconds}
+
+
+def on_rocksdb(home: str, keys: int, limit: int) -> dict[str, float]:
+    program = compiled(PEERS / "rocksdb.c", f"-I{home}/include", f"-L{home}/lib", f"-Wl,-rpath,{home}/lib", "-lrocksdb")
+    with tempfile.TemporaryDirectory() as folder, confined(limit):
+        began = time.monotonic()
+        subprocess.run([program, folder, str(keys), str(2 * keys), str(limit << 20)], check=True)
+        return {"seconds": time.monotonic() - began}
+
+
+def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--keys", type=int, default=10_000_000)
-    parser.add_argument("--budget", type=int, default=512, help="MB")
-    parser.add_argument("--cgroup")
+    parser.add_argument("jobs", nargs="*", help=", ".join(JOBS))
+    parser.add_argument("--keys", type=int, default=3_000_000)
+    parser.add_argument("--flink", action="store_true")
     parser.add_argument("--rocksdb")
     arguments = parser.parse_args()
-    limits = {"DATAPRISM_STATE_MEMORY": f"{arguments.budget}MB", "DATAPRISM_MEMORY": f"{2 * arguments.budget}MB"}
-    runs = {"in memory": lambda folder: ours(folder, arguments.keys, {}, None),
-            "--state-memory": lambda folder: ours(folder, arguments.keys, limits, arguments.cgroup)}
-    if arguments.rocksdb:
-        runs["RocksDB alone"] = lambda folder: rocksdb(folder, arguments)
-    print(f"{'records/s':<16}" + "".join(f"{name:>13}" for name in ("new keys", "recent keys", "any key", "state, MB", "peak, MB")))
-    for name, run in runs.items():
-        with tempfile.TemporaryDirectory() as folder:
-            print(f"{name:<16}" + "".join(f"{figure:>13,.0f}" for figure in run(folder)), flush=True)
+    keys = arguments.keys
+    for job in arguments.jobs or JOBS:
+        data = dataset(f"keys-{keys}-{job == 'skewed'}", lambda folder, job=job: generate(folder, keys, job == "skewed"))
+        # So the input is in a cache that no job pays for.
+        subprocess.run(["wc", "-l", *data.glob("*.json")], check=True, capture_output=True)
+        hot, expected = ours(job, data, keys)
+        limit = max(int(hot["peak MB"] / 4), LIMIT_MB_MIN)
+        with confined(limit):
+            cold, rows = ours(job, data, keys)
+        if rows != expected:
+            sys.exit(f"state_disk: {job} gives {rows} instead of {expected}")
+        runs = {"in memory": hot, f"in {limit} MB": cold}
+        if arguments.flink:
+            runs[f"Flink in {limit + JAVA_MB} MB"] = on_flink(job, data, limit)
+        if arguments.rocksdb and job == "table":
+            runs["RocksDB alone"] = on_rocksdb(arguments.rocksdb, keys, limit)
+        table(job, ["", "records/s", *cold], [[name, f"{2 * keys / own['seconds']:,.0f}", *(f"{own[key]:,.1f}" if key in own else "" for key in cold)]
+                                              for name, own in runs.items()])
+    for depth in ("1", "64"):
+        print(f"the disk at a depth of {depth}:", int(subprocess.check_output([compiled(PEERS / "disk.c"), data / "0.json", depth])), "pages a second")
 
 
 if __name__ == "__main__":

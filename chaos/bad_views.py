@@ -63,7 +63,7 @@ def started(folder, count, *extra):
 
 
 def large(folder, count):
-    members = started(folder, count, "--memory", "256MB")
+    members = started(folder, count, "--memory", "256MB", "--state-disk", "none")
     try:
         members[0].sql(TABLE)
         token = push(members[0], 24_000)

@@ -31,7 +31,7 @@ def check(node, when):
     text = f"SELECT count(*) AS n FROM sums WHERE n = 2 AND total = 2 * k + {KEYS}"
     until(f"{when}: all sums", 300, lambda: node.sql(text) == [{"n": KEYS}])
     on_disk = int(metric(node, "state_disk_bytes")) >> 20
-    if on_disk < 256 or any(name.startswith("state-") for name in os.listdir(node.data)):
+    if on_disk < 64 or any(name.startswith("state-") for name in os.listdir(node.data)):
         sys.exit(f"state_disk: {when}: {on_disk} MB are on disk, and the folder has {os.listdir(node.data)}")
     print(f"{when}: {KEYS} right rows, {on_disk} MB on disk")
 

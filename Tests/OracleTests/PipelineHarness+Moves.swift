@@ -117,13 +117,20 @@ extension PipelineHarness {
                 return (names, undo)
             }
             let views = views(of: worker, index)
+            // Cold state stays in its files, or is read into memory.
+            let keepsFiles = spills && rng.chance(70)
+            let hot = moves.files.map { $0.map { $0.filter { !keepsFiles || $0.kind != .cold } } }
             try worker.restore(clock: nil) { tables in
                 try worker.fillDerivedViews(
                     { name in views.first { $0.name == "view \(name.rawValue)" } }, inherited: heritage?.0 ?? []
                 ) {
-                    try load(moves.files, former, tables + views.filter { !$0.isDerived }, index, count, heritage)
+                    try load(hot, former, tables + views.filter { !$0.isDerived }, index, count, heritage)
                 }
             }
+            guard keepsFiles else { continue }
+            let cold = moves.files.map { [$0[0].filter { $0.kind == .cold }] }
+            spill(Set(cold.joined().joined().map(\.table)), of: index)
+            try load(cold, former, tables(of: worker, index), index, count, heritage)
         }
         for (table, times) in point.times {
             guard case .table(let schema) = catalog[named: table]?.kind else { continue }

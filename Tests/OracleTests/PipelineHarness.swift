@@ -21,6 +21,8 @@ final class PipelineHarness {
     var refusals: [String] = []
     /// Of one that moves: what it has written so far.
     var moves: Moves?
+    /// Whether operators and views go to disk at random.
+    let spills: Bool
     /// Partitions per table.
     private let partitions: [String: Int]
 
@@ -71,9 +73,10 @@ final class PipelineHarness {
     }
 
     /// With `moves` it starts again now and then from what its workers have written, with another number of them.
-    init(workers: Int, seed: UInt64, partitions: [String: Int] = Workload.partitions, moves: Bool = false) {
+    init(workers: Int, seed: UInt64, partitions: [String: Int] = Workload.partitions, moves: Bool = false, maySpill: Bool = false) {
         if moves { self.moves = Moves() }
         self.partitions = partitions
+        spills = maySpill && seed % (moves ? 5 : 13) < 2
         rng = SeededGenerator(seed: seed)
         self.workers = (0..<workers).map { Worker(index: $0, workerCount: workers) }
         outlets = (0..<workers).map { _ in Outlets() }
@@ -211,6 +214,7 @@ final class PipelineHarness {
     }
 
     private func run(pushes: [[Push]], watermarks: [RelationID: Int64]) {
+        if spills { spillSome() }
         epoch += 1
         var pending = pushes
         let changed = Set(pushes.joined().map(\.source))

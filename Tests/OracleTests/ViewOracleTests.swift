@@ -69,7 +69,7 @@ struct ViewOracleTests {
             harnesses.append(("\(workers) workers", PipelineHarness(workers: workers, seed: seed &+ UInt64(workers))))
         }
         if seed % 4 == 0 {
-            harnesses.append(("moving", PipelineHarness(workers: 2, seed: seed &+ 99, moves: true)))
+            harnesses.append(("moving", PipelineHarness(workers: 2, seed: seed &+ 99, moves: true, maySpill: true)))
         }
         let declarations = Workload.tables.map(\.declaration)
         let statements = declarations + views.map { "CREATE MATERIALIZED VIEW \($0.name) AS \($0.sql)" }

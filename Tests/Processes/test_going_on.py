@@ -172,7 +172,7 @@ def test_sink_whose_state_is_lost_says_how_to_go_on(cluster, folder):
 
 @pytest.mark.seconds(20)
 def test_newcomer_fails_before_a_larger_view(cluster):
-    a = start(cluster, "--memory", "96MB")
+    a = start(cluster, "--memory", "96MB", "--state-disk", "none")
     a.sql("""CREATE TABLE t (k int) WITH (partitions = 1);
         CREATE MATERIALIZED VIEW old AS SELECT k, repeat('x', 20000) AS text FROM t""")
     count = 0

@@ -96,8 +96,9 @@ def load(node: Node, folder: Path, *names: str) -> Node:
     return node
 
 
-@pytest.mark.parametrize("size", [300, pytest.param(20_000, marks=pytest.mark.long)])
-def test_the_fraud_rule_with_any_workers_after_kills_and_replays(node: Single, folder: Path, size: int) -> None:
+@pytest.mark.parametrize(("size", "is_cold"), [(300, False), (300, True), pytest.param(20_000, False, marks=pytest.mark.long)])
+def test_the_fraud_rule_with_any_workers_after_kills_and_replays(node: Single, folder: Path, size: int, is_cold: bool) -> None:
+    node.environment |= {"DATAPRISM_STATE_MEMORY": "1kB"} if is_cold else {}
     shop = Shop(size)
     load(node, folder, "Fraud").workers = 1
     shop.go_on(node.deploy(PIPELINE))

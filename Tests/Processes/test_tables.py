@@ -241,7 +241,7 @@ def test_virtual_tables_are_read_like_stored_ones(db, folder):
 
 
 def test_indexes_give_way_when_memory_is_short(bare):
-    bare.extra = ["--memory", "64MB"]
+    bare.extra = ["--memory", "64MB", "--state-disk", "none"]
     with connect(bare.start()) as db:
         db.execute("CREATE TABLE t (id int PRIMARY KEY, a int, wide text); CREATE INDEX ON t (a)")
         write(bare, "t", [{"id": number, "a": number, "wide": f"{number:02000}"} for number in range(3000)])

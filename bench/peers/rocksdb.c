@@ -1,72 +1,68 @@
-// The work of bench/state_disk.py on RocksDB alone: rocksdb FOLDER KEYS BUDGET SECONDS
-// Each record changes a group's sums and its row in the view. A table of half the budget is in front; what it pushes out is written.
-// Prints the records a second for new keys, for the newest twentieth of them, and for all of them at random.
+// What a table with a key asks of its store, on RocksDB alone: rocksdb FOLDER KEYS RECORDS BUDGET
+// Two threads take sorted batches of keys at random, read them with MultiGet, and write 250 bytes for each.
+#include <pthread.h>
 #include <rocksdb/c.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
-#include <time.h>
 
-typedef struct { uint64_t key, sums[4]; } Entry;
+enum { THREADS = 2, EPOCH = 1 << 16, BATCH = 1 << 10, VALUE = 250 };
 static rocksdb_t *db;
-static rocksdb_readoptions_t *reading;
-static rocksdb_writeoptions_t *writing;
-static Entry *front;
-static size_t places;
-static char *error;
+static uint64_t keys, records;
 
-static double now(void) {
-    struct timespec time;
-    clock_gettime(CLOCK_MONOTONIC, &time);
-    return (double)time.tv_sec + (double)time.tv_nsec / 1e9;
-}
-
-static void check(void) {
+static void check(char *error) {
     if (!error) return;
     fprintf(stderr, "rocksdb: %s\n", error);
     exit(1);
 }
 
-static void change(uint64_t number) {
-    for (uint64_t table = 1; table <= 2; table++) {
-        // Keys are sorted by their bytes, so neighbours stay together, and they never meet in the table in front.
-        uint64_t key = __builtin_bswap64(table << 56 | number);
-        Entry *entry = front + (2 * number + table) % places;
-        if (entry->key != key) {
-            if (entry->key) rocksdb_put(db, writing, (char *)&entry->key, 8, (char *)entry->sums, sizeof entry->sums, &error);
-            size_t length;
-            char *found = rocksdb_get(db, reading, (char *)&key, 8, &length, &error);
-            check();
-            *entry = (Entry){.key = key};
-            if (found) memcpy(entry->sums, found, sizeof entry->sums);
-            rocksdb_free(found);
+static int compare(const void *a, const void *b) { return __builtin_memcmp(a, b, 8); }
+
+static void *work(void *thread) {
+    rocksdb_readoptions_t *reading = rocksdb_readoptions_create();
+    rocksdb_readoptions_set_async_io(reading, 1);
+    rocksdb_writeoptions_t *writing = rocksdb_writeoptions_create();
+    rocksdb_writeoptions_disable_WAL(writing, 1);
+    rocksdb_column_family_handle_t *family = rocksdb_get_default_column_family_handle(db);
+    rocksdb_writebatch_t *changes = rocksdb_writebatch_create();
+    uint64_t epoch[EPOCH];
+    char value[VALUE] = {0};
+    for (uint64_t done = (uintptr_t)thread * EPOCH; done < records; done += THREADS * EPOCH) {
+        for (int i = 0; i < EPOCH; i++) epoch[i] = __builtin_bswap64((done + i < keys ? done + i : random() % keys) * 0x9E3779B97F4A7C15);
+        qsort(epoch, EPOCH, 8, compare);
+        for (int start = 0; start < EPOCH; start += BATCH) {
+            const char *names[BATCH];
+            size_t sizes[BATCH];
+            rocksdb_pinnableslice_t *found[BATCH];
+            char *errors[BATCH] = {0};
+            for (int i = 0; i < BATCH; i++) names[i] = (char *)(epoch + start + i), sizes[i] = 8;
+            rocksdb_batched_multi_get_cf(db, reading, family, BATCH, names, sizes, found, errors, 1);
+            for (int i = 0; i < BATCH; i++) {
+                check(errors[i]);
+                if (found[i]) rocksdb_pinnableslice_destroy(found[i]);
+                rocksdb_writebatch_put(changes, names[i], 8, value, VALUE);
+            }
+            rocksdb_write(db, writing, changes, errors);
+            check(errors[0]);
+            rocksdb_writebatch_clear(changes);
         }
-        entry->sums[0]++;
-        entry->sums[1] += number * 7919 % 100003;
     }
+    return NULL;
 }
 
 int main(int argc, char **argv) {
     if (argc != 5) return 2;
-    uint64_t keys = strtoull(argv[2], NULL, 10), budget = strtoull(argv[3], NULL, 10);
-    front = calloc(places = budget / 2 / sizeof(Entry), sizeof(Entry));
+    keys = strtoull(argv[2], NULL, 10), records = strtoull(argv[3], NULL, 10);
+    uint64_t budget = strtoull(argv[4], NULL, 10);
     rocksdb_options_t *options = rocksdb_options_create();
     rocksdb_options_set_create_if_missing(options, 1);
-    rocksdb_options_optimize_for_point_lookup(options, budget / 4 >> 20);
+    rocksdb_options_set_compression(options, rocksdb_no_compression);
+    rocksdb_options_optimize_for_point_lookup(options, budget / 8 >> 20);
     rocksdb_options_set_write_buffer_size(options, budget / 8);
+    char *error = NULL;
     db = rocksdb_open(options, argv[1], &error);
-    check();
-    reading = rocksdb_readoptions_create();
-    writing = rocksdb_writeoptions_create();
-    rocksdb_writeoptions_disable_WAL(writing, 1);
-    double began = now();
-    for (uint64_t number = 0; number < keys; number++) change(number);
-    printf("%.0f\n", (double)keys / (now() - began));
-    for (int is_any = 0; is_any < 2; is_any++) {
-        uint64_t count = 0, range = is_any ? keys : keys / 20;
-        for (began = now(); count % 1024 || now() - began < atof(argv[4]); count++) change(keys - 1 - (uint64_t)random() % range);
-        printf("%.0f\n", (double)count / (now() - began));
-    }
-    rocksdb_close(db);
+    check(error);
+    pthread_t threads[THREADS];
+    for (uintptr_t i = 0; i < THREADS; i++) pthread_create(threads + i, NULL, work, (void *)i);
+    for (int i = 0; i < THREADS; i++) pthread_join(threads[i], NULL);
 }

@@ -4,7 +4,7 @@ internal import Dataflow
 extension Lane {
     /// All tables: those of the operators, then the rows of views, errors, dead letters and what sinks have not
     /// written.
-    private var stateTables: [StateTable] { worker.stateTables + shardTables }
+    var stateTables: [StateTable] { worker.stateTables + shardTables }
 
     /// Those of views come first.
     private var shardTables: [StateTable] {
@@ -34,10 +34,11 @@ extension Lane {
         return tables
     }
 
-    private static func table(ofView name: RelationID) -> String { "\(ShardSet.Kind.views.rawValue)/\(name.rawValue)" }
+    static func table(ofView name: RelationID) -> String { "\(ShardSet.Kind.views.rawValue)/\(name.rawValue)" }
 
     /// Begins to write what is kept now, between two steps.
     func beginSnapshot(_ order: SnapshotOrder, to queue: SnapshotQueue) {
+        spillDerivedViews()
         var tables = stateTables
         let needed = worker.derivedViews.filter { ($0.isOfGroups ? order.derives : order.derivesTops) != true }
         let names = Set(needed.map { Self.table(ofView: $0.id) })
@@ -46,7 +47,8 @@ extension Lane {
         snapshot = nil
         if order.isWhole { for table in tables { table.forgetSnapshots() } }
         queue.begin(packs: order.packs == true)
-        snapshot = (StateSnapshot(tables, worker: index, isCompact: order.packs == true) { queue.put($0) }, queue)
+        let state: StateSnapshot = StateSnapshot(tables, worker: index, isCompact: order.packs == true, cold: order.cold ?? .copied) { queue.put($0) }
+        snapshot = (state, queue)
         guard former != nil else { return }
         undos = undos.suffix(1)
         undos.append(StateUndo(tables, of: worker, mayBeBrief: order.isBeforeMove != true))
@@ -118,6 +120,7 @@ extension Lane {
         if let only = source.only {
             return try worker.restore(tables: only.tables) { (tables) throws(SnapshotError) in
                 try load(tables, source, from: folder, nil, isOver)
+                cold.flooded.formUnion(try attachCold(tables, source, from: folder, nil, isOver))
             }
         }
         let inherited = inherit(source)
@@ -141,6 +144,7 @@ extension Lane {
                 }
             }
         }
+        if cold.keepsFiles { _ = try attachCold(stateTables, source, from: folder, inherited, isOver) }
         for (name, epochs) in source.cuts {
             for epoch in epochs.sorted() { shards.sinks[name]?.assumeIsolated { $0.cut(upTo: epoch) } }
         }
@@ -158,7 +162,7 @@ extension Lane {
 
     private func load(
         _ tables: [StateTable], _ source: SnapshotSource, from folder: String,
-        _ inherited: (names: Set<String>, undo: StateUndo)?, _ isOver: () -> Bool
+        _ inherited: (names: Set<String>, undo: StateUndo)?, _ isOver: @escaping () -> Bool
     ) throws(SnapshotError) {
         var tables: [StateTable] = tables
         for (id, heir) in source.heirs ?? [:] {
@@ -168,32 +172,34 @@ extension Lane {
             else { continue }
             tables.remove(at: place)
             let wanted: [Int32] = rows.moves ? owners.map { _ in Int32(index) } : owners
-            try read([rows.table], owners: wanted, source, from: folder, nil, isOver)
+            try read(.all, [rows.table], owners: wanted, source, from: folder, nil, isOver)
             do throws(StateError) { try rows.handOver() } catch {
                 throw SnapshotError("a row of \"\(id.label)\"", "cannot be carried over: \(error)")
             }
         }
         for place in tables.indices { tables[place].name = source.formerName(ofTable: tables[place].name) }
-        try read(tables, owners: owners, source, from: folder, inherited, isOver)
+        try read(cold.keepsFiles ? .hot : .all, tables, owners: owners, source, from: folder, inherited, isOver)
     }
 
-    private func read(
-        _ tables: [StateTable], owners: [Int32], _ source: SnapshotSource, from folder: String,
-        _ inherited: (names: Set<String>, undo: StateUndo)?, _ isOver: () -> Bool
+    func read(
+        _ share: SnapshotFile.Share, _ tables: [StateTable], owners: [Int32], _ source: SnapshotSource, from folder: String,
+        _ inherited: (names: Set<String>, undo: StateUndo)?, _ isOver: @escaping () -> Bool
     ) throws(SnapshotError) {
         let names = tables.map(\.name)
         let loader = StateLoader(tables, worker: index, workerCount: workerCount, owners: owners)
         if let inherited { loader.skip(inherited.names, restoredBy: inherited.undo) }
+        loader.isOver = { [self] in
+            if isBesideMain { worker.pause?() }
+            return isOver()
+        }
         for (former, files) in source.files.enumerated() {
             loader.begin(former: former, owners: source.owners, placesAnew: source.isSpreadFurther == true)
-            for (age, file) in files.enumerated() {
+            for (age, file) in files.enumerated() where age == 0 || share != .cold {
                 if age > 0 { loader.beginFile() }
                 let file = try SnapshotFile(path: "\(folder)/\(file)")
                 try file.checkName()
-                try file.load(names, into: loader) {
-                    if isBesideMain { worker.pause?() }
-                    return isOver()
-                }
+                if age == 0, share != .hot { try file.loadCold(names, into: loader, from: folder) }
+                if share != .cold { try file.load(names, into: loader, isOver: loader.isOver) }
             }
         }
     }
@@ -201,7 +207,7 @@ extension Lane {
 
 extension SnapshotSource {
     /// The name under which it has a table of a lane.
-    fileprivate func formerName(ofTable name: String) -> String {
+    func formerName(ofTable name: String) -> String {
         let number: Substring = name.prefix { $0 != "." }
         for (id, heir) in heirs ?? [:] {
             if let old: Int = Int(number).flatMap({ heir.operators[$0] }) {

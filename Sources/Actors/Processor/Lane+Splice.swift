@@ -61,6 +61,7 @@ extension Lane {
             report.entries += (builder === self ? built : former).assumeIsolated { $0.size.rows }
         }
         worker.widen(splice.sieves.keys)
+        if cold.disk?.isUsed == true { noteSpill() }
         for case let feed as StoredFeed in builder.feeds.values {
             feed.count({ builder !== self || $0 == feed.amendedTable }, in: &report)
         }

@@ -64,6 +64,7 @@ final class Lane {
     var former: FormerWorkers.Place?
     /// The ways back to the last two snapshots, the older one first. The newer one may never be committed.
     var undos: [StateUndo] = []
+    var cold: LaneDisk = LaneDisk()
     /// Messages of a step that has not begun here, in order of arrival.
     private var early: [(from: Int, step: Int64, message: ExchangeMessage, bytes: Int)] = []
 
@@ -161,6 +162,7 @@ final class Lane {
         } else {
             planned = plan.watermarks
         }
+        spill(before: plan)
         worker.beginEpoch(watermarks: planned, clock: plan.clock, changed: changed)
         for seed in plan.seeds { apply(seed) }
         correct()
@@ -431,7 +433,10 @@ final class Lane {
     /// Sends the worker's rows for others, one batch of messages per receiver. Unless `isWhole`, a few rows wait for
     /// more.
     func flush(isWhole: Bool) {
-        for entry in worker.takeOutbox() {
+        for var entry in worker.takeOutbox() {
+            if case .rows(let edge, let delta) = entry.message, let kept: Delta = cold.outbound?.keep(delta) {
+                entry.message = .rows(edge: edge, kept)
+            }
             if case .rows(_, let delta) = entry.message { waitingBytes += delta.byteCount }
             waiting.append(entry)
         }
@@ -443,6 +448,8 @@ final class Lane {
 
     func finish(_ plan: StepPlan) -> StepReport {
         release()
+        cold.outbound = nil
+        exchange(&cold.onTrial, with: []).forEach(worker.reloadIfSmall)
         for (name, epoch) in plan.cuts ?? [:] { shards.sinks[name]?.assumeIsolated { $0.cut(upTo: epoch) } }
         var bytesRead: [TopicPartition: Int] = [:]
         var firstRead: [TopicPartition: ReadRecord] = [:]

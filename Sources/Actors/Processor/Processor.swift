@@ -171,7 +171,7 @@ package actor Processor {
     private func countMemory() {
         guard let memory, MonotonicClock.nanoseconds >= countsAgainAt else { return }
         let began = MonotonicClock.nanoseconds
-        let isLarge = ProcessMemory.residentBytes > memory.limit / 2
+        let isLarge = ProcessMemory.residentBytes > memory.hotBytesMax / 2
         for lane in readable where isLarge || lane.isRunning && !lane.memoryLimits.isEmpty { countMemory(of: lane) }
         let end = MonotonicClock.nanoseconds
         countsAgainAt = end + max(Self.countInterval, Self.countShare * (end - began))
@@ -179,10 +179,14 @@ package actor Processor {
 
     private func countMemory(of lane: Lane) {
         guard let memory else { return }
+        let place: ViewMemory.Place = ViewMemory.Place(worker: index, lane: lane.id)
+        if memory.disk != nil {
+            lane.cold.surplus = memory.surplus(of: lane.bytes, at: place)
+            lane.spillSurplus()
+        }
         // Between two steps, a limit may have been raised.
         let verdict = memory.note(
-            lane.bytesByView, lastRows: lane.bytesOfLastRows, limits: lane.isRunning ? lane.memoryLimits : [:],
-            at: ViewMemory.Place(worker: index, lane: lane.id))
+            lane.bytesByView, lastRows: lane.bytesOfLastRows, onDisk: lane.memoryLimits.isEmpty ? [:] : lane.diskBytesByView, limits: lane.isRunning ? lane.memoryLimits : [:], at: place)
         lane.releaseLastRows(of: verdict.lastRows)
         // Another lane may be taken over without a further step, so nothing would report it.
         if lane.id == .main || lane.isRunning { lane.outgrow(verdict.overgrown) }
@@ -222,6 +226,7 @@ package actor Processor {
         let lane = Lane(id: id, index: index, fabric: fabric)
         if id == .main { lane.former = former }
         lane.worker.sign = sign
+        lane.cold.disk = memory?.disk
         lane.worker.pause = { [unowned self, turn] in
             if turn.isOver { self.assumeIsolated { $0.interrupt(id) } }
         }
@@ -345,11 +350,13 @@ package actor Processor {
 
     /// Before the first step of a lane, once everything is installed: takes back what former workers kept. Epochs go on
     /// meanwhile, if it is not the main lane.
-    func restore(_ source: SnapshotSource, from folder: String) async throws(SnapshotError) {
+    func restore(_ source: SnapshotSource, from folder: String, coldBytes: Int) async throws(SnapshotError) {
         // The main lane cannot go on while it is further down on this thread's stack.
         while isMainWorking { await Task.yield() }
         let id: LaneID = source.only?.lane ?? source.lane ?? .main
         guard !isClosed, let lane: Lane = lanes.first(where: { $0.id == id }) else { return }
+        // In memory, state takes several times as much as in its files.
+        lane.cold.keepsFiles = lane.cold.disk != nil && coldBytes > (memory?.hotBytesMax ?? 0) / 8
         restoring.insert(id)
         defer { restoring.remove(id) }
         do throws(SnapshotError) {

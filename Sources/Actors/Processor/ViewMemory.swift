@@ -34,6 +34,8 @@ package final class ViewMemory: Sendable {
     private struct State {
         var used: [Place: [RelationID: Int]] = [:]
         var lastRows: [Place: [RelationID: Int]] = [:]
+        var all: [Place: Int] = [:]
+        var onDisk: [Place: [RelationID: Int]] = [:]
         /// The views that were given up, and the bytes that each used.
         var overgrown: [RelationID: Int] = [:]
         /// The views whose last rows were released.
@@ -54,20 +56,42 @@ package final class ViewMemory: Sendable {
     package let limit: Int
     private let state = Mutex(State())
 
-    package init(limit: Int) { self.limit = limit }
+    /// Where state goes before it exceeds the limit. nil if it stays in memory.
+    let disk: ColdDisk?
+
+    package init(limit: Int, disk: ColdDisk? = nil) { (self.limit, self.disk) = (limit, disk) }
+
+    /// The bytes of state that may stay in memory. The rest of the limit is for what an epoch adds.
+    var hotBytesMax: Int { disk.map { min($0.memoryMax, limit / 5 * 4) } ?? limit }
+
+    /// Records all that a worker keeps in memory, tables too. Returns how much of it must go to disk.
+    ///
+    /// Tables count with their room for more rows, so their size doubles at times. Once the process is large, state
+    /// goes before the next such step.
+    func surplus(of bytes: Int, at place: Place) -> Int {
+        let total: Int = state.withLock { state in
+            state.all[place] = bytes
+            return state.all.values.reduce(0, +)
+        }
+        let most: Int = hotBytesMax
+        guard total > most || total > most / 2 && ProcessMemory.residentBytes > most / 4 * 3 else { return 0 }
+        return Int(Double(bytes) * (1 - Double(most / 2) / Double(total)))
+    }
 
     /// Records how many bytes of each view a worker keeps, and how many of the last rows of views that were set aside.
     /// `limits` has the bytes that single views may use on a node.
     package func note(
-        _ used: [RelationID: Int], lastRows: [RelationID: Int] = [:], limits: [RelationID: Int] = [:], at place: Place
+        _ used: [RelationID: Int], lastRows: [RelationID: Int] = [:], onDisk: [RelationID: Int] = [:], limits: [RelationID: Int] = [:], at place: Place
     ) -> Verdict {
         state.withLock { state in
             state.used[place] = used
             state.lastRows[place] = lastRows
             var views = Self.sums(state.used, without: state.overgrown.keys)
+            state.onDisk[place] = onDisk
+            let cold: [RelationID: Int] = Self.sums(state.onDisk, without: state.overgrown.keys)
             // Another lane may know newer limits for its own views.
-            for (name, limit) in limits where used[name] != nil && views[name, default: 0] > limit {
-                state.overgrown[name] = views.removeValue(forKey: name)
+            for (name, limit) in limits where used[name] != nil && views[name, default: 0] + cold[name, default: 0] > limit {
+                state.overgrown[name] = (views.removeValue(forKey: name) ?? 0) + cold[name, default: 0]
             }
             var rows = Self.sums(state.lastRows, without: state.released)
             var total = views.values.reduce(0, +) + rows.values.reduce(0, +) - StateDisk.shared.bytes
@@ -117,7 +141,7 @@ package final class ViewMemory: Sendable {
     /// The worker's share there was released.
     package func forget(_ place: Place) {
         state.withLock { state in
-            state.used[place] = nil
+            (state.used[place], state.all[place], state.onDisk[place]) = (nil, nil, nil)
             state.lastRows[place] = nil
         }
     }

@@ -55,7 +55,7 @@ extension SnapshotStore {
     }
 
     /// - Parameter part: some bytes from an offset on.
-    private func write(
+    func write(
         _ name: String, count: Int, _ part: (Int) throws(SnapshotError) -> ArraySlice<UInt8>
     ) async throws(SnapshotError) {
         try Self.make(folder)

@@ -63,12 +63,19 @@ package struct SnapshotFile {
     /// In order of their offsets.
     let blocks: [Block]
     private let file: OpenFile
+    /// Set if it is a file of cold state instead. Such a one has no blocks, and no owner.
+    let run: ColdRun?
     var size: Int { file.size }
 
     /// Reads the index.
     package init(path: String) throws(SnapshotError) {
         self.path = path
         file = try OpenFile(path)
+        run = path.hasSuffix(Self.coldEnding) ? try Self.run(file, path) : nil
+        guard run == nil else {
+            (owner, blocks) = (Owner(run: "", epoch: 0, worker: -1), [])
+            return
+        }
         let size = file.size
         guard size >= Self.magic.count + Self.footerBytes else { throw SnapshotError(path, "is cut") }
         let footer = try file.read(size - Self.footerBytes, Self.footerBytes)
@@ -95,7 +102,7 @@ package struct SnapshotFile {
         throws(SnapshotError)
     {
         let places = Dictionary(tables.enumerated().map { ($0.element, $0.offset) }) { first, _ in first }
-        let wanted = blocks.filter { places[$0.table] != nil && loader.wants($0.table, $0.vnodes) }
+        let wanted = blocks.filter { places[$0.table] != nil && $0.kind != .cold && loader.wants($0.table, $0.vnodes) }
             .map { (place: places[$0.table] ?? 0, block: $0) }
             .sorted { ($0.place, $0.block.offset) < ($1.place, $1.block.offset) }
         // For each table, the bytes of rows that are read before the loader is told how much follows.
@@ -133,19 +140,20 @@ package struct SnapshotFile {
 
     /// - Throws: if the file has another name than its owner's.
     func checkName() throws(SnapshotError) {
-        guard path.hasSuffix("/" + owner.file) else {
+        guard run != nil || path.hasSuffix("/" + owner.file) else {
             throw SnapshotError(path, "was \(owner.file) when it was written")
         }
     }
 
     /// Reads everything, so that nothing damaged passes. Returns the number of rows.
     package func verify() throws(SnapshotError) -> Int {
+        do throws(StateError) { if let run { return try run.verify() } } catch { throw SnapshotError(path, error) }
         var count = 0
         for block in blocks { for rows in try rows(of: block) where block.kind.hasRows { count += rows.count } }
         return count
     }
 
-    private func rows(of block: Block) throws(SnapshotError) -> [Delta] {
+    func rows(of block: Block) throws(SnapshotError) -> [Delta] {
         try Self.deltas(try file.read(block.offset, block.length), checksum: UInt64(block.checksum), path)
     }
 
@@ -264,7 +272,7 @@ package struct SnapshotFile {
     /// A file that is read at any place.
     final class OpenFile: Sendable {
         private let path: String
-        private let descriptor: Int32
+        let descriptor: Int32
         let size: Int
 
         init(_ path: String) throws(SnapshotError) {

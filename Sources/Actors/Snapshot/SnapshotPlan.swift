@@ -13,6 +13,8 @@ package struct SnapshotOrder: Hashable, Sendable, Codable {
     package var derives: Bool?
     /// They can also compute them from the rows of a top-n.
     package var derivesTops: Bool?
+    /// nil if a member cannot read files of cold state.
+    package var cold: StateSnapshot.ColdState?
 
     package init(isWhole: Bool) { self.isWhole = isWhole }
 }
@@ -24,6 +26,9 @@ package struct SnapshotPart: Hashable, Sendable, Codable {
     package var bytes: Int
     /// About so many of them replace nothing in earlier files.
     package var grown: Int?
+    /// The files of cold state that it names, and the bytes of those that are new. nil for none.
+    package var cold: [String]?
+    package var coldBytes: Int?
 
     package init(worker: Int, file: String, bytes: Int) { (self.worker, self.file, self.bytes) = (worker, file, bytes) }
 }
@@ -50,6 +55,8 @@ package struct SnapshotSource: Hashable, Sendable, Codable {
     package var owners: [Int32]
     /// The files of each former worker, the newest first.
     package var files: [[String]]
+    /// The files of cold state that those name. nil for none.
+    package var cold: [String]?
     /// Per sink where its last batch began and ended, as far as that is not after `epoch`.
     package var cuts: [RelationID: [Epoch]]
     /// nil if the main lane takes everything.
@@ -89,8 +96,9 @@ package struct SnapshotSource: Hashable, Sendable, Codable {
     var name: String { files.first?.first ?? "" }
 
     package init(
-        epoch: Epoch, clock: Int64?, owners: [Int32], files: [[String]], cuts: [RelationID: [Epoch]] = [:]
+        epoch: Epoch, clock: Int64?, owners: [Int32], files: [[String]], cold: [String]? = nil, cuts: [RelationID: [Epoch]] = [:]
     ) {
+        self.cold = cold
         (self.epoch, self.clock, self.owners) = (epoch, clock, owners)
         (self.files, self.cuts) = (files, cuts)
     }

@@ -13,6 +13,7 @@ final class SnapshotQueue: Sendable {
         /// The bytes of a piece are in `kept` if it is a backlog.
         var blocks: [(piece: SnapshotFileWriter.Piece, kept: ColumnBuffer?)] = []
         var area: BacklogArea = BacklogArea()
+        var cold: [StateBlock] = []
         var bytes = 0
         /// The worker has put everything in.
         var isEnded = false
@@ -51,6 +52,7 @@ final class SnapshotQueue: Sendable {
 
     /// Encodes the rows on the worker's thread: they are in its cache, and their memory serves for the next ones.
     func put(_ block: StateBlock) {
+        if block.cold != nil { return state.withLock { $0.cold.append(block) } }
         let piece = SnapshotFileWriter.Piece(block, packs: packs)
         let isWorthIt = state.withLock { state in
             guard !state.isAbandoned, !state.isOverfull else { return false }
@@ -71,6 +73,11 @@ final class SnapshotQueue: Sendable {
             return true
         }
         if isWorthIt { bell.ring() }
+    }
+
+    /// The blocks that name files of cold state. They all come when a snapshot begins.
+    func takeCold(_ number: Int) -> [StateBlock] {
+        state.withLock { $0.number == number ? exchange(&$0.cold, with: []) : [] }
     }
 
     var isFull: Bool { state.withLock { $0.bytes >= Self.bytesMax } }
@@ -128,6 +135,7 @@ final class SnapshotQueue: Sendable {
         state.withLock { state in
             if state.number == number {
                 (state.isAbandoned, state.blocks, state.bytes, state.area) = (true, [], 0, BacklogArea())
+                state.cold = []
             }
         }
         wake()

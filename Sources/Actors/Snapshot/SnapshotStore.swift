@@ -36,6 +36,7 @@ package actor SnapshotStore {
             try makeFolder()
             let writer = try SnapshotFileWriter(path: path(owner.file), owner: owner, packs: queue.packs)
             while let blocks = await queue.next(number) { for block in blocks { try writer.add(block) } }
+            let cold: [String: Int] = try await share(queue.takeCold(number), by: writer, owner)
             if let problem = Task.isCancelled ? "the node is stopping" : queue.problem(number) {
                 throw SnapshotError("the snapshot of epoch \(owner.epoch) was given up: \(problem)")
             }
@@ -44,6 +45,7 @@ package actor SnapshotStore {
             hasWorked = true
             var part = SnapshotPart(worker: owner.worker, file: owner.file, bytes: writer.size)
             part.grown = Int(Double(writer.size) * queue.growth)
+            if !cold.isEmpty { (part.cold, part.coldBytes) = (cold.keys.sorted(), cold.values.reduce(0, +)) }
             return .success(part)
         } catch {
             // The worker goes on, and what it still has to put out is dropped.
@@ -73,7 +75,7 @@ package actor SnapshotStore {
         try await upload(owner.file)
     }
 
-    private func upload(_ file: String) async throws(SnapshotError) {
+    func upload(_ file: String) async throws(SnapshotError) {
         guard let bucket else { return }
         defer { unlink(path(file)) }
         try await bucket.put(file, from: path(file))

@@ -15,22 +15,23 @@ final class FormerRows: ShardRows {
     var indexes: RowIndexes { slice.indexes }
     /// What takes the new version's slice back to this one's.
     var undoing: [Delta] = []
-    private let firstLayout: Int
+    private let firstRestores: Int
 
     init(_ table: ViewTable, slice rows: [Delta], _ sieve: SliceSieve, epoch: Int64, forgotten: Int64) {
         (self.table, self.sieve, self.epoch, self.forgotten) = (table, sieve, epoch, forgotten)
-        (slice, firstLayout) = (ViewTable(types: table.types, key: table.key), table.layout)
+        (slice, firstRestores) = (ViewTable(types: table.types, key: table.key), table.restores)
         rows.forEach(slice.adopt)
     }
 
     /// False once the table has lost its history.
-    var isReadable: Bool { table.layout == firstLayout }
+    var isReadable: Bool { table.restores == firstRestores }
 
     var types: [DataType] { table.types }
     var key: [Int] { table.key }
+    var cold: ColdRows? { table.cold }
     var findsByKey: Bool { table.findsByKey }
     /// The rows of the slice have moved to the first slot.
-    var layout: Int { firstLayout + 1 }
+    var layout: Int { table.layout + 1 }
     var slotEnd: Int32 { max(table.slotEnd, 1) }
 
     private func outside(_ rows: [Delta]) -> [Delta] {

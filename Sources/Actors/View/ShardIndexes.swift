@@ -8,9 +8,23 @@ extension ViewShard {
         if orders != indexing.orders {
             indexing = Indexing(orders: orders, number: indexing.number + 1, whenReleased: whenReleased)
             source.indexes.clear(except: orders)
+            if left == nil { source.cold?.keep(indexes: orders) }
         }
+        await buildIndexes()
+    }
+
+    /// The rows have gone to disk.
+    func rebuildIndexes() {
+        guard source.isCold, left == nil, !indexing.orders.isEmpty else { return }
+        indexing.hasRoom = true
+        Task { await buildIndexes() }
+    }
+
+    private func buildIndexes() async {
+        let orders: [[SortKey]] = indexing.orders
+        func isComplete(_ keys: [SortKey]) -> Bool { source.cold?.build(index: keys) ?? (source.index(keys) != nil) }
         for keys in orders {
-            while indexing.orders == orders, indexing.hasRoom, !Task.isCancelled, source.index(keys) == nil {
+            while indexing.orders == orders, indexing.hasRoom, !Task.isCancelled, !isComplete(keys) {
                 await Task.yield()
             }
         }
@@ -45,7 +59,10 @@ extension ViewShard {
     func rows(
         asOf epoch: Epoch, _ scan: IndexScan, first count: Int, needed: Set<Int>?
     ) async -> (found: [Delta], others: [Delta], isAll: Bool)? {
-        while indexing.hasRoom, keeps(epoch), !Task.isCancelled, source.slotsMissing(in: scan.keys) <= Self.awaitedSlots
+        if let cold: ColdRows = source.cold, left == nil, keeps(epoch) {
+            return cold.rows(asOf: epoch.rawValue, scan, first: count, needed: needed).map { ($0.found, [], $0.isAll) }
+        }
+        while indexing.hasRoom, !source.isCold, keeps(epoch), !Task.isCancelled, source.slotsMissing(in: scan.keys) <= Self.awaitedSlots
         {
             guard let index: RowIndex = source.index(scan.keys) else {
                 await Task.yield()

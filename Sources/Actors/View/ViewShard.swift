@@ -62,7 +62,7 @@ package actor ViewShard {
     /// gets a copy, so that queries go on here meanwhile.
     func leave(answers: Bool) {
         guard let upserted else { return }
-        let stays: Bool = answers && (wasRead || upserted.rowCount <= 1 << 16)
+        let stays: Bool = answers && (wasRead || upserted.isCold || upserted.rowCount <= 1 << 16)
         upserted.leave(stay: stays)
         if !stays { last = (nil, ()) }
     }
@@ -140,6 +140,9 @@ package actor ViewShard {
         isReleased = true
         restore(to: nil)
     }
+
+    /// Moves the rows of a view to disk.
+    func spill(to disk: ColdDisk) { if left == nil { table.spill(to: disk) } }
 
     // MARK: Snapshots
 
@@ -443,8 +446,11 @@ package actor ViewShard {
     package struct Size: Hashable, Sendable, Codable {
         package var rows: Int
         package var bytes: Int
+        /// nil unless a view's rows have gone to disk.
+        package var diskBytes: Int?
 
-        package init(rows: Int = 0, bytes: Int = 0) {
+        package init(rows: Int = 0, bytes: Int = 0, diskBytes: Int? = nil) {
+            self.diskBytes = diskBytes
             self.rows = rows
             self.bytes = bytes
         }
@@ -452,6 +458,7 @@ package actor ViewShard {
         package static func += (first: inout Size, second: Size) {
             first.rows += second.rows
             first.bytes += second.bytes
+            if let more: Int = second.diskBytes { first.diskBytes = (first.diskBytes ?? 0) + more }
         }
     }
 
@@ -459,7 +466,7 @@ package actor ViewShard {
     package var size: Size {
         if let upserted { return Size(rows: upserted.rowCount, bytes: upserted.byteCount) }
         if let left { return Size(rows: left.slice.rowCount, bytes: left.slice.byteCount) }
-        return Size(rows: table.rowCount, bytes: table.byteCount + (given?.rows.byteCount ?? 0))
+        return Size(rows: table.rowCount, bytes: table.byteCount + (given?.rows.byteCount ?? 0), diskBytes: table.diskBytes)
     }
 
     /// The same for a view, with each row counted once.

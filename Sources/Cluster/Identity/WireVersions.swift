@@ -71,6 +71,9 @@ package struct WireVersions: Hashable, Sendable, Codable, CustomStringConvertibl
     /// What a node must speak to judge grant options, rights on columns and row policies.
     package static let finerRights: Int = 10
 
+    /// Snapshots name files of cold state.
+    package static let coldFiles: Int = 10
+
     /// The versions that this process writes and reads. Only tests of upgrades change them, to imitate a build of the
     /// next version.
     package static var used: WireVersions {

@@ -27,6 +27,8 @@ package struct Measures: Sendable, Hashable, Codable {
         package var memory: Int?
         /// The most of it that lies on one node.
         package var nodeMemory: Int?
+        /// The size of its files. nil unless some of its state has gone to disk.
+        package var disk: Int?
         package var growth: Double?
         package var rows: Int?
         /// How many more rows it has each second.
@@ -155,7 +157,7 @@ package struct Measures: Sendable, Hashable, Codable {
 extension MemberFacts {
     /// What a node may keep, in bytes.
     package struct Room: Sendable, Hashable, Codable {
-        /// In memory, and with `--state-disk`.
+        /// In memory.
         package var views: Int
         package var backlogsInMemory: Int?
         package var backlogsOnDisk: Int?

@@ -192,7 +192,7 @@ package actor LocalMember: Member {
         }
         (facts.members, facts.workers) = (1, pool.load)
         facts.room = MemberFacts.Room(
-            views: Int(clamping: Int128(memory.views) + Int128(StateDisk.shared.diskMax ?? 0)),
+            views: memory.views,
             backlogsInMemory: StateDisk.backlog.memoryMax, backlogsOnDisk: StateDisk.backlog.diskMax)
         return facts
     }

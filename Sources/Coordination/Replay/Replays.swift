@@ -142,7 +142,7 @@ internal import Log
         let content: SnapshotContent = try await snapshots.content(of: manifest, store)
         if let rows: SnapshotRows = setup.rows {
             var source = SnapshotSource(
-                epoch: rows.epoch, clock: nil, owners: content.owners, files: manifest.stateFiles)
+                epoch: rows.epoch, clock: nil, owners: content.owners, files: manifest.stateFiles, cold: manifest.cold)
             source.only = rows
             source.heirs = rows.heirs
             return source

@@ -26,6 +26,9 @@ struct SnapshotClock: Sendable {
     private(set) var epoch: Epoch?
     /// The epochs whose files the newest snapshot needs, its own first.
     private var files: [Epoch] = []
+    /// See ``SnapshotManifest/coldSince``.
+    private var coldSince: Epoch?
+    private var nextRewrite: Instant = Instant(microseconds: 0)
     /// About what a whole snapshot would take, and what the files have beyond that.
     private var bytes = (whole: 0, more: 0)
     private var next = Instant(microseconds: 0)
@@ -35,6 +38,8 @@ struct SnapshotClock: Sendable {
     /// How many relations had come when the last one began.
     private var activations: Int = 0
 
+    /// Cold state is written anew once a day, so that one bad block does not spoil the snapshots of all days.
+    private static let rewriteInterval: Int64 = 86_400_000_000
     /// So many files of a worker at most. A start reads them all.
     private static let filesMax = 64
     /// Microseconds after which another change has a snapshot of its own.
@@ -56,7 +61,7 @@ struct SnapshotClock: Sendable {
     /// The workers have the state of the last recorded epoch, and have nothing written yet.
     mutating func begin(isRestored: Bool, _ lane: inout MainLane, _ pass: inout Pass) {
         guard let interval else { return }
-        next = pass.now + interval
+        (next, nextRewrite) = (pass.now + interval, pass.now + Self.rewriteInterval)
         isDue = !isRestored
         // After a long replay, there is one even without input, so that the next start is short.
         let (reached, restored) = (lane.catchUp.reached, lane.catchUp.restored)
@@ -97,12 +102,15 @@ struct SnapshotClock: Sendable {
         soon = now + (pause + Self.changeInterval)
         // So that at most twice the state is written, and read by a start.
         if files.count >= Self.filesMax || bytes.more > bytes.whole || isDamaged { files = [] }
-        isDamaged = false
+        let rewrites: Bool = exchange(&isDamaged, with: false) || now >= nextRewrite
+        if rewrites { nextRewrite = now + Self.rewriteInterval }
         files.insert(epoch, at: 0)
         var order = SnapshotOrder(isWhole: files.count == 1)
         order.packs = pass.fold.readsPackedSnapshots
         order.derives = pass.fold.derivesViews
         order.derivesTops = pass.fold.derivesTops
+        if pass.fold.member(below: WireVersions.coldFiles) == nil { order.cold = rewrites ? .rewritten : .shared }
+        if order.cold == .rewritten { coldSince = epoch }
         guard isBeforeMove else { return order }
         (order.isBeforeMove, isBeforeMove) = (true, false)
         next = max(next, now + Self.moveTime)
@@ -120,9 +128,10 @@ struct SnapshotClock: Sendable {
             unfit.contains(relation.id) || !lane.isCommitted(relation.id)
                 || lane.sources.stoppedTables(under: relation.id, fold).contains(where: \.source.isLost)
         }
-        let manifest = SnapshotManifest(
+        var manifest = SnapshotManifest(
             epoch: committed.epoch, frontier: committed.frontier.token, clock: committed.clock,
             controlVersion: fold.version, without: without.map(\.sequence), files: files)
+        manifest.coldSince = coldSince
         pass.effects.append(
             .save(manifest, SnapshotContent(reports: lane.sources.reports.all, spread: lane.spread.sorted())))
     }
@@ -134,7 +143,7 @@ struct SnapshotClock: Sendable {
         if isWanted { lane.force(&pass) }
         guard let written else {
             failures += 1
-            files = []
+            (files, coldSince) = ([], nil)
             return
         }
         failures = 0

@@ -19,9 +19,13 @@ package struct SnapshotManifest: Hashable, Sendable, Codable {
     package var without: [Int64]
     /// The epochs whose files it needs, its own first. Each adds to the one behind it.
     package var files: [Epoch]
+    /// The files of cold state have nothing of rows that had gone by this epoch. nil if that is not known.
+    package var coldSince: Epoch?
 
     // Whoever writes it adds this.
 
+    /// The names of those files. nil for none.
+    package var cold: [String]?
     /// The text that begins the files' names, and the number of the epochs' writer.
     package var run = ""
     package var term: Term = 0
@@ -56,7 +60,7 @@ package struct SnapshotManifest: Hashable, Sendable, Codable {
 
     /// All files that it needs.
     package var allFiles: [String] {
-        [SnapshotFile.Owner(run: run, epoch: epoch, worker: -1).file] + stateFiles.flatMap { $0 }
+        [SnapshotFile.Owner(run: run, epoch: epoch, worker: -1).file] + stateFiles.flatMap { $0 } + (cold ?? [])
     }
 }
 

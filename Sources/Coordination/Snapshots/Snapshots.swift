@@ -225,7 +225,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         let before = Set(state.snapshots.map(\.epoch) + draft.files.dropFirst().prefix(1))
         await context.log.lendRoom(toSnapshotsIn: store?.folder)
         do throws(CoordinationError) {
-            let (manifest, grown) = try await write(draft, content, part)
+            let (manifest, bytes, grown) = try await write(draft, content, part)
             await context.log.lendRoom(toSnapshotsIn: nil)
             let held: [Epoch: Relation] = state.heldSnapshots(by: generation.progress.holds)
             let gone = state.expiredSnapshots(after: manifest, last: context.configuration.snapshots?.kept)
@@ -236,7 +236,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
             // An older request is fulfilled, too.
             finish(manifest.epoch)
             await collect(upTo: manifest.term)
-            return .saved(bytes: manifest.bytes, grown: grown)
+            return .saved(bytes: bytes, grown: grown)
         } catch {
             await context.log.lendRoom(toSnapshotsIn: nil)
             guard !Task.isCancelled else { return .saved(bytes: nil) }
@@ -257,7 +257,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
 
     private func write(
         _ draft: SnapshotManifest, _ content: SnapshotContent, _ part: Part
-    ) async throws(CoordinationError) -> (SnapshotManifest, grown: Int) {
+    ) async throws(CoordinationError) -> (SnapshotManifest, hotBytes: Int, grown: Int) {
         guard let store else { preconditionFailure("without a folder, no snapshot begins") }
         var (manifest, content) = (draft, content)
         let run = run
@@ -265,6 +265,8 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         content.owners = part.placement.owners
         let text = String(decoding: try ControlCodec.encodeValue(content), as: UTF8.self)
         (manifest.run, manifest.term, manifest.workers) = (run.name, run.term, written.count)
+        let cold: Set<String> = Set(written.flatMap { $0.cold ?? [] })
+        if cold.isEmpty { manifest.coldSince = nil } else { manifest.cold = cold.sorted() }
         manifest.time = WallClock.microseconds
         if stateLine?.isOf(state) != true { stateLine = try await SnapshotOrigin.StateLine(state) }
         let origin = state.isComplete ? try stateLine?.origin(of: manifest) : nil
@@ -273,7 +275,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
             try await store.write(text, origin: origin, run: run.name, epoch: draft.epoch)
             // Others may have written to another disk.
             for part in written where try await !store.has(part) { missing = part }
-            if manifest.files.count > 1, let lost = Set(manifest.allFiles).subtracting(try await store.names()).min() {
+            if manifest.files.count > 1 || !cold.isEmpty && missing == nil, let lost = Set(manifest.allFiles).subtracting(try await store.names()).min() {
                 throw SnapshotError("the snapshot adds to \(lost), which is gone; make another, which will be whole")
             }
         } catch {
@@ -285,8 +287,9 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
                 "another node wrote \(part.file), which is not in \(store.bucket?.address ?? store.folder) here: --snapshots must name a place that all nodes share"
             )
         }
-        manifest.bytes = text.utf8.count + written.reduce(0) { $0 + $1.bytes }
-        return (manifest, written.reduce(0) { $0 + ($1.grown ?? 0) })
+        let hotBytes: Int = written.reduce(text.utf8.count) { $0 + $1.bytes }
+        manifest.bytes = written.reduce(hotBytes) { $0 + ($1.coldBytes ?? 0) }
+        return (manifest, hotBytes, written.reduce(0) { $0 + ($1.grown ?? 0) })
     }
 
     /// Deletes files that no kept snapshot names and nobody holds. This generation writes none now. A later one may: its files stay, since

@@ -103,13 +103,17 @@ final class AggregateOperator: Operator {
         heldStates = (shown.map(\.state) + calls.compactMap(\.state)).map { .passUnretained($0) }
     }
 
-    override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
+    func keyColumns(_ delta: Delta) -> [Column] {
         var keyColumns = spec.groupBy.map { delta.columns[$0] }
         if let apart, let columns = spec.apart {
             keyColumns.append(VNode.column(apart.encode(columns.map { delta.columns[$0] }, count: delta.count)))
         }
+        return keyColumns
+    }
+
+    override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
         withUnsafeTemporaryAllocation(of: Int32.self, capacity: delta.count) { memory in
-            findSlots(of: keyColumns, memory)
+            findSlots(of: keyColumns(delta), memory)
             update(UnsafeBufferPointer(memory), delta)
         }
         if let expiry = spec.expiry {
@@ -453,6 +457,16 @@ final class AggregateOperator: Operator {
         // The row of a total depends on who owns the empty key.
         if distincts.isEmpty, !spec.groupBy.isEmpty { groups.drop = clear }
         return [groups] + distincts.flatMap { $0.filter.tables(of: keys) }
+    }
+
+    /// See ``ColdShape/valueColumns``. A group that keeps rows is read whole anyway.
+    var valueColumns: [Int: Int] {
+        var (columns, table): ([Int: Int], Int) = ([:], 1)
+        for distinct in distincts where !states.contains(where: \.isKeptAsRows) {
+            columns[table] = distinct.column
+            table += distinct.filter.tables(of: keys).count
+        }
+        return columns
     }
 
     /// The groups with their sums and counts as bytes; then, in a list for each, what is kept as rows.

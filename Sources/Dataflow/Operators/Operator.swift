@@ -46,6 +46,9 @@ package class Operator {
     /// The memory that they take.
     var stateBytes: Int { 0 }
 
+    /// The size of their files. nil unless they have gone to disk.
+    var diskBytes: Int? { nil }
+
     /// What is kept from epoch to epoch, between two of them; always the same number of tables.
     var tables: [StateTable] { [] }
 

@@ -204,6 +204,9 @@ final class UpsertOperator: Operator {
         }
     }
 
+    /// Between two epochs.
+    var isAnnouncing: Bool { !touched.isEmpty }
+
     override func showAll(_ emit: (Delta) -> Void) { tables[0].showAll(emit) }
 
     override var tables: [StateTable] {

@@ -8,7 +8,9 @@ final class ProcessOperator: Operator {
     /// The columns that must not be NULL.
     private let required: [(column: Int, name: String)]
     private let waiting: WaitingRows
-    private let states: KeyStates
+    /// With ``cold``, only those of one batch.
+    private var states: KeyStates
+    private var cold: ColdKeyStates?
     /// All rows of a query, some of which may be taken back before its end.
     private var unsettled: (rows: [Delta], bytes: Int) = ([], 0)
     private var tally: WatermarkTally = WatermarkTally()
@@ -75,11 +77,32 @@ final class ProcessOperator: Operator {
         guard let limit: Int64 = finalTime() else { return }
         while stop?.endsWork() != true {
             let (parts, until): ([Delta], Int64) = waiting.take(through: limit)
-            var rows: KeyedRows = KeyedRows(parts, spec, types: types, states, places: &places, until: until)
-            run(&rows, until: until, emit)
-            states.dropEmpty(rows.groups.lazy.map(\.slot))
+            func step(_ parts: [Delta]) -> Bool {
+                var rows: KeyedRows = KeyedRows(parts, spec, types: types, states, places: &places, until: until)
+                run(&rows, until: until, emit)
+                states.dropEmpty(rows.groups.lazy.map(\.slot))
+                return stop?.isSet != true
+            }
+            if let cold {
+                cold.run(parts, until: until, empty: emptyStates, step: step)
+                _ = emptyStates()
+            } else {
+                _ = step(parts)
+            }
             if until == limit { return }
         }
+    }
+
+    /// Between two epochs: the keys' states go to disk. The rows that wait stay.
+    func spill(to disk: ColdDisk) {
+        cold = ColdKeyStates(hotTables[1], on: disk)
+        _ = emptyStates()
+    }
+
+    private func emptyStates() -> StateTable {
+        states.keys.willChangeAll()
+        (states, places) = (KeyStates(keyTypes: states.keys.encoder.types), [])
+        return hotTables[1]
     }
 
     /// No more rows come up to this time. nil if there is none.
@@ -231,6 +254,11 @@ final class ProcessOperator: Operator {
 
     /// The rows that wait, and each key with its state and its next timer. Both begin with the input's columns.
     override var tables: [StateTable] {
+        let hot: [StateTable] = hotTables
+        return cold.map { [hot[0], StateTable($0.store, key: hot[1].key, types: hot[1].types)] } ?? hot
+    }
+
+    private var hotTables: [StateTable] {
         let rows: StateTable = StateTable(
             name: "", place: .unmovable, types: types, write: { [self] body in waiting.forEach { body(0, $0) } },
             read: { [self] rows, _ in rows.forEachBatch(keep) })
@@ -259,6 +287,7 @@ final class ProcessOperator: Operator {
         return [rows, keys]
     }
 
-    override var stateEntries: Int { waiting.count + states.keys.count }
-    override var stateBytes: Int { waiting.byteCount + states.byteCount + unsettled.bytes + places.capacity * 4 }
+    override var stateEntries: Int { waiting.count + (cold?.store.rowCount ?? states.keys.count) }
+    override var stateBytes: Int { waiting.byteCount + states.byteCount + unsettled.bytes + places.capacity * 4 + (cold?.store.memoryBytes ?? 0) }
+    override var diskBytes: Int? { cold?.store.diskBytes }
 }

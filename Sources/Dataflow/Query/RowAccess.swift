@@ -77,12 +77,12 @@ extension RangeFinder {
 package struct IndexScan: Sendable {
     package let keys: [SortKey]
     /// The values of the first keys.
-    private var fixed: [Column] = []
+    private(set) var fixed: [Column] = []
     /// What is known of the next key.
-    private let range: ColumnRange?
+    let range: ColumnRange?
     /// How many keys behind the fixed ones give the query's order.
-    private var ordering: Int = 0
-    private var isReversed: Bool = false
+    private(set) var ordering: Int = 0
+    private(set) var isReversed: Bool = false
 
     /// A query that needs more rows of one shard reads them all. That is quicker, and lets the worker go on in between.
     package static let rowsMax: Int = 1 << 16

@@ -5,8 +5,9 @@
 /// What counts as derived is part of the snapshots' format: later releases may add cases, but must not take any away.
 package struct DerivedView {
     package let id: RelationID
-    /// The name of the operator's table.
-    package let source: String
+    /// The operator, and the name of its table.
+    let node: OperatorID
+    package var source: String { "\(node.rawValue).0" }
     fileprivate let origin: Operator
     fileprivate let steps: [Operator]
     /// Each group has a row, unless it has an error.
@@ -81,7 +82,7 @@ extension Worker {
                 let operation: Operator = node.operation
                 if operation.showsWhatItReads, case .columns = places.place(ofTable: 0, node.spec) {
                     return DerivedView(
-                        id: view.id, source: "\(input.rawValue).0", origin: operation, steps: steps.reversed(),
+                        id: view.id, node: input, origin: operation, steps: steps.reversed(),
                         keepsAll: !steps.contains { $0 is FilterOperator })
                 }
                 guard operation is FilterOperator || operation is ProjectOperator else { break }

@@ -50,6 +50,13 @@ package final class SecondThread {
         (waiting, waitingBytes) = ([], 0)
     }
 
+    /// Runs a job on a thread that nobody waits for.
+    static func detach(_ job: @escaping () -> Void) {
+        let second: SecondThread = SecondThread()
+        second.start([job])
+        if let thread: pthread_t = second.thread { pthread_detach(thread) }
+    }
+
     private func start(_ jobs: [() -> Void]) {
         let jobs = Unmanaged.passRetained(Jobs(jobs)).toOpaque()
         var new = pthread_t()

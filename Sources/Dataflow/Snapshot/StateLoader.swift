@@ -12,6 +12,8 @@ package final class StateLoader {
     private var isSame = false
     private var placesAnew = false
     private var formerOwners: [Int32] = []
+    /// Asked between the parts of a long block.
+    package var isOver: () -> Bool = { false }
 
     /// A table, and what has been read of it.
     private final class Entry {
@@ -114,6 +116,7 @@ package final class StateLoader {
         switch block.kind {
         case .whole: entry.isWholeHere = true
         case .derived: throw StateError("it leaves out the rows of \(block.table), and this build cannot compute them")
+        case .cold: if let version: ColdVersion = block.cold { try take(version, of: block, entry) }
         case .gone: entry.goneHere.append(block.rows.columns)
         case .rows, .added:
             let types = entry.table.types
@@ -131,6 +134,33 @@ package final class StateLoader {
             defer { DecimalScratch.release(to: scratch) }
             try entry.table.read(rows, block.list)
         }
+    }
+
+    /// A store takes over the files themselves, if all their rows are for it or their hashes tell which.
+    private func take(_ version: ColdVersion, of block: StateBlock, _ entry: Entry) throws(StateError) {
+        if let store: ColdStore = entry.table.cold {
+            guard version.codec.shapes[0]?.starts(with: entry.table.types) != false else {
+                throw StateError("rows of \(block.table) have other columns")
+            }
+            if entry.table.place == .everywhere || isSame && !placesAnew && entry.missing == nil && former == worker {
+                return store.attach(version)
+            }
+            if entry.table.place == .columns(store.key), zip(version.counts, formerOwners).allSatisfy({ $0 == 0 || $1 == former }) {
+                let wanted: [Bool] = entry.missing ?? owners.map { $0 == worker }
+                return store.attach(version, vnodes: zip(wanted, formerOwners).map { $0 && $1 == former })
+            }
+        }
+        var failure: StateError?
+        try version.scan { batch in
+            version.codec.decode(batch) { list, rows in
+                do throws(StateError) {
+                    try take(StateBlock(table: block.table, kind: .added, list: list, vnodes: block.vnodes, rows: rows))
+                } catch { failure = error }
+            }
+            if isOver() { failure = StateError("it is no longer needed") }
+            return failure == nil ? Delta.rowsMax : 0
+        }
+        if let failure { throw failure }
     }
 
     /// The rows that are for this worker.

@@ -41,6 +41,16 @@ package final class StateSnapshot {
         }
     }
 
+    /// How the rows of a ``ColdStore`` come into a snapshot.
+    package enum ColdState: String, Sendable, Codable {
+        /// Like all others, which older builds can read.
+        case copied
+        /// It names the store's files.
+        case shared
+        /// The same, after the store has written them all anew.
+        case rewritten
+    }
+
     /// Slots that are looked at, and keys that are written, in one go.
     private static let (slotsMax, keysMax) = (Int32(1 << 14), 1024)
     /// The keys of a run, and those from which on a band has blocks of its own.
@@ -49,9 +59,15 @@ package final class StateSnapshot {
     /// Between two epochs. `worker` is the number of the worker; `put` is called by ``advance()`` and whenever a table
     /// changes. Unless it `isCompact`, it has no blocks that are ``StateBlock/Kind/added`` or
     /// ``StateBlock/Kind/derived``, which older builds cannot read.
-    package init(_ tables: [StateTable], worker: Int, isCompact: Bool = true, put: @escaping (StateBlock) -> Void) {
+    package init(_ tables: [StateTable], worker: Int, isCompact: Bool = true, cold: ColdState = .shared, put: @escaping (StateBlock) -> Void) {
         (self.put, self.isCompact) = (put, isCompact)
-        for table in tables where table.place != .nowhere && (table.place != .everywhere || worker == 0) {
+        for table in tables {
+            let version: ColdVersion? = cold == .copied ? nil : table.cold?.save(rewrites: cold == .rewritten)
+            guard table.place != .nowhere, table.place != .everywhere || worker == 0 else { continue }
+            if let version {
+                name(version, of: table)
+                continue
+            }
             if table.isDerived, isCompact {
                 table.forgetSnapshots()
                 put(StateBlock(table: table.name, kind: .derived, rows: Delta(columns: [], count: 0)))
@@ -84,6 +100,17 @@ package final class StateSnapshot {
     /// What older snapshots have of the table does not count.
     private func begin(_ table: StateTable) {
         put(StateBlock(table: table.name, kind: .whole, rows: Delta(columns: [], count: 0)))
+    }
+
+    private func name(_ version: ColdVersion, of table: StateTable) {
+        begin(table)
+        var block: StateBlock = StateBlock(table: table.name, kind: .cold, rows: Delta(columns: [], count: 0))
+        let used: [Int] = version.counts.indices.filter { version.counts[$0] != 0 }
+        if table.place == .columns(table.cold?.key ?? []), let first: Int = used.first, let last: Int = used.last {
+            block.vnodes = first...last
+        }
+        block.cold = version
+        put(block)
     }
 
     private func write(

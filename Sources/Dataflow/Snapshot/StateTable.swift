@@ -35,6 +35,8 @@ package struct StateTable: @unchecked Sendable {
     var growing: Arrangement?
     /// It has the rows of a ``DerivedView``.
     package var isDerived = false
+    /// Has all its rows, if they have gone to disk.
+    package internal(set) var cold: ColdStore?
 
     init(
         keys: KeyTable?, key: [Int], types: [DataType],
@@ -102,9 +104,13 @@ package struct StateTable: @unchecked Sendable {
     }
 }
 
-/// Rows that are not the table's.
+/// Rows that are not the table's, or a file of cold state that cannot be read or written.
 package struct StateError: Error, Equatable, CustomStringConvertible {
     package var message: String
+    /// The system's number for it; 0 if it has none.
+    package var number: Int32 = 0
+    /// The file, if it has a name.
+    package var file: String?
 
     package init(_ message: String) { self.message = message }
 
@@ -124,6 +130,8 @@ package struct StateBlock: Sendable {
         case added = 3
         /// There are no rows: the table is that of a ``DerivedView``.
         case derived = 4
+        /// The table's rows are in files of their own: see ``ColdVersion/lists``.
+        case cold = 5
 
         package var hasRows: Bool { self == .rows || self == .added }
     }
@@ -134,6 +142,8 @@ package struct StateBlock: Sendable {
     /// The vnodes that the rows are of; all, where that was not looked at.
     package var vnodes: ClosedRange<Int>
     package var rows: Delta
+    /// Of a block of that kind, outside of a file.
+    package var cold: ColdVersion?
 
     package init(table: String, kind: Kind, list: Int = 0, vnodes: ClosedRange<Int> = Self.allVNodes, rows: Delta) {
         (self.table, self.kind, self.list, self.vnodes, self.rows) = (table, kind, list, vnodes, rows)

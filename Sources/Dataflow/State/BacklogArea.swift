@@ -65,6 +65,20 @@ package struct BacklogArea: Sendable {
     }
 }
 
+/// Collects rows. If it `isLimited`, all but the first few megabytes count against the budget of backlogs.
+struct HeldRows {
+    private(set) var all: [Delta] = []
+    private var area: BacklogArea = BacklogArea()
+    private var room: Int
+
+    init(isLimited: Bool = true) { room = isLimited ? BacklogArea.bytesMin : .max }
+
+    mutating func append(_ rows: Delta) {
+        room -= rows.byteCount
+        all.append(room > 0 ? rows : area.keep(rows))
+    }
+}
+
 extension ViewTable {
     /// The rows at the end of an epoch, within the budget of backlogs if they are many.
     package func backlog(asOf epoch: Int64) -> [Delta] {

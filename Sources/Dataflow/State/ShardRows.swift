@@ -10,6 +10,8 @@ package protocol ShardRows: AnyObject {
     /// One past the last slot that has or had a row.
     var slotEnd: Int32 { get }
     var indexes: RowIndexes { get }
+    /// Set once the rows have gone to disk. Then it has their indexes.
+    var cold: ColdRows? { get }
 
     /// The rows of some slots. Columns that are not `needed` may lack values, and rows that `sieve` refuses may be left out.
     func rows(asOf epoch: Int64, slots: Range<Int32>, needed: Set<Int>?, sieve: RowSieve) -> [Delta]
@@ -28,6 +30,8 @@ package protocol ShardRows: AnyObject {
 }
 
 extension ShardRows {
+    package var isCold: Bool { cold != nil }
+
     /// How many slots the index with this order has still to put in their places.
     package func slotsMissing(in keys: [SortKey]) -> Int {
         indexes.index(keys, types: types).unsorted ?? Int(slotEnd)

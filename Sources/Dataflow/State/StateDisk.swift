@@ -127,8 +127,9 @@ package final class StateDisk: Sendable {
 
     /// Takes the room now. A page that finds none later would end the process.
     private func reserve(_ range: Range<Int>, of descriptor: Int32) -> Bool {
-        state.withLock { state in
-            guard let limit = state.limits?.disk, state.onDisk + range.count <= limit else {
+        let cold: Int = self === Self.shared ? ColdDisk.shared?.counters.bytes ?? 0 : 0
+        return state.withLock { state in
+            guard let limit = state.limits?.disk, cold + state.onDisk + range.count <= limit else {
                 state.problem =
                     "it would exceed the \((state.limits?.disk ?? 0) >> 20) MB of \(self === Self.shared ? "--state-disk" : "--backlog-disk")"
                 return false

@@ -7,7 +7,10 @@ package final class TableRows: ShardRows {
     package let key: [Int]
     package let indexes: RowIndexes = RowIndexes()
     package var findsByKey: Bool { true }
-    package private(set) var layout: Int = 0
+    package var layout: Int { 64 * moves + (cold?.slotBits ?? 0) }
+    private var moves: Int = 0
+    /// Takes the place of all that follows, once the operator's rows have gone to disk.
+    package private(set) var cold: ColdRows?
     /// Tells the epoch of the changes that are about to be noted.
     package var epochOfChange: () -> Int64 = { .min }
     private var upsert: UpsertOperator
@@ -51,11 +54,22 @@ package final class TableRows: ShardRows {
     func follow(_ next: UpsertOperator) {
         (upsert.reader, next.reader, upsert) = (nil, self, next)
         lives = StateArray()
-        (pages, history) = ([], [])
-        layout += 1
+        (pages, history, cold) = ([], [], nil)
+        moves += 1
         indexes.clear()
         stamp(next.currentRows, epoch: .min)
     }
+
+    /// The same for one on disk. If it has the same rows, earlier epochs can stay readable.
+    func follow(_ next: ColdOperator, keepsHistory: Bool) {
+        let past: [(epoch: Int64, rows: [Delta])] = (keepsHistory ? history : []).map {
+            ($0.epoch, batches($0.removed, nil).map { $0.negated() } + batches($0.added, nil))
+        }
+        follow(UpsertOperator(key: key, types: types))
+        (next.reader, cold) = (self, ColdRows(next.stores[0], types: types, past: past))
+    }
+
+    func willChangeCold() { cold?.willChange(in: epochOfChange()) }
 
     /// The operator has flushed. The `removed` rows are now this object's to remove from the store.
     func note(added: [Int32], removed: [Int32], hashes: [UInt64]) {
@@ -83,10 +97,11 @@ package final class TableRows: ShardRows {
         }
     }
 
-    package var hasHistory: Bool { !history.isEmpty }
+    package var hasHistory: Bool { cold?.hasHistory ?? !history.isEmpty }
 
     /// No epoch before this one will be read again.
     package func forget(before epoch: Int64) {
+        cold?.forget(before: epoch)
         let count: Int = history.prefix { $0.epoch <= epoch }.count
         let store: RowStore = upsert.rows
         for change in history[..<count] {
@@ -107,18 +122,20 @@ package final class TableRows: ShardRows {
         follow(UpsertOperator(key: key, types: types))
     }
 
-    package var rowCount: Int { pages.reduce(0) { $0 + $1.rows } }
+    package var rowCount: Int { cold?.store.rowCount ?? pages.reduce(0) { $0 + $1.rows } }
 
     /// What it takes besides the operator and the indexes.
     package var byteCount: Int {
-        history.reduce(lives.capacity * MemoryLayout<Life>.stride) { $0 + 4 * $1.added.count + 12 * $1.removed.count }
+        if let cold { return cold.byteCount }
+        return history.reduce(lives.capacity * MemoryLayout<Life>.stride) { $0 + 4 * $1.added.count + 12 * $1.removed.count }
     }
 
     // MARK: Reading
 
-    package var slotEnd: Int32 { Int32(lives.count) }
+    package var slotEnd: Int32 { cold?.slotEnd ?? Int32(lives.count) }
 
     package func rows(asOf epoch: Int64, slots: Range<Int32>, needed: Set<Int>?, sieve: RowSieve) -> [Delta] {
+        if let cold { return cold.rows(asOf: epoch, slots: slots, needed: needed) }
         let (slots, store): (Range<Int32>, RowStore) = (slots.clamped(to: 0..<slotEnd), upsert.rows)
         var (found, start): ([Delta], Int32) = ([], slots.lowerBound)
         while start < slots.upperBound {
@@ -134,6 +151,7 @@ package final class TableRows: ShardRows {
     }
 
     package func rows(asOf epoch: Int64, key values: [Column]) -> [Delta] {
+        if let cold { return cold.rows(asOf: epoch, key: values) }
         let wanted: EncodedKeys = upsert.keys.encoder.encode(values, count: values[0].count)
         var (found, missed): ([Int32], Set<UInt64>) = ([], [])
         for (place, row) in upsert.flushedRows(of: wanted).enumerated() {
@@ -168,6 +186,7 @@ package final class TableRows: ShardRows {
     }
 
     package func changes(from: Int64, to: Int64) -> [Delta] {
+        if let cold { return cold.changes(from: from, to: to) }
         var (added, removed): ([Int32], [Int32]) = ([], [])
         for change in history where change.epoch > from && change.epoch <= to {
             added += change.added.filter { lives[Int($0)].covers(to) }

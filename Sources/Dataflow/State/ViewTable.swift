@@ -22,6 +22,8 @@ package final class ViewTable: ShardRows {
     private var historyBytes = 0
     private var rowTotal: Int64 = 0
     package let indexes: RowIndexes = RowIndexes()
+    /// Takes the place of the rows and their history, once they have gone to disk.
+    package private(set) var cold: ColdRows?
     /// The memory that a table without rows may keep for later ones.
     private static let emptyBytesMax = 1 << 20
 
@@ -51,13 +53,34 @@ package final class ViewTable: ShardRows {
     }
 
     /// The number of rows, each counted by its weight.
-    package var rowCount: Int { Int(rowTotal) }
+    package var rowCount: Int { cold?.store.rowCount ?? Int(rowTotal) }
     /// The number of different rows.
-    package var distinctCount: Int { rows.count }
+    package var distinctCount: Int { cold?.store.rowCount ?? rows.count }
 
-    package var byteCount: Int { rows.byteCount + weights.capacity * 8 + historyBytes }
+    package var byteCount: Int { rows.byteCount + weights.capacity * 8 + historyBytes + coldBytes }
     /// The same without room for more rows.
-    package var usedByteCount: Int { rows.usedByteCount + Int(rows.slotEnd) * 8 + historyBytes }
+    package var usedByteCount: Int { rows.usedByteCount + Int(rows.slotEnd) * 8 + historyBytes + coldBytes }
+
+    private var coldBytes: Int { cold.map { $0.byteCount + $0.store.memoryBytes } ?? 0 }
+    /// nil unless the rows have gone to disk.
+    package var diskBytes: Int? { cold?.store.diskBytes }
+
+    /// Moves the rows of a view to disk, also within an epoch. A sink's changes must not go there.
+    package func spill(to disk: ColdDisk) {
+        guard cold == nil else { return }
+        rows.willChangeAll()
+        indexes.clear()
+        let store: ColdStore = ColdStore(key: key.isEmpty ? Array(types.indices) : key, on: disk)
+        store.add(all: stateTable(name: "", place: .unmovable))
+        var past: [(epoch: Int64, rows: [Delta])] = []
+        for change in exchange(&history, with: []) {
+            if past.last?.epoch != change.epoch { past.append((change.epoch, [])) }
+            past[past.count - 1].rows.append(change.delta)
+        }
+        (rows, rowTotal, historyBytes) = (KeyTable(encoder: rows.encoder, in: home), 0, 0)
+        weights = StateArray(in: home)
+        cold = ColdRows(store, types: types, past: past)
+    }
 
     /// Applies changes of an epoch, which must not be older than those before.
     package func apply(_ delta: Delta, epoch: Int64) { apply(delta, remembered: epoch) }
@@ -68,6 +91,13 @@ package final class ViewTable: ShardRows {
     /// Without an epoch, the rows count as if they had always been there.
     private func apply(_ delta: Delta, remembered epoch: Int64?) {
         guard delta.count > 0 else { return }
+        if let cold {
+            if let epoch {
+                cold.willChange(in: epoch)
+                cold.note(delta)
+            }
+            return cold.store.add(delta)
+        }
         rows.encoder.encode(order.map { delta.columns[$0] }, count: delta.count, into: encoded)
         withUnsafeTemporaryAllocation(of: Int32.self, capacity: delta.count) { memory in
             let slots = memory.baseAddress.unsafelyUnwrapped
@@ -117,10 +147,11 @@ package final class ViewTable: ShardRows {
     }
 
     /// Whether it keeps changes, to be read as of earlier epochs.
-    package var hasHistory: Bool { !history.isEmpty }
+    package var hasHistory: Bool { cold?.hasHistory ?? !history.isEmpty }
 
     /// No epoch before this one will be read again.
     package func forget(before epoch: Int64) {
+        cold?.forget(before: epoch)
         guard let first = history.first, first.epoch <= epoch else { return }
         history.removeAll { change in
             guard change.epoch <= epoch else { return false }
@@ -134,6 +165,7 @@ package final class ViewTable: ShardRows {
 
     /// The same, a few megabytes at a time.
     package func forEachPart(asOf epoch: Int64, needed: Set<Int>? = nil, _ body: (Delta) -> Void) {
+        if let cold { return cold.version(asOf: epoch).forEachList(on: cold.store.disk) { body($1) } }
         // Each part costs a look at all later changes.
         let parts: Int = min(1 + usedByteCount / Self.partBytes, Self.partsMax)
         let (end, step): (Int, Int) = (Int(slotEnd), Int(slotEnd) / parts + 1)
@@ -145,14 +177,17 @@ package final class ViewTable: ShardRows {
     private static let (partBytes, partsMax): (Int, Int) = (2 << 20, 256)
 
     /// Changes when rows have moved to other slots. Whoever reads by ranges must then start again.
-    package private(set) var layout = 0
+    package var layout: Int { 64 * restores + (cold?.slotBits ?? 0) }
+    /// How often it has lost its history.
+    package private(set) var restores: Int = 0
 
     /// One past the last slot that has or had a row. A reader can go through all slots in ranges, and the table may
     /// change in between.
-    package var slotEnd: Int32 { history.reduce(rows.slotEnd) { max($0, $1.slotEnd) } }
+    package var slotEnd: Int32 { cold?.slotEnd ?? history.reduce(rows.slotEnd) { max($0, $1.slotEnd) } }
 
     /// The consolidated rows of some slots at the end of an epoch. Columns that are not `needed` may lack values.
     package func rows(asOf epoch: Int64, slots range: Range<Int32>, needed: Set<Int>? = nil) -> [Delta] {
+        if let cold { return cold.rows(asOf: epoch, slots: range, needed: needed) }
         let range = range.clamped(to: 0..<slotEnd)
         var isTouched: [Bool] = []
         var undone: [Delta] = []
@@ -211,6 +246,7 @@ package final class ViewTable: ShardRows {
     /// other rows and changes that cancel each other, so the caller must check the key again.
     package func rows(asOf epoch: Int64, key values: [Column]) -> [Delta] {
         guard let keyEncoder else { preconditionFailure("rows cannot be found by this key") }
+        if let cold { return cold.rows(asOf: epoch, key: values) }
         var (slots, hashes): ([Int32], Set<UInt64>) = ([], [])
         for row in 0..<values[0].count {
             let wanted = keyEncoder.encode(values[0].count == 1 ? values : values.map { $0.row(row) }, count: 1)
@@ -230,6 +266,10 @@ package final class ViewTable: ShardRows {
     /// Undoes the changes after `epoch` permanently, or all changes. What is left can only be read at that epoch, and
     /// takes no more memory than it needs.
     package func restore(to epoch: Int64?) {
+        restores += 1
+        if let old: ColdRows = cold {
+            return cold = epoch.map { ColdRows(old.store.fork(old.version(asOf: $0)), types: types) }
+        }
         rows.willChangeAll()
         indexes.clear()
         while let epoch, let last = history.last, last.epoch > epoch {
@@ -240,7 +280,6 @@ package final class ViewTable: ShardRows {
         let kept = epoch == nil ? [] : batches(rows.liveSlots(), nil)
         let epoch = epoch ?? .min
         rows = KeyTable(encoder: rows.encoder, in: home)
-        layout += 1
         weights = StateArray(in: home)
         rowTotal = 0
         for delta in kept { apply(delta, epoch: epoch) }
@@ -249,6 +288,11 @@ package final class ViewTable: ShardRows {
 
     /// The newest rows, for snapshots. It takes them back as those of a finished epoch.
     package func stateTable(name: String, place: StatePlace) -> StateTable {
+        if let cold {
+            var table: StateTable = StateTable(cold.store, key: order, types: types)
+            (table.name, table.place) = (name, place)
+            return table
+        }
         var table = StateTable(
             keys: rows, key: order, types: types,
             write: { [self] slots, body in for delta in batches(Array(slots), nil) { body(0, delta) } },
@@ -307,6 +351,7 @@ package final class ViewTable: ShardRows {
 
     /// The net changes after epoch `from` and up to epoch `to`.
     package func changes(from: Int64, to: Int64) -> [Delta] {
-        Consolidation.consolidate(history.filter { $0.epoch > from && $0.epoch <= to }.map(\.delta), types: types)
+        if let cold { return cold.changes(from: from, to: to) }
+        return Consolidation.consolidate(history.filter { $0.epoch > from && $0.epoch <= to }.map(\.delta), types: types)
     }
 }

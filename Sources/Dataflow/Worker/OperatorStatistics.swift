@@ -17,6 +17,8 @@ package struct OperatorStatistics: Sendable, Codable, Hashable {
     package var nulls: NullCounts?
     /// Of a sink: the size of the rows that it has got.
     package var bytesIn: Int64?
+    /// The size of its files, if its state has gone to disk.
+    package var diskBytes: Int?
 
     /// Adds what the same operator did on another worker.
     package static func += (first: inout OperatorStatistics, second: OperatorStatistics) {
@@ -29,5 +31,6 @@ package struct OperatorStatistics: Sendable, Codable, Hashable {
         if let more: HotKey = second.hot { first.hot = first.hot?.merged(with: more) ?? more }
         if let more: NullCounts = second.nulls { first.nulls = first.nulls?.adding(more) ?? more }
         if let more: Int64 = second.bytesIn { first.bytesIn = (first.bytesIn ?? 0) + more }
+        if let more: Int = second.diskBytes { first.diskBytes = (first.diskBytes ?? 0) + more }
     }
 }

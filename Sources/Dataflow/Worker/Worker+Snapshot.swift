@@ -25,7 +25,7 @@ extension Worker {
         var names: Set<String> = []
         for (spec, fresh) in installed {
             let tables = Self.tables(of: fresh, spec, places)
-            guard !tables.isEmpty, var operation = operators[spec.id] else { continue }
+            guard !tables.isEmpty, var operation = operators[spec.id], !(operation is ColdOperator) else { continue }
             func fits() -> Bool { zip(operation.tables, tables).allSatisfy { undo.restores($0, as: $1) } }
             guard fits() else { continue }
             if let upsert = operation as? UpsertOperator, upsert.isLent {
@@ -135,7 +135,12 @@ extension Worker {
         // Queries learn of the rows when they are announced.
         let readers: [TableRows?] = operators.map { $0.reader.take() }
         try load(stateTables.filter { names.contains($0.name) })
-        for (upsert, reader) in zip(operators, readers) {
+        for ((spec, _), (upsert, reader)) in zip(upserts, zip(operators, readers)) {
+            if let cold: ColdOperator = nodes[spec.id]?.operation as? ColdOperator {
+                cold.announceRows()
+                reader?.follow(cold, keepsHistory: false)
+                continue
+            }
             upsert.reader = reader
             upsert.announceRows()
         }

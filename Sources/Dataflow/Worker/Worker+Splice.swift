@@ -38,11 +38,14 @@ extension Worker {
             try SliceSieve(slice)
         }
         var joined: Operator = new.operation
-        if !sieves.allSatisfy(\.takesAll) {
+        if !sieves.allSatisfy(\.takesAll), let cold: Operator = joinCold(new.operation, sieves, with: old) {
+            joined = cold
+        } else if !sieves.allSatisfy(\.takesAll) {
             // Without a way to drop keys, the rest goes to a new operator.
             let canDrop: Bool = old.operation.tables.allSatisfy { $0.drop != nil }
             joined = canDrop ? old.operation : try makeOperator(old.spec, old.inputs)
             if !canDrop, let clock: Int64 = old.clock { joined.advance(clock: clock) }
+            if let disk: ColdDisk = old.operation.tables.last?.cold?.disk { (joined as? ProcessOperator)?.spill(to: disk) }
             let errors: (any Outlet)? = exchange(&joined.errors, with: nil)
             defer { joined.errors = errors }
             do throws(StateError) {
@@ -112,6 +115,7 @@ extension StateTable {
     }
 
     fileprivate func copy(to other: StateTable, _ choose: (Delta) -> Delta) throws(StateError) {
+        if cold != nil, let store: ColdStore = other.cold { return forEachList { store.add(choose($1), list: $0) } }
         for slots in batches { try other.take(rows(of: slots), choose) }
     }
 

@@ -31,16 +31,16 @@ extension Worker {
     package func open(_ tap: Supply.Tap, rows: [Delta]?) -> TappedRows? {
         guard let node: Node = nodes[tap.node], !node.stop.isSet else { return nil }
         let tapped: TappedRows = TappedRows()
-        if let rows {
-            rows.forEach(tapped.add)
-        } else if let port: Int = tap.port {
+        var held: HeldRows = HeldRows(isLimited: node.operation is ColdOperator)
+        if rows == nil, let port: Int = tap.port {
             let table: StateTable = node.operation.tables[port]
             table.showAll {
-                tapped.add(Delta(columns: Array($0.columns[..<tap.types.count]), weights: $0.weights, count: $0.count))
+                held.append(Delta(columns: Array($0.columns[..<tap.types.count]), weights: $0.weights, count: $0.count))
             }
-        } else {
-            node.operation.showAll(tapped.add)
+        } else if rows == nil {
+            node.operation.showAll { held.append($0) }
         }
+        (rows ?? held.all).forEach(tapped.add)
         nodes[tap.port.map { node.spec.inputs[$0] } ?? tap.node]?.taps.append(tapped)
         demands = [:]
         return tapped
@@ -54,12 +54,16 @@ extension Worker {
 
 extension StateTable {
     /// Passes on the rows of all keys.
-    func showAll(_ emit: (Delta) -> Void) {
+    func showAll(_ emit: (Delta) -> Void) { forEachList { emit($1) } }
+
+    /// The same, each batch with the number of its list.
+    func forEachList(_ body: (_ list: Int, Delta) -> Void) {
+        if let cold { return cold.version.forEachList(on: cold.disk, body) }
         guard let keys else { return }
-        withoutActuallyEscaping(emit) { emit in
+        withoutActuallyEscaping(body) { body in
             for start in stride(from: 0, to: keys.slotEnd, by: Delta.rowsMax) {
                 keys.liveSlots(in: start..<start + Int32(Delta.rowsMax)).withUnsafeBufferPointer { slots in
-                    DecimalScratch.scoped { write(slots) { emit($1) } }
+                    if !slots.isEmpty { DecimalScratch.scoped { write(slots, body) } }
                 }
             }
         }

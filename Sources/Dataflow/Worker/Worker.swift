@@ -225,6 +225,7 @@ package final class Worker {
 
     /// Replaces an operator that has flushed and keeps nothing by a new one, to release its memory.
     private func renew(_ node: Node) {
+        if node.operation is ColdOperator { return }
         let operation: Operator
         do throws(GraphError) {
             operation = try makeOperator(node.spec, node.inputs)
@@ -240,7 +241,9 @@ package final class Worker {
         operation.stop = node.operation.stop
         operation.errors = node.operation.errors
         if let clock = node.clock { operation.advance(clock: clock) }
-        if let next = operation as? UpsertOperator { (node.operation as? UpsertOperator)?.reader?.follow(next) }
+        let reader: TableRows? = (node.operation as? UpsertOperator)?.reader ?? (node.operation as? ColdOperator)?.reader
+        if let next = operation as? UpsertOperator { reader?.follow(next) }
+        if let next = operation as? ColdOperator { reader?.follow(next, keepsHistory: false) }
         node.operation = operation
     }
 
@@ -520,7 +523,7 @@ package final class Worker {
                 rowsOut: node.rowsOut,
                 stateEntries: node.operation.stateEntries, stateBytes: node.operation.stateBytes,
                 nanoseconds: node.nanoseconds, parts: (node.operation as? ProjectOperator)?.times,
-                hot: node.meter?.keys?.hottest, nulls: node.meter?.nulls, bytesIn: node.meter?.bytesIn)
+                hot: node.meter?.keys?.hottest, nulls: node.meter?.nulls, bytesIn: node.meter?.bytesIn, diskBytes: node.operation.diskBytes)
         }
     }
 

@@ -28,11 +28,11 @@ struct NodeFlags: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "State beyond this size goes to the data directory's disk (default: all stays in memory).",
+            "State beyond this size goes to the data directory's disk (default: 56 % of --memory).",
             valueName: "size"))
     var stateMemory: String?
 
-    @Option(help: ArgumentHelp("How much of that disk it may take (default: half of what is free).", valueName: "size"))
+    @Option(help: ArgumentHelp("How much of that disk it may take, or none (default: half of what is free).", valueName: "size"))
     var stateDisk: String?
 
     @Option(

@@ -39,11 +39,11 @@ enum MemoryLimit {
     }
 
     /// The bytes that a text such as `512MB` or `4GB` stands for.
-    static func bytes(_ text: String, for key: String = "memory") throws(ConfigurationFailure) -> Int {
+    static func bytes(_ text: String, for key: String = "memory", least: Int = bytesMin) throws(ConfigurationFailure) -> Int {
         guard let bytes = ByteSize.bytes(text) else {
             throw ConfigurationFailure("\(key): \"\(text)\" is not a size, such as 512MB or 4GB")
         }
-        guard bytes >= bytesMin else { throw ConfigurationFailure("\(key): \"\(text)\"; a node needs at least 64MB") }
+        guard bytes >= least else { throw ConfigurationFailure("\(key): \"\(text)\"; a node needs at least 64MB") }
         return bytes
     }
 

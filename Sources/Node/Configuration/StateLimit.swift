@@ -1,3 +1,4 @@
+internal import Actors
 internal import Dataflow
 internal import Foundation
 internal import Glibc
@@ -11,24 +12,48 @@ struct StateLimit: Sendable, Equatable {
 
     /// nil if state stays in memory. `all` is the node's memory.
     init?(memory: String?, disk: String?, all: Int) throws(ConfigurationFailure) {
-        guard let memory else {
-            if disk == nil { return nil }
-            throw ConfigurationFailure("state-disk: no state goes to disk without --state-memory; set that, too")
+        if disk == "none" {
+            if memory == nil { return nil }
+            throw ConfigurationFailure("state-memory: with --state-disk none, all state stays in memory; leave one out")
         }
-        self.memory = try MemoryLimit.bytes(memory, for: "state-memory")
+        let most: Int = MemoryLimit.budget(all).views / 5 * 4
+        self.memory = if let memory { try MemoryLimit.bytes(memory, for: "state-memory", least: 0) } else { most }
         self.disk = if let disk { try MemoryLimit.bytes(disk, for: "state-disk") } else { nil }
-        guard self.memory <= all / 2 else {
+        guard self.memory <= most else {
             throw ConfigurationFailure(
-                "state-memory: \"\(memory)\" is more than half of the node's \(all >> 20) MB; lower it, or raise --memory"
+                "state-memory: \"\(memory ?? "")\" is more than the \(most >> 20) MB that state can have of the node's \(all >> 20) MB; lower it, or raise --memory"
             )
         }
     }
 
+    /// What snapshots have of the state that was on disk before this start.
+    private static func coldBytes(in folder: String) -> Int {
+        var (bytes, status): (Int, stat) = (0, stat())
+        for path in FileManager.default.subpaths(atPath: folder) ?? []
+        where SnapshotFile.isCold(URL(filePath: path).lastPathComponent) && stat("\(folder)/\(path)", &status) == 0 {
+            bytes += status.st_size
+        }
+        return bytes
+    }
+
     /// Lets state go to files in this folder, for as long as the process lives.
     func apply(folder: String, _ logger: Logger) {
+        let whenFull: Logger.Message = "more state cannot go to disk; once memory is full too, a view is suspended"
+        // Mappings are the last resort, so they begin later.
         StateDisk.shared.open(
-            folder: folder, memory: memory, disk: disk, flag: "--state-disk", logger,
-            whenFull: "more state cannot go to disk; once memory is full too, a view is suspended")
+            folder: folder, memory: max(memory + memory / 5, 32 << 20), disk: disk, used: Self.coldBytes(in: folder), flag: "--state-disk", logger, whenFull: whenFull)
+        let note: String = "\(folder)/state.damaged"
+        ColdDisk.shared = ColdDisk(
+            folder: folder, memoryMax: memory, diskMax: StateDisk.shared.diskMax ?? 0, isSuspect: unlink(note) == 0
+        ) { problem in
+            logger.warning(whenFull, metadata: ["folder": "\(folder)", "reason": "\(problem)"])
+        } fail: { error in
+            close(open(note, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o600))
+            logger.critical(
+                "a file of state cannot be read; check the disk, and start the node again: it goes back to a snapshot that is whole",
+                metadata: ["file": "\(error.file ?? "one without a name in \(folder)")", "reason": "\(error)"])
+            _exit(EXIT_FAILURE)
+        }
     }
 }
 
@@ -36,10 +61,10 @@ extension StateDisk {
     /// Milliseconds between two looks at the pages: while they are in use, and while they are not.
     private static let (busyPause, idlePause): (Int32, Int32) = (2, 16)
 
-    /// `disk` is the value of `flag`: nil for half of what is free now.
-    func open(folder: String, memory: Int, disk: Int?, flag: String, _ logger: Logger, whenFull: Logger.Message) {
+    /// `disk` is the value of `flag`: nil for half of what is free now, or `used` for the same.
+    func open(folder: String, memory: Int, disk: Int?, used: Int = 0, flag: String, _ logger: Logger, whenFull: Logger.Message) {
         var space = statvfs()
-        let free = statvfs(folder, &space) == 0 ? Int(min(Double(space.f_bavail) * Double(space.f_frsize), 0x1p60)) : 0
+        let free = statvfs(folder, &space) == 0 ? Int(min(Double(space.f_bavail) * Double(space.f_frsize), 0x1p60)) + used : 0
         if let disk, disk > free {
             logger.warning(
                 "\(flag) is more than the disk has free, so it may take the space that the log needs",

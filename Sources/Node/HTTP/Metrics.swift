@@ -18,8 +18,16 @@ enum Metrics {
         metrics.gauge(
             "records_per_second", "Records per second that committed epochs covered.", status.recordsPerSecond)
         metrics.gauge("memory_bytes", "Resident memory of the process.", status.memoryBytes)
+        let cold: ColdDisk.Counters = ColdDisk.shared?.counters ?? ColdDisk.Counters()
         metrics.gauge(
-            "state_disk_bytes", "State that is on disk because it exceeds --state-memory.", StateDisk.shared.bytes)
+            "state_disk_bytes", "State that is on disk because it exceeds --state-memory.", StateDisk.shared.bytes + cold.bytes)
+        metrics.gauge("state_disk_index_bytes", "The memory that finds keys on disk.", cold.indexBytes)
+        metrics.gauge("state_compactions", "Compactions of that state that run now.", cold.compactions)
+        for (name, help, count) in [
+            ("state_disk_reads_total", "Reads for keys on disk.", cold.reads),
+            ("state_disk_written_bytes_total", "What was written to the files of state.", cold.writtenBytes),
+            ("state_compacted_bytes_total", "The part of it that compactions have written.", cold.compactedBytes),
+        ] { metrics.family(name, "counter", help, [("", "\(count)")]) }
         metrics.gauge(
             "backlog_disk_bytes", "Files with dead letters and the changes that sinks have not written.",
             StateDisk.backlog.bytes)

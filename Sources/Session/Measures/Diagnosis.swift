@@ -8,7 +8,7 @@ struct Cause {
     enum Problem: String { case late, large, none }
 
     enum Kind: String {
-        case source, `operator`, worker, partitions, sink, log, node, build, stopped, expectation, capacity
+        case source, `operator`, worker, partitions, sink, log, node, build, stopped, expectation, capacity, disk
         case hotKey = "hot key"
     }
 
@@ -439,6 +439,19 @@ struct Diagnosis {
 
     private mutating func size(of relation: Relation) -> [Cause] {
         let flow: Measures.Flow = survey.flow(relation.id)
+        let cold: [Cause] = ([relation.id] + (survey.wiring.tables[relation.id] ?? []).filter { $0 != relation.id }.sorted()).compactMap(disk)
+        return flow.disk == nil ? cold + memory(of: relation, flow) : cold
+    }
+
+    private func disk(of id: RelationID) -> Cause? {
+        guard let bytes: Int = survey.flow(id).disk else { return nil }
+        return Cause(
+            problem: .large, kind: .disk, subject: "the state of \(survey.quoted(id))",
+            finding: "The state of \(survey.quoted(id)) has outgrown memory, so it is slower. It has \(Figure.bytes(Double(bytes))) on disk.",
+            helps: .nodes, advice: "More memory, more nodes or a faster disk help. Or keep less: use fewer columns, a filter, or a window that ends.")
+    }
+
+    private mutating func memory(of relation: Relation, _ flow: Measures.Flow) -> [Cause] {
         let room: Int = min(relation.memory ?? .max, measures.nodes.compactMap(\.room?.views).min() ?? .max)
         guard let memory: Int = flow.memory, let most: Int = flow.nodeMemory,
             memory >= Self.largeMin || most >= room / 4,

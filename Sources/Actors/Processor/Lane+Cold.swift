@@ -1,0 +1,118 @@
+internal import Dataflow
+
+/// What a lane knows about its state on disk.
+struct LaneDisk {
+    /// nil if all stays in memory.
+    var disk: ColdDisk?
+    /// Bytes that must leave memory.
+    var surplus: Int = 0
+    /// Nodes that will pass on all rows of some cold state in one step.
+    var flooded: Set<OperatorID> = []
+    /// Operators that have gone to disk only because they are behind those.
+    var onTrial: [OperatorID] = []
+    /// In such a step, nothing waits for other workers. So the rows for them are a backlog.
+    var outbound: BacklogArea?
+    /// Whether a snapshot's cold state stays on disk.
+    var keepsFiles: Bool = false
+}
+
+/// Decides which of a lane's operators and views go to disk.
+extension Lane {
+    /// The largest go first, and those with indexes last. Within a step, only views can go.
+    func spillSurplus() {
+        guard cold.surplus > 0, step > 0, let disk: ColdDisk = cold.disk else { return }
+        var found: [(bytes: Int, shard: ViewShard?, node: OperatorID?)] = worker.hotOperators.map {
+            ($0.bytes, shards.tables[$0.owner], $0.id)
+        }
+        for shard in shards.views.values where !shard.isCold {
+            found.append((shard.assumeIsolated { $0.size.bytes }, shard, nil))
+        }
+        func rank(_ shard: ViewShard?) -> Int { shard?.assumeIsolated { $0.source.indexes.isEmpty } == false ? 0 : 1 }
+        found = found.filter { $0.bytes >= disk.tableBytesMin }.sorted { (rank($0.shard), $0.bytes) > (rank($1.shard), $1.bytes) }
+        var (left, hasSpilled): (Int, Bool) = (exchange(&cold.surplus, with: 0), false)
+        for (bytes, shard, node) in found where left > 0 {
+            left -= bytes
+            if node != nil, !worker.isEpochComplete || isRunning {
+                cold.surplus += bytes
+                continue
+            }
+            if let node { worker.spill(node, to: disk) } else { shard?.assumeIsolated { $0.spill(to: disk) } }
+            hasSpilled = true
+        }
+        guard hasSpilled else { return }
+        noteSpill()
+        ProcessMemory.giveBackFree()
+    }
+
+    /// The ways back to snapshots would keep the memory of what has gone.
+    func noteSpill() {
+        undos = []
+        for (_, shard) in [shards.views, shards.tables].joined() { shard.assumeIsolated { $0.rebuildIndexes() } }
+    }
+
+    /// An operator cannot go to disk within a step. So it goes before one that may bring more rows than memory holds.
+    func spill(before plan: StepPlan) {
+        guard let disk: ColdDisk = cold.disk else { return }
+        spillSurplus()
+        for seed in plan.seeds where shards.shard(.views, of: seed.view)?.isCold == true {
+            cold.flooded.formUnion(seed.consumers)
+        }
+        guard !cold.flooded.isEmpty else { return }
+        cold.onTrial = worker.spill(from: cold.flooded, to: disk)
+        if taps.rows.isEmpty { cold.outbound = BacklogArea() }
+        if taps.rows.isEmpty || plan.tappedUpTo != nil { cold.flooded = [] }
+    }
+
+    func spillDerivedViews() {
+        guard let disk: ColdDisk = cold.disk, disk.isUsed else { return }
+        worker.spillDerivedViews(to: disk) { id in
+            shards.views[id]?.isCold == true
+        } spill: { id in
+            guard let shard: ViewShard = shards.views[id], !shard.isCold else { return }
+            shard.assumeIsolated { $0.spill(to: disk) }
+            noteSpill()
+        }
+    }
+
+    var diskBytesByView: [RelationID: Int] {
+        worker.diskBytesByRelation.merging(
+            shards.views.compactMapValues { $0.assumeIsolated { $0.size.diskBytes } }, uniquingKeysWith: +)
+    }
+
+    /// After a snapshot's other state is read: those of the tables that any former worker had on disk go there, and
+    /// take over the files. Returns their operators.
+    func attachCold(
+        _ tables: [StateTable], _ source: SnapshotSource, from folder: String,
+        _ inherited: (names: Set<String>, undo: StateUndo)?, _ isOver: @escaping () -> Bool
+    ) throws(SnapshotError) -> Set<OperatorID> {
+        guard cold.keepsFiles, let disk: ColdDisk = cold.disk else { return [] }
+        var saved: Set<String> = []
+        let derived: [(source: String, view: String)] = (source.only == nil ? worker.derivedViews : []).map {
+            (source.formerName(ofTable: $0.source), source.formerName(ofTable: Self.table(ofView: $0.id)))
+        }
+        for name in source.files.compactMap(\.first) {
+            let own: Set<String> = try SnapshotFile(path: "\(folder)/\(name)").coldTables
+            if let odd = derived.first(where: { own.contains($0.source) != own.contains($0.view) }) {
+                throw SnapshotError("\(folder)/\(name)", "has only a part of \(odd.view) on disk")
+            }
+            saved.formUnion(own)
+        }
+        // Rows that are carried into a new version have been read.
+        let carried: [String] = (source.heirs ?? [:]).values.filter { $0.rows != nil }.flatMap(\.operators.keys).map { "\($0).0" }
+        let names: Set<String> = Set(tables.map(\.name).filter { saved.contains(source.formerName(ofTable: $0)) }).subtracting(carried)
+        let nodes: Set<OperatorID> = Set(names.compactMap { Int($0.prefix { $0 != "." }).map { OperatorID($0) } })
+        for node in nodes { worker.spill(node, to: disk, keepsHistory: false) }
+        for (id, shard) in shards.views where names.contains(Self.table(ofView: id)) {
+            shard.assumeIsolated { $0.spill(to: disk) }
+        }
+        var spilled: [StateTable] = stateTables.filter { names.contains($0.name) }
+        for place in spilled.indices { spilled[place].name = source.formerName(ofTable: spilled[place].name) }
+        try read(.cold, spilled, owners: owners, source, from: folder, inherited, isOver)
+        return nodes
+    }
+}
+
+extension ViewShard {
+    /// On the shard's thread.
+    nonisolated var isCold: Bool { assumeIsolated { $0.source.isCold } }
+}

@@ -1,0 +1,128 @@
+internal import Dataflow
+internal import Glibc
+
+/// Snapshots share the files of cold state with the workers, and with each other. A worker's newest file names them.
+extension SnapshotFile {
+    /// What is read of a snapshot: all, only what was in memory, or only what was on disk.
+    enum Share { case all, hot, cold }
+
+    static let coldEnding: String = ".cold" + SnapshotStore.ending
+
+    /// Whether a file of cold state can have this name.
+    package static func isCold(_ name: String) -> Bool {
+        name.hasSuffix(coldEnding)
+            && name.dropLast(coldEnding.count).allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "-") }
+    }
+
+    fileprivate static func ending(of run: ColdRun) -> String { "-" + String(run.id, radix: 36) + coldEnding }
+
+    static func run(_ file: OpenFile, _ path: String, on disk: ColdDisk? = nil) throws(SnapshotError) -> ColdRun {
+        do throws(StateError) {
+            let run: ColdRun = try ColdRun(descriptor: file.descriptor, size: file.size, on: disk)
+            withExtendedLifetime(file) {}
+            guard path.hasSuffix(ending(of: run)) else { throw StateError("had another name when it was written") }
+            run.name = path.split(separator: "/").last.map(String.init)
+            return run
+        } catch { throw SnapshotError(path, error) }
+    }
+
+    var coldTables: Set<String> { Set(blocks.filter { $0.kind == .cold }.map(\.table)) }
+
+    /// As ``load(_:into:isOver:)``, for the tables that were on disk.
+    func loadCold(_ tables: [String], into loader: StateLoader, from folder: String) throws(SnapshotError) {
+        let all: [String: [Block]] = Dictionary(grouping: blocks.filter { $0.kind == .cold }, by: \.table)
+        for table in tables {
+            guard let own: [Block] = all[table], loader.wants(table, own[0].vnodes) else { continue }
+            var lists: [Int: Delta] = [:]
+            for block in own { lists[block.list] = try rows(of: block).first }
+            var block: StateBlock = StateBlock(table: table, kind: .cold, vnodes: own[0].vnodes, rows: Delta(columns: [], count: 0))
+            block.cold = try ColdVersion(lists: lists) { (name) throws(SnapshotError) in
+                guard Self.isCold(name) else { throw SnapshotError(path, "names a file that no snapshot has") }
+                let own: String = "\(folder)/\(name)"
+                func open() throws(SnapshotError) -> ColdRun { try Self.run(try OpenFile(own), own, on: .shared) }
+                guard let disk: ColdDisk = .shared else { return try open() }
+                return try disk.run(at: own, open: open)
+            }
+            guard block.cold != nil else { throw SnapshotError(path, "has cold state of another kind") }
+            do throws(StateError) { try loader.take(block) } catch {
+                throw SnapshotError(error.file.map { "\(folder)/\($0)" } ?? path, error)
+            }
+        }
+    }
+}
+
+extension SnapshotStore {
+    /// Stores the files of these blocks that are not here yet, and has a worker's file name all.
+    ///
+    /// - Returns: by name, the bytes that were stored now.
+    func share(_ blocks: [StateBlock], by writer: SnapshotFileWriter, _ owner: SnapshotFile.Owner)
+        async throws(SnapshotError) -> [String: Int]
+    {
+        var shared: [String: Int] = [:]
+        let there: Set<String> = blocks.isEmpty ? [] : try await names()
+        for block in blocks {
+            let version: ColdVersion = try await written(block)
+            for run in version.runs {
+                if let name: String = run.name, there.contains(name) || shared[name] != nil {
+                    shared[name] = shared[name] ?? 0
+                    continue
+                }
+                let name: String = "\(owner.run)-\(owner.worker)" + SnapshotFile.ending(of: run)
+                try await store(run, as: name)
+                (run.name, shared[name]) = (name, run.size)
+                ColdDisk.shared?.share(run, at: "\(folder)/\(name)")
+            }
+            for (list, rows) in version.lists {
+                try writer.add(StateBlock(table: block.table, kind: .cold, list: list, vnodes: block.vnodes, rows: rows))
+            }
+        }
+        return shared
+    }
+
+    private func written(_ block: StateBlock) async throws(SnapshotError) -> ColdVersion {
+        do {
+            while true {
+                if let version: ColdVersion = try block.cold?.written() { return version }
+                try await Task.sleep(for: .milliseconds(10))
+            }
+        } catch { throw SnapshotError("the state on disk cannot be written anew: \(error)") }
+    }
+
+    /// On the same file system, the file only gets a name. The worker's own file syncs the folder afterwards.
+    private func store(_ run: ColdRun, as name: String) async throws(SnapshotError) {
+        let path: String = "\(folder)/\(name)"
+        if let descriptor: Int32 = run.descriptor {
+            guard bucket != nil || fdatasync(descriptor) == 0 else { run.fail(StateError(number: errno)) }
+            if linkat(AT_FDCWD, "/proc/self/fd/\(descriptor)", AT_FDCWD, path, AT_SYMLINK_FOLLOW) == 0 {
+                guard bucket != nil || fsync(descriptor) == 0 else { throw SnapshotError(path, "cannot be synced", errno) }
+                return try await upload(name)
+            }
+        }
+        try await write(name, count: run.size) { (offset) throws(SnapshotError) in
+            var bytes: [UInt8] = Array(repeating: 0, count: min(1 << 20, run.size - offset))
+            do throws(StateError) {
+                try bytes.withUnsafeMutableBufferPointer { (target) throws(StateError) in
+                    try run.read(at: offset, into: UnsafeMutableRawBufferPointer(target))
+                }
+            } catch { run.fail(error) }
+            return bytes[...]
+        }
+    }
+
+    /// Returns the size of these files. Their blocks are checked when they are read, unless damage has ended the last
+    /// process: then a snapshot that has it must not be taken again.
+    func check(cold names: [String], in files: LocalFiles) throws(SnapshotError) -> Int {
+        var bytes: Int = 0
+        for path in names.map({ "\(files.folder)/\($0)" }) {
+            bytes += try SnapshotFile.OpenFile(path).size
+            if ColdDisk.shared?.isSuspect == true { _ = try SnapshotFile(path: path).verify() }
+        }
+        return bytes
+    }
+}
+
+extension SnapshotError {
+    init(_ path: String, _ error: StateError) {
+        self.init(path, error.number == 0 ? error.message : "cannot be read", error.number)
+    }
+}

@@ -1,0 +1,140 @@
+internal import Glibc
+
+/// One row of cold state. The hash stands for its key: keys with the same hash are read and written together.
+struct ColdEntry: BitwiseCopyable {
+    var hash: UInt64
+    /// See ``ColdCodec``. There are none if the entry only says that its key is gone.
+    var bytes: UnsafeRawPointer?
+    var weight: Int64 = 0
+    var length: UInt32 = 0
+    /// The key's older entries do not count.
+    var resets: Bool = false
+
+    @inline(__always)
+    func compare(_ other: ColdEntry) -> Int {
+        guard let bytes, let others: UnsafeRawPointer = other.bytes else { return Int(length) - Int(other.length) }
+        let order: Int32 = memcmp(bytes, others, Int(min(length, other.length)))
+        return order != 0 ? Int(order) : Int(length) - Int(other.length)
+    }
+}
+
+/// Entries in memory, with their bytes.
+struct ColdBatch {
+    var entries: [ColdEntry] = []
+    private(set) var byteCount: Int = 0
+    private var blocks: [ColumnBuffer] = []
+    /// What is left of the last block.
+    private var free: UnsafeMutableRawBufferPointer = UnsafeMutableRawBufferPointer(start: nil, count: 0)
+
+    /// Adds an entry, and returns the place for its bytes.
+    @inline(__always)
+    mutating func reserve(_ entry: ColdEntry) -> UnsafeMutableRawPointer {
+        let length: Int = Int(entry.length)
+        if length >= free.count { grow(length + 1) }
+        var (entry, place): (ColdEntry, UnsafeMutableRawPointer) = (entry, free.baseAddress.unsafelyUnwrapped)
+        free = UnsafeMutableRawBufferPointer(start: place + length, count: free.count &- length)
+        entry.bytes = UnsafeRawPointer(place)
+        entries.append(entry)
+        byteCount &+= length &+ MemoryLayout<ColdEntry>.stride
+        return place
+    }
+
+    private mutating func grow(_ least: Int) {
+        let block: ColumnBuffer = ColumnBuffer(capacity: max(least, min(byteCount + 512, 128 << 10)))
+        blocks.append(block)
+        free = UnsafeMutableRawBufferPointer(start: block.base, count: block.capacity)
+    }
+
+    @inline(__always)
+    mutating func append(_ entry: ColdEntry) {
+        let place: UnsafeMutableRawPointer = reserve(entry)
+        if let bytes: UnsafeRawPointer = entry.bytes { place.copyMemory(from: bytes, byteCount: Int(entry.length)) }
+    }
+
+    /// Some of the entries, only to be read.
+    func kept(_ isKept: (UInt64) -> Bool) -> ColdBatch {
+        var part: ColdBatch = ColdBatch()
+        (part.entries, part.blocks) = (entries.filter { isKept($0.hash) }, blocks)
+        return part
+    }
+
+    /// Of sorted entries: each hash once.
+    var keys: [UInt64] {
+        var keys: [UInt64] = []
+        keys.reserveCapacity(entries.count)
+        for entry in entries where entry.hash != keys.last { keys.append(entry.hash) }
+        return keys
+    }
+
+    /// Sorts by hash. If it `addsUp`, equal rows become one, or none. Otherwise a key's rows keep their order.
+    mutating func sort(addsUp: Bool) {
+        guard entries.count > 1 else { return }
+        @inline(__always) func isBefore(_ a: ColdEntry, _ b: ColdEntry) -> Bool {
+            a.hash != b.hash ? a.hash < b.hash : addsUp && a.compare(b) < 0
+        }
+        let ends: [Int32] = spread()
+        entries.withUnsafeMutableBufferPointer { all in
+            var start: Int = 0
+            for case let end in ends.lazy.map({ Int($0) }) {
+                defer { start = end }
+                if end - start > 16 {
+                    var bucket: UnsafeMutableBufferPointer<ColdEntry> = .init(rebasing: all[start..<end])
+                    bucket.sort(by: isBefore)
+                    continue
+                }
+                for var place in start..<end {
+                    while place > start, isBefore(all[place], all[place - 1]) {
+                        all.swapAt(place, place - 1)
+                        place -= 1
+                    }
+                }
+            }
+        }
+        if addsUp { addUp() }
+    }
+
+    /// Hashes are even, so a pass by their first bits leaves little to sort. Returns where each bucket ends.
+    private mutating func spread() -> [Int32] {
+        var (low, high): (UInt64, UInt64) = (.max, 0)
+        for entry in entries { (low, high) = (min(low, entry.hash), max(high, entry.hash)) }
+        let shift: UInt64 = UInt64(max(entries.count.leadingZeroBitCount - (high - low).leadingZeroBitCount, 0))
+        var places: [Int32] = Array(repeating: 0, count: Int((high - low) >> shift) + 1)
+        for entry in entries { places[Int((entry.hash &- low) &>> shift)] += 1 }
+        var sum: Int32 = 0
+        for bucket in places.indices { sum += exchange(&places[bucket], with: sum) }
+        entries = [ColdEntry](unsafeUninitializedCapacity: entries.count) { [entries] sorted, count in
+            for entry in entries {
+                let bucket: Int = Int((entry.hash &- low) &>> shift)
+                sorted[Int(places[bucket])] = entry
+                places[bucket] += 1
+            }
+            count = entries.count
+        }
+        return places
+    }
+
+    /// Afterwards, only the first entry of a key resets it.
+    private mutating func addUp() {
+        var (kept, next): (Int, Int) = (0, 0)
+        entries.withUnsafeMutableBufferPointer { all in
+            while next < all.count {
+                let (hash, first): (UInt64, Int) = (all[next].hash, kept)
+                var resets: Bool = false
+                while next < all.count, all[next].hash == hash {
+                    var entry: ColdEntry = all[next]
+                    next += 1
+                    if exchange(&entry.resets, with: false) { resets = true }
+                    if kept > first, all[kept - 1].compare(entry) == 0 {
+                        kept -= 1
+                        entry.weight += all[kept].weight
+                    }
+                    all[kept] = entry
+                    if entry.weight != 0 { kept += 1 }
+                }
+                if resets, kept == first { (all[first], kept) = (ColdEntry(hash: hash), first + 1) }
+                if resets { all[first].resets = true }
+            }
+        }
+        entries.removeLast(entries.count - kept)
+    }
+}

@@ -1,0 +1,82 @@
+/// Turns rows into entries and back. This is part of the snapshots' format.
+///
+/// An entry's first byte is twice the number of its ``StateTable``'s list. Then follows the row as an exact
+/// ``KeyEncoder`` has it. If the row has a wide number, the first byte is odd, and all its numerics are boxed.
+struct ColdCodec: Sendable {
+    /// The columns of each list that has had rows.
+    var shapes: [Int: [DataType]] = [:]
+
+    static let listsMax: Int = 128
+
+    /// The same hashes by which an exchange places rows.
+    static func hashes(_ columns: [Column], count: Int) -> [UInt64] {
+        let keys: EncodedKeys = KeyEncoder(types: columns.map(\.type), equality: .sql).encode(columns, count: count)
+        return withExtendedLifetime(keys) { Array(UnsafeBufferPointer(start: keys.hashes, count: count)) }
+    }
+
+    /// Ascending, and each once.
+    static func keys(_ hashes: [UInt64]) -> [UInt64] {
+        var last: UInt64?
+        return hashes.sorted().filter { exchange(&last, with: $0) != $0 }
+    }
+
+    static func keys(_ columns: [Column]) -> [UInt64] { keys(hashes(columns, count: columns[0].count)) }
+
+    mutating func encode(_ rows: Delta, list: Int, hashes: [UInt64], to batch: inout ColdBatch) {
+        if shapes[list] == nil { shapes[list] = rows.columns.map(\.type) }
+        func encode(_ columns: [Column]) -> EncodedKeys {
+            KeyEncoder(types: columns.map(\.type), equality: .exact, hashed: 0).encode(columns, count: rows.count)
+        }
+        func add(_ encoded: EncodedKeys, _ range: Range<Int>, tag: Int) {
+            let (bytes, offsets): (UnsafeMutablePointer<UInt8>, UnsafeMutablePointer<Int>) = (encoded.bytes, encoded.offsets)
+            let weights: UnsafeMutablePointer<Int64>? = rows.weights?.values.base.assumingMemoryBound(to: Int64.self)
+            for row in range {
+                let length: Int = offsets[row + 1] - offsets[row]
+                let place: UnsafeMutableRawPointer = batch.reserve(
+                    ColdEntry(hash: hashes[row], weight: weights?[row] ?? 1, length: UInt32(length + 1)))
+                place.storeBytes(of: UInt8(tag), as: UInt8.self)
+                (place + 1).copyMemory(from: bytes + offsets[row], byteCount: length)
+            }
+            withExtendedLifetime((encoded, rows)) {}
+        }
+        let plain: EncodedKeys = encode(rows.columns)
+        guard !plain.wides.isEmpty else { return add(plain, 0..<rows.count, tag: 2 * list) }
+        let boxed: EncodedKeys = encode(rows.columns.map { $0.type == .numeric ? $0.boxed() : $0 })
+        for row in 0..<rows.count {
+            let isWide: Bool = rows.columns.contains { column in
+                column.type == .numeric && !column.isNull(row) && column.withValues(as: Decimal.self) { $0[row].isWide }
+            }
+            add(isWide ? boxed : plain, row..<row + 1, tag: 2 * list + (isWide ? 1 : 0))
+        }
+    }
+
+    /// Passes on the rows list by list, or in the order of the entries. Columns that are not `needed` may lack values.
+    func decode(
+        _ batch: ColdBatch, keepsOrder: Bool = false, needed: Set<Int>? = nil, _ body: (_ list: Int, Delta) -> Void
+    ) {
+        func tag(_ entry: ColdEntry) -> Int { Int(entry.bytes.unsafelyUnwrapped.load(as: UInt8.self)) }
+        var (entries, tags): ([ColdEntry], [Int]) = (batch.entries, [])
+        for entry in entries where !tags.contains(tag(entry)) { tags.append(tag(entry)) }
+        if tags.count > 1, !keepsOrder { entries = tags.sorted().flatMap { own in entries.filter { tag($0) == own } } }
+        var start: Int = 0
+        while start < entries.count {
+            let own: Int = tag(entries[start])
+            let part: ArraySlice<ColdEntry> = entries[start...].prefix(Delta.rowsMax).prefix { tag($0) == own }
+            DecimalScratch.scoped { body(own / 2, part.withUnsafeBufferPointer { rows($0, tag: own, needed) }) }
+            start = part.endIndex
+        }
+        withExtendedLifetime(batch) {}
+    }
+
+    private func rows(_ entries: UnsafeBufferPointer<ColdEntry>, tag: Int, _ needed: Set<Int>?) -> Delta {
+        guard let types: [DataType] = shapes[tag / 2] else { preconditionFailure("cold state has no list \(tag / 2)") }
+        let isBoxed: Bool = tag & 1 == 1
+        let stored: [DataType] = isBoxed ? types.map { $0 == .numeric ? .array(of: $0) : $0 } : types
+        var columns: [Column] = KeyEncoder(types: stored, equality: .exact).decode(entries.count, needed: needed) {
+            entries[$0].bytes.unsafelyUnwrapped.assumingMemoryBound(to: UInt8.self) + 1
+        }
+        if isBoxed { columns = zip(columns, types).map { $1 == .numeric ? $0.unboxed().owningWides() : $0 } }
+        let weights: Column? = entries.allSatisfy { $0.weight == 1 } ? nil : Column.bigints(entries.map { $0.weight })
+        return Delta(columns: columns, weights: weights, count: entries.count)
+    }
+}

@@ -1,0 +1,133 @@
+internal import Glibc
+internal import Synchronization
+
+/// The folder of a node's cold state, with its budgets and counters. See docs/decisions/0015-state-on-disk.md.
+package final class ColdDisk: Sendable {
+    /// What was done since the process began.
+    package struct Counters: Sendable {
+        /// Reads for single keys. Neighbouring blocks take one.
+        package var reads: Int = 0
+        package var writtenBytes: Int = 0
+        /// The part of those that compactions have written.
+        package var compactedBytes: Int = 0
+        /// The compactions that run now.
+        package var compactions: Int = 0
+        /// Of the files that are open now.
+        package var bytes: Int = 0
+        /// The memory of their filters and indexes.
+        package var indexBytes: Int = 0
+        /// Why the last file could not be written. nil if it could.
+        package var problem: String?
+        var stores: Int = 0
+
+        package init() {}
+    }
+
+    let folder: String
+    /// The bytes of state that may stay in memory.
+    package let memoryMax: Int
+    private let diskMax: Int
+    /// The last process met a damaged file, so a start reads all files whole.
+    package let isSuspect: Bool
+    /// A file cannot be read, so no row can be trusted any more.
+    let fail: @Sendable (StateError) -> Never
+    private let whenFull: @Sendable (String) -> Void
+    private let state: Mutex<Counters> = Mutex(Counters())
+    private let opened: Mutex<[String: Opened]> = Mutex([:])
+    /// Stores are written anew one after the other.
+    let rewriting: Mutex<Void> = Mutex(())
+
+    /// So many compactions run beside the workers.
+    static let compactionsMax: Int = 2
+    private static let own: Mutex<ColdDisk?> = Mutex(nil)
+
+    /// nil if all state stays in memory.
+    package static var shared: ColdDisk? {
+        get { own.withLock { $0 } }
+        set { own.withLock { $0 = newValue } }
+    }
+
+    package init(
+        folder: String, memoryMax: Int, diskMax: Int, isSuspect: Bool = false,
+        whenFull: @escaping @Sendable (String) -> Void = { _ in }, fail: @escaping @Sendable (StateError) -> Never
+    ) {
+        (self.folder, self.memoryMax, self.diskMax, self.isSuspect) = (folder, memoryMax, diskMax, isSuspect)
+        (self.whenFull, self.fail) = (whenFull, fail)
+    }
+
+    package var counters: Counters { state.withLock { $0 } }
+
+    package var isUsed: Bool { counters.stores > 0 }
+
+    func count(_ change: (inout Counters) -> Void) { state.withLock { change(&$0) } }
+
+    /// The new rows that one store may keep in memory.
+    var bufferBytes: Int { min(max(memoryMax / 3 / max(counters.stores, 8), 16 << 10), 32 << 20) }
+
+    /// The rows that an operator takes at a time.
+    var batchRows: Int { min(max(memoryMax / 4096, 7), Delta.rowsMax) }
+
+    /// Smaller tables stay in memory.
+    package var tableBytesMin: Int { min(memoryMax / 16, 2 << 20) }
+
+    /// - Throws: if so many more bytes would exceed the budget.
+    func checkRoom(for bytes: Int) throws(StateError) {
+        guard counters.bytes + StateDisk.shared.bytes + bytes > diskMax else { return try checkSpace(for: bytes) }
+        throw StateError("it would exceed the \(diskMax >> 20) MB of --state-disk")
+    }
+
+    /// A compaction needs only this, or a full budget could never be freed.
+    ///
+    /// - Throws: if so many more bytes would leave too little for the log.
+    func checkSpace(for bytes: Int) throws(StateError) {
+        var space: statvfs = statvfs()
+        guard statvfs(folder, &space) == 0 else { throw StateError(number: errno) }
+        let (free, all): (Double, Double) = (Double(space.f_bavail) * Double(space.f_frsize), Double(space.f_blocks) * Double(space.f_frsize))
+        if free - Double(bytes) < min(0x1p30, all / 20) { throw StateError(number: ENOSPC) }
+    }
+
+    private struct Opened { weak var run: ColdRun? }
+
+    /// Workers and replays that read the same file of a snapshot share it.
+    package func run<Failure>(at path: String, open: () throws(Failure) -> ColdRun) throws(Failure) -> ColdRun {
+        if let known: ColdRun = opened.withLock({ $0[path]?.run }) { return known }
+        return share(try open(), at: path)
+    }
+
+    @discardableResult
+    package func share(_ run: ColdRun, at path: String) -> ColdRun {
+        opened.withLock { all in
+            if let known: ColdRun = all[path]?.run { return known }
+            all = all.filter { $0.value.run != nil }
+            all[path] = Opened(run: run)
+            return run
+        }
+    }
+
+    func note(problem: String?) {
+        let before: String? = state.withLock { exchange(&$0.problem, with: problem) }
+        if let problem, problem != before { whenFull(problem) }
+    }
+
+    /// A file without a name, so that it goes with the process.
+    func makeFile() throws(StateError) -> Int32 {
+        // Only such a file can get a name later. Others must be copied into a snapshot.
+        let linkable: Int32 = open(folder, Self.temporary | O_RDWR | O_CLOEXEC, 0o600)
+        if linkable >= 0 { return linkable }
+        var path: [CChar] = Array("\(folder)/state-XXXXXX".utf8CString)
+        let descriptor: Int32 = mkstemp(&path)
+        guard descriptor >= 0 else { throw StateError(number: errno) }
+        unlink(path)
+        return descriptor
+    }
+
+    /// Linux's O_TMPFILE.
+    private static let temporary: Int32 = 0o20000000 | O_DIRECTORY
+}
+
+extension StateError {
+    package init(number: Int32) {
+        self.init(String(cString: strerror(number)))
+        self.number = number
+    }
+}

@@ -1,0 +1,36 @@
+/// A join needs only the other side's rows of a key. Its own are added to their store unread, retractions too: a
+/// row's count of partners follows from the other side, so both have the same.
+extension ColdOperator {
+    /// Returns the bytes of state that it has read for keys with few rows.
+    func join(_ input: Input, _ kind: OperatorKind.Join.Kind, _ emit: (Delta) -> Void) -> Int {
+        let (own, other): (Int, Int) = (input.port, 1 - input.port)
+        let isTallied: [Bool] = [kind.tracksLeft, kind.tracksRight]
+        /// `partners` passes on rows of the other side.
+        func meet(_ rows: Input, keepsOwn: Bool, _ partners: ((ColdBatch) -> Void) -> Void) {
+            let operation: Operator = shape.make()
+            partners { stored in
+                load(stored, other, into: operation)
+                if isTallied[other] { stores[other].remove(stored) }
+            }
+            run(operation, rows, emit)
+            let tables: [StateTable] = operation.tables
+            if keepsOwn { stores[own].add(all: tables[own]) }
+            if isTallied[other] { stores[other].add(all: tables[other]) }
+        }
+        let (keys, version): ([UInt64], ColdVersion) = (input.batch.keys, versions[other])
+        let large: [UInt64] = version.large(among: keys)
+        for key in large where stop?.isSet != true {
+            let rows: Input = input.kept { $0 == key }
+            if isTallied[own] {
+                meet(rows, keepsOwn: true) { version.forEachBatch(key...key, on: disk, $0) }
+                continue
+            }
+            // Nothing depends on all partners together, so they need not fit into memory.
+            version.forEachBatch(key...key, on: disk) { stored in meet(rows, keepsOwn: false) { $0(stored) } }
+            meet(rows, keepsOwn: true) { _ in }
+        }
+        let (found, done): (ColdBatch, Set<UInt64>) = (version.read(keys.without(large), on: disk), Set(large))
+        meet(done.isEmpty ? input : input.kept { !done.contains($0) }, keepsOwn: true) { $0(found) }
+        return found.byteCount
+    }
+}

@@ -1,0 +1,265 @@
+/// Takes the place of an operator whose state has outgrown memory, and keeps each of its tables in a ``ColdStore``.
+///
+/// The rows of an epoch wait until the barrier, and are then taken in the order of their keys' hashes. For each batch, a
+/// new operator gets the state of its keys, as it would from a snapshot. It runs, and its state is written back. So
+/// operators know nothing of the disk.
+final class ColdOperator: Operator {
+    let shape: ColdShape
+    let disk: ColdDisk
+    private(set) var stores: [ColdStore]
+    /// For each port. Within a key, insertions come first: so the rows up to any point would be a valid epoch.
+    private var waiting: [Int: ColdStore] = [:]
+    /// Keys with many rows stay in this one until the next snapshot, or until they need too much memory.
+    private var resident: (operation: Operator, keys: Set<UInt64>)?
+    /// Of an upsert: see ``UpsertOperator/reader``.
+    weak var reader: TableRows?
+    /// So many rows bring about ``ColdVersion/batchBytes`` of state.
+    private var batchRows: Int = 256
+    /// Where the search for expired state goes on, the rows that have come since its last step, and those stored then.
+    private var sweep: (next: UInt64, rows: Int, stored: Int) = (0, 0, .max)
+    private var watermarks: [RelationID: Int64] = [:]
+    /// Rows that come before all others of the next epoch.
+    private var announced: ColdVersion?
+    /// The stores as they were when the keys of the present batch had not changed yet.
+    private(set) var versions: [ColdVersion] = []
+
+    /// Between two epochs. It only reads the other operator.
+    init(_ other: Operator, _ shape: ColdShape, on disk: ColdDisk) {
+        (self.shape, self.disk) = (shape, disk)
+        stores = zip(other.tables, shape.tableKeys).map { table, key in
+            if let store: ColdStore = table.cold { return store.fork(store.version) }
+            let store: ColdStore = ColdStore(key: key, on: disk)
+            store.add(all: table)
+            return store
+        }
+        super.init()
+        if (other as? UpsertOperator)?.isAnnouncing == true { announceRows() }
+    }
+
+    // MARK: Epochs
+
+    override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
+        if shape.isUpsert, UpsertOperator.isTruncation(delta) { return truncate(by: delta, emit) }
+        let queue: ColdStore = waiting[port] ?? ColdStore(key: [], for: shape.isUpsert ? .orderedQueue : .queue, on: disk)
+        waiting[port] = queue
+        sweep.rows += delta.count
+        var lists: [Delta] = [delta]
+        if !shape.isUpsert, shape.join == nil, let weights: Column = delta.weights {
+            lists = weights.withValues(as: Int64.self) { own in [delta.kept { own[$0] > 0 }, delta.kept { own[$0] < 0 }] }
+        }
+        for (list, rows) in lists.enumerated() where rows.count > 0 {
+            queue.add(rows, list: list, hashes: ColdCodec.hashes(shape.keyColumns(rows, port), count: rows.count))
+        }
+    }
+
+    override func beginEpoch(watermarks: [RelationID: Int64]) { self.watermarks = watermarks }
+
+    override func flush(_ emit: (Delta) -> Void) {
+        // State expires only now: in its first epoch, a view's old rows may come.
+        defer {
+            expire()
+            versions = []
+        }
+        // The right side comes first, so that new rows on the left meet their partners once.
+        let inputs: [(Int, ColdVersion?)] = [(0, announced.take())] + [1, 0].map { ($0, waiting.removeValue(forKey: $0)?.version) }
+        for case (let port, let input?) in inputs {
+            reader?.willChangeCold()
+            refresh()
+            var last: UInt64?
+            do throws(StateError) {
+                try input.scan(rows: min(batchRows, disk.batchRows)) { batch in
+                    if stop?.endsWork() == true { return 0 }
+                    if exchange(&last, with: batch.entries.last?.hash) == batch.entries[0].hash { refresh() }
+                    let rows: Input = Input(batch: batch, codec: input.codec, port: port)
+                    let bytes: Int = shape.join.map { join(rows, $0, emit) } ?? take(rows, emit)
+                    let fitting: Int = ColdVersion.batchBytes / (bytes / batch.entries.count + 1)
+                    batchRows = min(max(fitting, 64), 4 * batchRows, disk.batchRows)
+                    return batchRows
+                }
+            } catch { disk.fail(error) }
+        }
+    }
+
+    private func refresh() { versions = stores.map(\.version) }
+
+    /// Rows of one port.
+    struct Input {
+        var batch: ColdBatch
+        let codec: ColdCodec
+        let port: Int
+
+        func kept(_ isKept: (UInt64) -> Bool) -> Input { Input(batch: batch.kept(isKept), codec: codec, port: port) }
+    }
+
+    /// Returns the bytes of state that it has read for keys with few rows.
+    private func take(_ all: Input, _ emit: (Delta) -> Void) -> Int {
+        let input: Input = shape.valueColumns.isEmpty ? takeLarge(all, emit) : all
+        let (keys, operation): ([UInt64], Operator) = (input.batch.keys, shape.make())
+        let old: [ColdBatch] = stores.indices.map { table in
+            var wanted: [UInt64] = keys
+            if let column: Int = shape.valueColumns[table] {
+                wanted = []
+                input.codec.decode(input.batch) { _, rows in
+                    wanted += ColdCodec.hashes(shape.keyColumns(rows, 0) + [rows.columns[column]], count: rows.count)
+                }
+                wanted = ColdCodec.keys(wanted)
+            }
+            return versions[table].read(wanted, on: disk)
+        }
+        for table in stores.indices { load(old[table], table, into: operation) }
+        run(operation, input, emit)
+        for (table, kept) in operation.tables.enumerated() { stores[table].replace(old[table], by: kept) }
+        return old.reduce(0) { $0 + $1.byteCount }
+    }
+
+    /// Gives the resident operator the rows of keys that have many. Returns the others.
+    private func takeLarge(_ all: Input, _ emit: (Delta) -> Void) -> Input {
+        var input: Input = all
+        if let (operation, keys) = resident {
+            run(operation, all.kept(keys.contains), emit)
+            input = all.kept { !keys.contains($0) }
+        }
+        let keys: [UInt64] = input.batch.keys
+        let large: Set<UInt64> = shape.isUpsert ? [] : Set(versions.flatMap { $0.large(among: keys) })
+        for key in large.sorted() {
+            if resident?.operation.stateBytes ?? 0 > disk.memoryMax / 8 {
+ settle()
+ refresh()
+ }
+            let operation: Operator = resident?.operation ?? shape.make()
+            if resident == nil { resident = (operation, []) }
+            resident?.keys.insert(key)
+            for table in stores.indices {
+                versions[table].forEachBatch(key...key, on: disk) { rows in
+                    load(rows, table, into: operation)
+                    stores[table].replace(rows, by: nil)
+                }
+            }
+            run(operation, input.kept { $0 == key }, emit)
+        }
+        return large.isEmpty ? input : input.kept { !large.contains($0) }
+    }
+
+    /// Afterwards, the stores have all state.
+    private func settle() {
+        for (store, table) in zip(stores, resident.take()?.operation.tables ?? []) { store.add(all: table) }
+    }
+
+    /// What came of these rows has been told.
+    func load(_ rows: ColdBatch, _ table: Int, into operation: Operator) {
+        guard !rows.entries.isEmpty else { return }
+        let target: StateTable = operation.tables[table]
+        versions[table].codec.decode(rows) { list, delta in
+            do throws(StateError) { try target.read(delta, list) } catch { disk.fail(error) }
+        }
+        DecimalScratch.scoped { operation.flush { _ in } }
+    }
+
+    /// Runs an epoch of its own.
+    func run(_ operation: Operator, _ input: Input, _ emit: (Delta) -> Void) {
+        (operation.stop, operation.errors) = (stop, errors)
+        defer { operation.errors = nil }
+        input.codec.decode(input.batch, keepsOrder: shape.isUpsert) {
+            operation.process($1, port: input.port, emit: emit)
+        }
+        DecimalScratch.scoped { pass(operation, emit) }
+    }
+
+    private func pass(_ operation: Operator, _ emit: (Delta) -> Void) {
+        operation.flush { rows in
+            reader?.cold?.note(rows)
+            emit(rows)
+        }
+    }
+
+    // MARK: All keys
+
+    /// Lets new operators change the rows that a table has in a range of keys, a batch at a time.
+    private func change(_ table: Int, _ range: ClosedRange<UInt64>, _ body: (Operator) -> Void) {
+        let isOfValues: Bool = table > 0 && shape.isAggregate
+        versions[table].forEachBatch(range, cutsKeys: shape.join != nil, on: disk) { rows in
+            let operation: Operator = shape.make()
+            if isOfValues {
+                var groups: [UInt64] = []
+                versions[table].codec.decode(rows) { _, values in
+                    groups += ColdCodec.hashes(stores[0].key.map { values.columns[$0] }, count: values.count)
+                }
+                // A value whose group has gone is not taken.
+                load(versions[0].read(ColdCodec.keys(groups), on: disk), 0, into: operation)
+            }
+            load(rows, table, into: operation)
+            let before: Int = operation.stateEntries
+            DecimalScratch.scoped { body(operation) }
+            guard isOfValues || operation.stateEntries != before else { return }
+            guard shape.join != nil || isOfValues else { return stores[table].replace(rows, by: operation.tables[table]) }
+            stores[table].remove(rows)
+            stores[table].add(all: operation.tables[table])
+            stores[table].sealIfFull()
+        }
+    }
+
+    private func truncate(by truncation: Delta, _ emit: (Delta) -> Void) {
+        flush(emit)
+        reader?.willChangeCold()
+        refresh()
+        change(0, 0 ... .max) { upsert in
+            upsert.process(truncation, port: 0, emit: emit)
+            pass(upsert, emit)
+        }
+        versions = []
+    }
+
+    /// Drops what has expired in the next range of keys. It looks at twice as many rows as have come or were stored.
+    private func expire() {
+        guard shape.expires, sweep.rows >= disk.batchRows, stop?.isSet != true else { return }
+        func drop(_ operation: Operator) {
+            operation.beginEpoch(watermarks: watermarks)
+            operation.flush { _ in }
+        }
+        if let operation: Operator = resident?.operation { drop(operation) }
+        let stored: Int = stateEntries
+        let steps: UInt64 = UInt64(max(stored / (2 * max(sweep.rows, stored - min(sweep.stored, stored))), 1))
+        let last: UInt64 = sweep.next + min(.max / steps, .max - sweep.next)
+        refresh()
+        for table in stores.indices { change(table, sweep.next...last, drop) }
+        sweep = (last &+ 1, 0, stateEntries)
+    }
+
+    override var showsWhatItReads: Bool { shape.blank.showsWhatItReads }
+
+    override func showAll(_ emit: (Delta) -> Void) {
+        settle()
+        refresh()
+        versions[0].forEachBatch(cutsKeys: false, on: disk) { rows in
+            let operation: Operator = shape.make()
+            load(rows, 0, into: operation)
+            operation.showAll(emit)
+        }
+        versions = []
+    }
+
+    /// See ``UpsertOperator/announceRows()``. Its reader must follow it afterwards.
+    func announceRows() {
+        announced = stores[0].version
+        stores[0] = stores[0].fork(nil)
+    }
+
+    override var tables: [StateTable] {
+        settle()
+        return zip(stores, shape.blank.tables).map { StateTable($0, key: $1.key, types: $1.types) }
+    }
+
+    override var stateEntries: Int { stores.reduce(resident?.operation.stateEntries ?? 0) { $0 + $1.rowCount } }
+    override var stateBytes: Int { (stores + waiting.values).reduce(resident?.operation.stateBytes ?? 1) { $0 + $1.memoryBytes } }
+    override var diskBytes: Int? { (stores + waiting.values).reduce(0) { $0 + $1.diskBytes } }
+}
+
+extension StateTable {
+    /// One whose rows are all in a store. What it reads is added to them.
+    init(_ store: ColdStore, key: [Int], types: [DataType]) {
+        self.init(
+            keys: nil, key: key, types: types, write: { store.version.forEachList(on: store.disk, $1) },
+            read: { store.add($0, list: $1) })
+        cold = store
+    }
+}

@@ -1,0 +1,165 @@
+/// A run as one store has it.
+struct ColdPart: Sendable {
+    let run: ColdRun
+    /// If the run came from a worker with other vnodes: those that count.
+    var vnodes: [Bool]?
+
+    /// About so much of the run counts.
+    var ownBytes: Int {
+        guard let vnodes, let first: UInt64 = run.index.firsts.first else { return run.size }
+        let span: ArraySlice<Bool> = vnodes[VNode.of(hash: first)...VNode.of(hash: max(first, run.index.last))]
+        return run.size / span.count * span.count { $0 }
+    }
+
+    @inline(__always)
+    func covers(_ hash: UInt64, shift: UInt64) -> Bool { vnodes?[VNode.of(hash: hash, shift: shift)] ?? true }
+}
+
+/// How runs are read together. The oldest comes first, and each adds to those before it.
+extension [ColdPart] {
+    var byteCount: Int { reduce(0) { $0 + $1.run.size } }
+    var keyCount: Int { reduce(0) { $0 + $1.run.index.keys } }
+
+    /// Passes on what one run in place of all would have, until `body` returns false. For `addsUp`, see
+    /// ``ColdBatch/sort(addsUp:)``.
+    @inline(__always)
+    func merge(_ range: ClosedRange<UInt64> = 0 ... .max, addsUp: Bool, _ body: (ColdEntry) -> Bool) throws(StateError) {
+        let cursors: UnsafeMutableBufferPointer<ColdCursor> = .allocate(capacity: count)
+        _ = cursors.initialize(fromContentsOf: map { ColdCursor($0.run) })
+        let owners: UnsafeMutableBufferPointer<Int> = .allocate(capacity: count)
+        defer {
+            for cursor in cursors { cursor.close() }
+            cursors.deallocate()
+            owners.deallocate()
+            withExtendedLifetime(self) {}
+        }
+        for place in indices { try cursors[place].begin(self[place].run.blocks(of: range)) }
+        let (shift, isCut): (UInt64, Bool) = (VNode.shift, contains { $0.vnodes != nil })
+        while true {
+            var (hash, isDone): (UInt64, Bool) = (.max, true)
+            for place in 0..<cursors.count where !cursors[place].isDone {
+                (hash, isDone) = (Swift.min(hash, cursors[place].entry.hash), false)
+            }
+            guard !isDone, hash <= range.upperBound else { return }
+            @inline(__always) func isAtKey(_ place: Int) -> Bool { !cursors[place].isDone && cursors[place].entry.hash == hash }
+            // The runs that count for this key, the newest first.
+            var (count, resets): (Int, Bool) = (0, false)
+            for place in (0..<cursors.count).reversed() where isAtKey(place) {
+                if resets || hash < range.lowerBound || isCut && !self[place].covers(hash, shift: shift) {
+                    while isAtKey(place) { try cursors[place].advance() }
+                } else {
+                    (owners[count], count, resets) = (place, count + 1, cursors[place].entry.resets)
+                }
+            }
+            while true {
+                var least: Int = -1
+                for owner in 0..<count where isAtKey(owners[owner]) {
+                    if least < 0 || !addsUp || cursors[owners[owner]].entry.compare(cursors[least].entry) < 0 {
+                        least = owners[owner]
+                    }
+                }
+                guard least >= 0 else { break }
+                var entry: ColdEntry = cursors[least].entry
+                for owner in 0..<(addsUp ? count : 0) {
+                    let place: Int = owners[owner]
+                    guard place != least, isAtKey(place), cursors[place].entry.compare(entry) == 0 else { continue }
+                    entry.weight += cursors[place].entry.weight
+                    try cursors[place].advance()
+                }
+                if entry.length > 0, entry.weight != 0 || !addsUp {
+                    entry.resets = exchange(&resets, with: false)
+                    guard body(entry) else { return }
+                }
+                try cursors[least].advance()
+            }
+            if resets, !body(ColdEntry(hash: hash, resets: true)) { return }
+        }
+    }
+
+    /// One run in place of all. If they `areAll` that there is, nothing is left of keys that have gone.
+    ///
+    /// - Throws: if it cannot be written.
+    func merged(into writer: ColdRunWriter, addsUp: Bool, areAll: Bool, on disk: ColdDisk) throws(StateError) -> [ColdPart] {
+        var failure: StateError?
+        do throws(StateError) {
+            try merge(addsUp: addsUp) { entry in
+                do throws(StateError) {
+                    if entry.length > 0 || !areAll { try writer.add(entry) }
+                    return true
+                } catch {
+                    failure = error
+                    return false
+                }
+            }
+        } catch { disk.fail(error) }
+        if let failure { throw failure }
+        return try writer.finish().map { [ColdPart(run: $0)] } ?? []
+    }
+
+    /// The rows of some keys, which are ascending. All reads from a file are under way together. A key that a run
+    /// resets is not looked for in older ones.
+    func read(_ keys: [UInt64], reads: inout Int) throws(StateError) -> ColdBatch {
+        var (found, open, givers): (ColdBatch, [UInt64], Int) = (ColdBatch(), keys, 0)
+        let shift: UInt64 = VNode.shift
+        for part in reversed() where !open.isEmpty {
+            let (run, filter): (ColdRun, KeyFilter) = (part.run, part.run.index.filter)
+            let wanted: [UInt64] = open.filter { filter.mayContain($0) && part.covers($0, shift: shift) }
+            guard !wanted.isEmpty else { continue }
+            let stretches: [(blocks: Range<Int>, keys: Range<Int>)] = run.stretches(of: wanted)
+            if run.descriptor != nil { reads += stretches.count }
+            if stretches.count > 1 { for stretch in stretches { run.prefetch(stretch.blocks) } }
+            var (cursor, closed): (ColdCursor, [UInt64]) = (ColdCursor(run), [])
+            defer { cursor.close() }
+            let before: Int = found.entries.count
+            for stretch in stretches {
+                try cursor.begin(stretch.blocks)
+                for place in stretch.keys {
+                    let hash: UInt64 = wanted[place]
+                    while !cursor.isDone, cursor.entry.hash <= hash {
+                        if cursor.entry.hash == hash {
+                            var entry: ColdEntry = cursor.entry
+                            if exchange(&entry.resets, with: false) { closed.append(hash) }
+                            if entry.length > 0 { found.append(entry) }
+                        }
+                        try cursor.advance()
+                    }
+                }
+            }
+            if found.entries.count > before { givers += 1 }
+            open = open.without(closed)
+        }
+        if givers > 1 { found.sort(addsUp: true) }
+        return found
+    }
+}
+
+extension ColdRun {
+    /// The blocks that have these keys. Neighbours are joined.
+    fileprivate func stretches(of keys: [UInt64]) -> [(blocks: Range<Int>, keys: Range<Int>)] {
+        var found: [(blocks: Range<Int>, keys: Range<Int>)] = []
+        for (place, hash) in keys.enumerated() {
+            let own: Range<Int> = blocks(of: hash...hash)
+            guard !own.isEmpty else { continue }
+            if let last = found.last, own.lowerBound <= last.blocks.upperBound,
+                own.upperBound - last.blocks.lowerBound <= ColdCursor.blocksMax
+            {
+                found[found.count - 1] = (last.blocks.lowerBound..<own.upperBound, last.keys.lowerBound..<place + 1)
+            } else {
+                found.append((own, place..<place + 1))
+            }
+        }
+        return found
+    }
+}
+
+extension [UInt64] {
+    /// Both are ascending.
+    func without(_ others: [UInt64]) -> [UInt64] {
+        guard !others.isEmpty else { return self }
+        var next: Int = 0
+        return filter { hash in
+            while next < others.count, others[next] < hash { next += 1 }
+            return next == others.count || others[next] != hash
+        }
+    }
+}

@@ -1,0 +1,162 @@
+/// Rows by key, mostly on disk: a log-structured merge tree in the order of the keys' hashes.
+///
+/// New rows are sorted into runs in memory, and these become files. Adding rows needs no read. On its worker's thread.
+package final class ColdStore {
+    /// What a store is for.
+    enum Use {
+        case state
+        /// Rows that are read once, all of them. So they need no filters, and no compaction.
+        case queue
+        /// The same, and the rows of a key keep their order and their weights.
+        case orderedQueue
+    }
+
+    let disk: ColdDisk
+    /// The columns whose hash is the key, in all lists.
+    let key: [Int]
+    private let use: Use
+    private var codec: ColdCodec = ColdCodec()
+    private var counts: [Int64] = Array(repeating: 0, count: VNode.count)
+    private var open: ColdBatch = ColdBatch()
+    private var young: [ColdPart] = []
+    private let files: ColdFiles
+    /// Have some of its values in another order. No snapshot has them.
+    var copies: [ColdStore] = []
+
+    init(key: [Int], for use: Use = .state, on disk: ColdDisk) {
+        (self.key, self.use, self.disk, files) = (key, use, disk, ColdFiles(on: disk))
+        disk.count { $0.stores += 1 }
+    }
+
+    deinit {
+        files.close()
+        disk.count { $0.stores -= 1 }
+    }
+
+    /// Another store that begins with these rows.
+    func fork(_ version: ColdVersion?) -> ColdStore {
+        let other: ColdStore = ColdStore(key: key, for: use, on: disk)
+        if let version { other.attach(version) }
+        return other
+    }
+
+    /// The sum of the rows' weights, and that of the vnode with the most.
+    var rowCount: Int { Int(counts.reduce(0, &+)) }
+    var vnodeRowsMax: Int { Int(counts.max() ?? 0) }
+    var diskBytes: Int { files.parts.reduce(0) { $0 + $1.ownBytes } + copies.reduce(0) { $0 + $1.diskBytes } }
+    var memoryBytes: Int { files.parts.reduce(open.byteCount + young.byteCount) { $0 + $1.run.index.byteCount } + copies.reduce(0) { $0 + $1.memoryBytes } }
+
+    /// The rows as they are now. Later changes do not show in it.
+    var version: ColdVersion {
+        seal()
+        return ColdVersion(parts: files.parts + young, codec: codec, counts: counts, addsUp: use != .orderedQueue)
+    }
+
+    // MARK: Writing
+
+    func add(_ rows: Delta, list: Int = 0, hashes: [UInt64]? = nil) {
+        encode(rows, list, hashes)
+        sealIfFull()
+    }
+
+    private func encode(_ rows: Delta, _ list: Int, _ hashes: [UInt64]?) {
+        guard rows.count > 0 else { return }
+        let start: Int = open.entries.count
+        let hashes: [UInt64] = hashes ?? ColdCodec.hashes(key.map { rows.columns[$0] }, count: rows.count)
+        codec.encode(rows, list: list, hashes: hashes, to: &open)
+        if use == .state { count(open.entries[start...], times: 1) }
+    }
+
+    /// Adds all that a table keeps.
+    func add(all table: StateTable) { table.forEachList { add($1, list: $0) } }
+
+    /// Takes back rows that were read.
+    func remove(_ rows: ColdBatch) {
+        count(rows.entries[...], times: -1)
+        for var entry in rows.entries {
+            entry.weight = -entry.weight
+            open.append(entry)
+        }
+        withExtendedLifetime(rows) {}
+    }
+
+    /// A table has the new rows of some keys, whose `old` ones were read from the newest version.
+    func replace(_ old: ColdBatch, by table: StateTable?) {
+        let start: Int = open.entries.count
+        table?.forEachList { encode($1, $0, nil) }
+        count(old.entries[...], times: -1)
+        for place in start..<open.entries.count { open.entries[place].resets = true }
+        let gone: [UInt64] = old.entries.isEmpty ? [] : old.keys.without(open.entries[start...].map { $0.hash }.sorted())
+        for hash in gone { open.append(ColdEntry(hash: hash, resets: true)) }
+        sealIfFull()
+    }
+
+    private func count(_ entries: ArraySlice<ColdEntry>, times: Int64) {
+        let shift: UInt64 = VNode.shift
+        counts.withUnsafeMutableBufferPointer { counts in
+            for entry in entries { counts[VNode.of(hash: entry.hash, shift: shift)] &+= entry.weight &* times }
+        }
+    }
+
+    /// Takes over the runs of a version, or of some of its vnodes. The store must not have reset any of their keys.
+    func attach(_ version: ColdVersion, vnodes: [Bool]? = nil) {
+        codec.shapes.merge(version.codec.shapes) { own, _ in own }
+        for vnode in counts.indices where vnodes?[vnode] != false { counts[vnode] += version.counts[vnode] }
+        let parts: [ColdPart] = version.parts.map { part in
+            guard let vnodes else { return part }
+            return ColdPart(run: part.run, vnodes: vnodes.indices.map { vnodes[$0] && part.vnodes?[$0] != false })
+        }
+        files.add(older: parts.filter { $0.vnodes?.contains(true) != false })
+    }
+
+    func sealIfFull() { if open.byteCount > disk.bufferBytes / 3 { seal() } }
+
+    private func seal() {
+        guard !open.entries.isEmpty else { return }
+        var batch: ColdBatch = exchange(&open, with: ColdBatch())
+        batch.sort(addsUp: use != .orderedQueue)
+        do throws(StateError) {
+            let writer: ColdRunWriter = writer(to: nil, keys: batch.entries.count, bytes: batch.byteCount)
+            for entry in batch.entries { try writer.add(entry) }
+            withExtendedLifetime(batch) {}
+            if let run: ColdRun = try writer.finish() { young.append(ColdPart(run: run)) }
+            if young.byteCount > disk.bufferBytes { flush() }
+            let last: [ColdPart] = young.suffix(use == .state ? ColdFiles.alike(young[...]) : 0)
+            // Larger ones go to the disk soon.
+            if last.count > 1, last.byteCount < disk.bufferBytes / 2 || young.count > 16 {
+                young.replaceSubrange((young.count - last.count)..., with: try merge(last, to: nil))
+            }
+        } catch { preconditionFailure("a run in memory cannot be made: \(error)") }
+    }
+
+    private func writer(to descriptor: Int32?, keys: Int, bytes: Int) -> ColdRunWriter {
+        ColdRunWriter(on: disk, descriptor: descriptor, keys: use == .state ? keys : nil, bytes: bytes)
+    }
+
+    private func merge(_ parts: [ColdPart], to descriptor: Int32?) throws(StateError) -> [ColdPart] {
+        let writer: ColdRunWriter = writer(to: descriptor, keys: parts.keyCount, bytes: parts.byteCount)
+        return try parts.merged(into: writer, addsUp: use != .orderedQueue, areAll: false, on: disk)
+    }
+
+    /// Makes a file of the runs in memory. If there is no room, they stay, and count against the views' memory.
+    private func flush() {
+        guard !young.isEmpty else { return }
+        do throws(StateError) {
+            try disk.checkRoom(for: young.byteCount)
+            files.add(newer: try merge(young, to: try disk.makeFile()))
+            young = []
+            disk.note(problem: nil)
+        } catch { disk.note(problem: error.message) }
+        if use == .state || use == .queue && files.parts.count > 64 { files.compact() }
+    }
+
+    /// The version for a snapshot. With `rewrites`, it will have none of the present files.
+    func save(rewrites: Bool) -> ColdVersion {
+        seal()
+        for copy in copies where rewrites { _ = copy.save(rewrites: true) }
+        if rewrites { files.add(newer: exchange(&young, with: [])) } else { flush() }
+        var saved: ColdVersion = version
+        if rewrites { saved.rewriting = files.rewrite() } else { files.compact() }
+        return saved
+    }
+}

@@ -1,0 +1,39 @@
+/// A Bloom filter of hashes that needs one cache line for each. About one in 400 absent keys passes it.
+struct KeyFilter: Sendable {
+    typealias Line = SIMD8<UInt32>
+
+    /// Without any, all keys pass.
+    private(set) var lines: [Line]
+
+    private static var bitsPerKey: Int { 14 }
+
+    init(lines: [Line]) { self.lines = lines }
+
+    /// The number of lines can be halved three times.
+    init(keys: Int) { lines = Array(repeating: .zero, count: (keys * Self.bitsPerKey / 256 / 8 + 1) * 8) }
+
+    @inline(__always)
+    private func line(of hash: UInt64) -> Int { Int(((hash & 0xFFFF_FFFF) &* UInt64(lines.count)) >> 32) }
+
+    /// One bit in each word.
+    @inline(__always)
+    private static func bits(of hash: UInt64) -> Line {
+        let mixed: UInt64 = hash &* 0x9E37_79B9_7F4A_7C15
+        var bits: Line = .zero
+        for word in 0..<8 { bits[word] = 1 &<< UInt32(truncatingIfNeeded: mixed &>> UInt64(24 + 5 * word)) }
+        return bits
+    }
+
+    @inline(__always)
+    mutating func insert(_ hash: UInt64) { if !lines.isEmpty { lines[line(of: hash)] |= Self.bits(of: hash) } }
+
+    @inline(__always)
+    func mayContain(_ hash: UInt64) -> Bool { lines.isEmpty || Self.bits(of: hash) & ~lines[line(of: hash)] == .zero }
+
+    /// It has got only so many keys.
+    mutating func shrink(to keys: Int) {
+        while lines.count > 1, lines.count.isMultiple(of: 2), lines.count * 128 >= keys * Self.bitsPerKey * 3 / 4 {
+            lines = stride(from: 0, to: lines.count, by: 2).map { [lines] in lines[$0] | lines[$0 + 1] }
+        }
+    }
+}

@@ -1,0 +1,135 @@
+/// What a ``ColdOperator`` must know of the operator that it stands for.
+struct ColdShape {
+    /// Makes such an operator without state.
+    let make: () -> Operator
+    let blank: Operator
+    /// The key of a port's rows.
+    let keyColumns: (_ rows: Delta, _ port: Int) -> [Column]
+    /// Where each table's rows have the key that they are stored by. This is part of the snapshots' format.
+    var tableKeys: [[Int]]
+    /// For tables that are stored by key and value: the input's column with that value.
+    var valueColumns: [Int: Int] = [:]
+    let expires: Bool
+    var join: OperatorKind.Join.Kind?
+    let isUpsert: Bool
+    let isAggregate: Bool
+
+    /// The key of each port. nil if the operator's state cannot be taken apart by keys.
+    static func keys(of kind: OperatorKind) -> (ports: [[Int]], expiry: Expiry?)? {
+        let found: (ports: [[Int]], expiry: Expiry?)? =
+            switch kind {
+            case .upsert(let key, _): ([key], nil)
+            case .join(let join) where join.constant == nil && join.range == nil:
+                ([join.leftKeys, join.rightKeys], join.leftExpiry ?? join.rightExpiry)
+            case .asOf(let join): ([join.leftKeys, join.rightKeys], join.leftExpiry)
+            case .aggregate(let own) where own.calls.count + own.groupBy.count < ColdCodec.listsMax:
+                ([own.groupBy + (own.apart ?? [])], own.expiry ?? own.resultExpiry)
+            case .topN(let own): ([own.partitionBy], own.expiry)
+            case .session(let own): ([own.partitionBy], own.expiry)
+            case .over(let own): ([own.partitionBy], own.expiry)
+            case .process(let own): ([own.partitionBy], nil)
+            default: nil
+            }
+        return found?.ports[0].isEmpty == false ? found : nil
+    }
+
+    init?(_ spec: GraphNode, inputs: [[DataType]]) {
+        guard let (ports, expiry) = Self.keys(of: spec.kind) else { return nil }
+        // Operators with keys are the same on all workers.
+        let maker: Worker = Worker(index: 0, workerCount: 1)
+        make = {
+            do throws(GraphError) { return try maker.makeOperator(spec, inputs) } catch {
+                preconditionFailure("operator \(spec.id.rawValue) could be made once: \(error)")
+            }
+        }
+        (blank, expires) = (make(), expiry != nil)
+        (isUpsert, isAggregate, tableKeys) = (blank is UpsertOperator, blank is AggregateOperator, blank.tables.map(\.key))
+        if case .join(let own) = spec.kind { join = own.kind }
+        guard let aggregate: AggregateOperator = blank as? AggregateOperator else {
+            keyColumns = { rows, port in ports[port].map { rows.columns[$0] } }
+            return
+        }
+        (keyColumns, valueColumns) = ({ rows, _ in aggregate.keyColumns(rows) }, aggregate.valueColumns)
+        for table in tableKeys.indices where valueColumns[table] == nil { tableKeys[table] = tableKeys[0] }
+    }
+}
+
+/// Moves the state of operators to disk, and back. All of it happens between two epochs.
+extension Worker {
+    /// The memory of each operator that could go to disk.
+    package var hotOperators: [(id: OperatorID, owner: RelationID, bytes: Int)] {
+        order.compactMap { id in
+            guard let node: Node = nodes[id], !node.stop.isSet, ColdShape.keys(of: node.spec.kind) != nil, !isCold(id)
+            else { return nil }
+            return (id, node.spec.owner, node.operation.stateBytes)
+        }
+    }
+
+    package func isCold(_ id: OperatorID) -> Bool { nodes[id]?.operation.diskBytes != nil }
+
+    /// Does nothing if the operator is on disk already, or cannot go there.
+    package func spill(_ id: OperatorID, to disk: ColdDisk, keepsHistory: Bool = true) {
+        precondition(isEpochComplete, "state goes to disk between epochs")
+        guard let node: Node = nodes[id], !node.stop.isSet, !isCold(id),
+            let shape: ColdShape = ColdShape(node.spec, inputs: node.inputs)
+        else { return }
+        if let processor: ProcessOperator = node.operation as? ProcessOperator { return processor.spill(to: disk) }
+        let cold: ColdOperator = ColdOperator(node.operation, shape, on: disk)
+        (node.operation as? UpsertOperator)?.reader?.follow(cold, keepsHistory: keepsHistory)
+        replace(id, by: cold)
+    }
+
+    /// These operators are about to get more rows than memory holds, and so may all behind them. Returns those that
+    /// have gone to disk for that.
+    package func spill(from first: Set<OperatorID>, to disk: ColdDisk) -> [OperatorID] {
+        var reached: Set<OperatorID> = first
+        for id in order where nodes[id]?.spec.inputs.contains(where: reached.contains) == true { reached.insert(id) }
+        let hot: [OperatorID] = hotOperators.map(\.id).filter(reached.contains)
+        for id in hot { spill(id, to: disk) }
+        return hot
+    }
+
+    /// Takes an operator back into memory if it has turned out small.
+    package func reloadIfSmall(_ id: OperatorID) {
+        guard let node: Node = nodes[id], !node.stop.isSet, let cold: ColdOperator = node.operation as? ColdOperator,
+            !cold.shape.isUpsert, cold.stateBytes + (cold.diskBytes ?? 0) < cold.disk.memoryMax / 64
+        else { return }
+        let hot: Operator = cold.shape.make()
+        for (table, target) in zip(cold.tables, hot.tables) {
+            table.forEachList { list, rows in
+                do throws(StateError) { try target.read(rows, list) } catch { cold.disk.fail(error) }
+            }
+        }
+        DecimalScratch.scoped { hot.flush { _ in } }
+        replace(id, by: hot)
+    }
+
+    /// Before a snapshot: a start computes a ``DerivedView`` only from an operator in memory. So either both are on
+    /// disk, or neither.
+    package func spillDerivedViews(to disk: ColdDisk, isCold: (RelationID) -> Bool, spill view: (RelationID) -> Void) {
+        let views: [DerivedView] = derivedViews
+        for derived in views where isCold(derived.id) { spill(derived.node, to: disk) }
+        for derived in views where self.isCold(derived.node) { view(derived.id) }
+    }
+
+    /// The bytes on disk of the operators that each relation needs.
+    package var diskBytesByRelation: [RelationID: Int] {
+        var bytes: [RelationID: Int] = [:]
+        for node in nodes.values where !node.stop.isSet {
+            guard let own: Int = node.operation.diskBytes else { continue }
+            for name in node.readers { bytes[name, default: 0] += own }
+        }
+        return bytes
+    }
+
+    /// As ``join(_:of:_:with:as:)`` does it, if either operator is on disk. Otherwise nil.
+    func joinCold(_ slice: Operator, _ sieves: [SliceSieve], with rest: Node) -> Operator? {
+        guard let cold: ColdOperator = slice as? ColdOperator ?? rest.operation as? ColdOperator else { return nil }
+        let joined: ColdOperator = ColdOperator(rest.operation, cold.shape, on: cold.disk)
+        for (store, (table, sieve)) in zip(joined.stores, zip(slice.tables, sieves)) {
+            store.version.forEachList(on: cold.disk) { store.add(sieve.rows(of: $1).negated(), list: $0) }
+            store.add(all: table)
+        }
+        return joined
+    }
+}

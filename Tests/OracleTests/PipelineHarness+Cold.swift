@@ -1,0 +1,24 @@
+import Dataflow
+
+/// State on disk, with a budget so small that an operator takes only a few rows at a time.
+extension PipelineHarness {
+    static let disk = ColdDisk(folder: "/tmp", memoryMax: 0, diskMax: .max / 2) { preconditionFailure("\($0)") }
+
+    func spillSome() {
+        for (worker, outlets) in zip(workers, outlets) {
+            for hot in worker.hotOperators where rng.chance(50) { worker.spill(hot.id, to: Self.disk) }
+            for (_, view) in outlets.views.sorted(by: { $0.key < $1.key }) where rng.chance(30) { view.spill(to: Self.disk) }
+            worker.spillDerivedViews(
+                to: Self.disk, isCold: { outlets.views[$0.rawValue]?.isCold == true },
+                spill: { outlets.views[$0.rawValue]?.spill(to: Self.disk) })
+        }
+    }
+
+    /// Moves the tables with these names to disk.
+    func spill(_ names: Set<String>, of index: Int) {
+        for hot in workers[index].hotOperators where names.contains(where: { $0.hasPrefix("\(hot.id.rawValue).") }) {
+            workers[index].spill(hot.id, to: Self.disk)
+        }
+        for (name, view) in outlets[index].views where names.contains("view \(name)") { view.spill(to: Self.disk) }
+    }
+}
