@@ -142,3 +142,16 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "The certificate of {{ $labels.setting }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
+
+      - alert: DataprismCopyDiffers
+        expr: max without (instance) (dataprism_verify_differing_rows) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $value }} rows of {{ $labels.view }} differed when it was last verified."
+
+      - alert: DataprismSourceHoldsLog
+        expr: max without (source, task) (dataprism_task_held_bytes) > 2^30
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "A database keeps {{ $value | humanize1024 }}B of its log for a source on {{ $labels.instance }}."

@@ -34,6 +34,8 @@ extension ConnectorRegistry {
                 APIConnector(reach: reach),
                 DatabaseConnector(PostgresSession.self, reach: reach),
                 DatabaseConnector(MySQLSession.self, reach: reach),
+                StoreConnector<ClickHouseTable>(reach: reach),
+                StoreConnector<OpenSearchIndex>(reach: reach),
                 BucketConnector(reach: reach),
                 BlackholeConnector(),
             ] + added,

@@ -160,3 +160,20 @@ tests:
         exp_alerts:
           - exp_labels: {job: dataprism, topic: staging, severity: ticket}
             exp_annotations: {summary: "No table reads the topic staging, which takes 2MiB."}
+
+  - interval: 1m
+    name: one of two copies differs, and two sources share a slot that grows
+    input_series:
+      - {series: 'dataprism_verify_differing_rows{job="dataprism",instance="a",view="orders"}', values: '2x30'}
+      - {series: 'dataprism_verify_differing_rows{job="dataprism",instance="a",view="users"}', values: '0x30'}
+      - {series: 'dataprism_task_held_bytes{job="dataprism",instance="a",source="orders",task="0"}', values: '0+100000000x30'}
+      - {series: 'dataprism_task_held_bytes{job="dataprism",instance="a",source="users",task="0"}', values: '0+100000000x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="DataprismCopyDiffers"}', value: 1}
+      - expr: count(ALERTS{alertstate="firing",alertname="DataprismSourceHoldsLog"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{}', value: 1}

@@ -6,11 +6,14 @@ test_conformance.py does so for files and Kafka.
 
 import json
 import os
+import re
 import signal
 from collections.abc import Iterable
 
 from node import Node
 from support import Bare, Cluster, until
+
+CAUSES = "anew|earlier state|another server|lost|truncat|session"
 
 
 class Side:
@@ -50,6 +53,25 @@ class Side:
 
     def restart(self) -> None:
         """Ends the other side without warning, and starts it again."""
+
+    def save(self) -> None:
+        """Keeps its present state for `restore`."""
+        raise NotImplementedError
+
+    def restore(self) -> None:
+        raise NotImplementedError
+
+    def empty(self) -> None:
+        """Deletes the records."""
+        raise NotImplementedError
+
+    def renew(self) -> None:
+        """Deletes the table, topic or queue, and makes one of the same name."""
+        raise NotImplementedError
+
+    def replace(self) -> None:
+        """Puts a new server in its place."""
+        raise NotImplementedError
 
 
 def listed(options: dict[str, str]) -> str:
@@ -137,6 +159,32 @@ def check_one_node(node: Bare, side: Side) -> None:
         until("all records again", lambda: counts(node) == (rows + feed.count, feed.count))
     feed.write()
     until("records after the reset", lambda: counts(node)[1] == feed.count)
+
+
+def check_upheaval(node: Bare, side: Side, act: str) -> None:
+    """While the node is away, the owner restores, empties, renews or replaces the other side. That then gets more records than it had, so
+    that the old position fits again. They all arrive, or the source says why not."""
+    node.environment |= side.environment()
+    feed = Feed(side)
+    create(node.start(), side)
+    feed.write()
+    feed.arrive(node)
+    if act == "restore":
+        node.kill()
+        side.save()
+        node.start()
+    feed.write()
+    feed.arrive(node)
+    node.kill()
+    getattr(side, act)()
+    feed.write(180)
+    node.start()
+
+    def outcome() -> str | None:
+        said = [task["error"] for task in tasks(node) if task["state"] != "running"] + [row["message"] for row in node.sql('SELECT * FROM "events.dead"')]
+        has_all = node.sql("SELECT count(DISTINCT id) AS n FROM events WHERE id >= 120") == [{"n": 180}]
+        return "all have arrived" if has_all else next((text for text in said if re.search(CAUSES, text or "")), None)
+    print(until("the records, or the reason", outcome))
 
 
 def check_cluster(cluster: Cluster, side: Side) -> None:

@@ -1,5 +1,6 @@
 """What the tests of databases share: one face for PostgreSQL and MySQL, and checks that hold for both."""
 
+import os
 import random
 import re
 import threading
@@ -337,3 +338,22 @@ class Captured(conformance.Side):
         for (number,) in self.db("SELECT id FROM information_schema.processlist WHERE command LIKE 'Binlog%'") if self.connector == "mysql" else []:
             with suppress(pymysql.OperationalError):
                 self.db(f"KILL {number}")
+
+    def save(self) -> None:
+        self.db.crash(saves=True)
+
+    def restore(self) -> None:
+        self.db.crash(restores=True)
+
+    def empty(self) -> None:
+        self.db("TRUNCATE events")
+
+    def renew(self) -> None:
+        self.db("DROP TABLE events", f"CREATE TABLE events ({self.columns})")
+
+    def replace(self) -> None:
+        with database(self.connector) as new:
+            new(f"CREATE TABLE events ({self.columns})")
+            BY_PORT[new.port].kill()
+            os.rename(BY_PORT[new.port].data, BY_PORT[self.db.port].data + ".saved")
+        self.restore()

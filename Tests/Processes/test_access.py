@@ -144,6 +144,7 @@ STATEMENTS = {
     "CREATE SINK {n} FROM teams WITH (connection = 'bus', topic = 't')": "", "DROP CONNECTION IF EXISTS nothing": EVERYBODY,
     "CHECK CONNECTOR out": "operator", "CHECK CONNECTOR WITH (connector = 'file', path = '/nowhere')": "",
     "CREATE SOURCE {n} WITH (connector = 'file', path = '/nowhere')": "",
+    "CREATE SINKS FOR 'teams' WITH (connection = 'shop', table = '*')": "",
     "CREATE SOURCES FOR '*' WITH (connection = 'shop')": "", "VERIFY out": "", "VERIFY teams WITH REPAIR": "",
     "ALTER SOURCE clicks PAUSE": "operator", "ALTER SOURCE clicks RESET": "",
     "ALTER SINK out PAUSE": "operator", "ALTER SINK out RESUME": "operator", "ALTER SINK out SKIP": "operator",

@@ -53,6 +53,23 @@ class Bucket(Side):
         for part in range(6):
             self.put(f"in/{part}/{ids[0]}.ndjson", "".join(json.dumps({"id": number, "note": "n"}) + "\n" for number in ids[part::6]))
 
+    def save(self) -> None:
+        self.saved = self.objects("")
+
+    def restore(self) -> None:
+        self.empty()
+        for name, body in self.saved.items():
+            self.put(name, body)
+
+    def empty(self) -> None:
+        for name in self.objects(""):
+            self.client.delete_object(Bucket=self.name, Key=name)
+
+    def renew(self) -> None:
+        self.empty()
+        self.client.delete_bucket(Bucket=self.name)
+        self.client.create_bucket(Bucket=self.name)
+
     def objects(self, prefix: str) -> dict[str, bytes]:
         names = [entry["Key"] for entry in self.client.list_objects_v2(Bucket=self.name, Prefix=prefix).get("Contents", [])]
         return {name: self.client.get_object(Bucket=self.name, Key=name)["Body"].read() for name in names}

@@ -3,6 +3,7 @@
 import gzip
 import json
 import re
+import shutil
 import zlib
 
 import conformance
@@ -42,11 +43,41 @@ class BusSide(conformance.Side):
     def restart(self):
         self.broker.restart()
 
+    def declare(self) -> None:
+        """Makes the stream or the queue."""
+
+    def save(self) -> None:
+        self.broker.kill()
+        shutil.copytree(self.broker.folder, self.broker.folder.with_name("saved"))
+        self.broker.start()
+
+    def restore(self) -> None:
+        self.broker.kill()
+        shutil.copy(self.broker.folder / "broker.log", saved := self.broker.folder.with_name("saved"))
+        shutil.rmtree(self.broker.folder)
+        saved.rename(self.broker.folder)
+        self.broker.start()
+
+    def replace(self) -> None:
+        self.broker.folder.with_name("saved").mkdir()
+        self.restore()
+        self.declare()
+
 
 class NatsSide(BusSide):
     def __init__(self, folder):
         super().__init__(Nats(folder))
+        self.declare()
+
+    def declare(self) -> None:
         self.broker.do(lambda stream: stream.add_stream(name="E", subjects=["e.*"]))
+
+    def empty(self) -> None:
+        self.broker.do(lambda stream: stream.purge_stream("E"))
+
+    def renew(self) -> None:
+        self.broker.do(lambda stream: stream.delete_stream("E"))
+        self.declare()
 
     def options(self):
         return {"stream": "E", "subject": "e.0, e.1, e.2"}
@@ -63,7 +94,19 @@ class RabbitSide(BusSide):
 
     def __init__(self, folder):
         super().__init__(Rabbit(folder))
+        self.declare()
+
+    def declare(self) -> None:
         self.broker.declare("events")
+
+    def empty(self) -> None:
+        with self.broker.connect() as connection:
+            connection.channel().queue_purge("events")
+
+    def renew(self) -> None:
+        with self.broker.connect() as connection:
+            connection.channel().queue_delete("events")
+        self.declare()
 
     def options(self):
         return {"queue": "events", "id_header": "message_id"}

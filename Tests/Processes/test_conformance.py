@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import subprocess
 from collections.abc import Iterable
 from pathlib import Path
@@ -9,6 +10,8 @@ from pathlib import Path
 import conformance
 import kafka
 import pytest
+from confluent_kafka import OFFSET_END, TopicPartition
+from confluent_kafka.admin import AdminClient
 from conformance import Feed, Side, counts, create, listed, tasks
 from node import Refused
 from support import until
@@ -51,6 +54,24 @@ class Files(Side):
         """Rotates a file."""
         (self.folder / "01.ndjson").rename(self.folder / "01.1.ndjson")
 
+    def save(self) -> None:
+        shutil.copytree(self.folder, f"{self.folder}.saved")
+
+    def restore(self) -> None:
+        shutil.copytree(f"{self.folder}.saved", self.folder, dirs_exist_ok=True)
+
+    def empty(self) -> None:
+        for path in self.folder.iterdir():
+            path.write_text("")
+
+    def renew(self) -> None:
+        shutil.rmtree(self.folder)
+        self.folder.mkdir()
+
+    def replace(self) -> None:
+        self.folder.rename(f"{self.folder}.former")
+        self.folder.mkdir()
+
 
 class Kafka(Side):
     connector = "kafka"
@@ -73,6 +94,30 @@ class Kafka(Side):
 
     def write(self, ids: Iterable[int]) -> None:
         subprocess.run([f"{kafka.VENV}/bin/python", "-c", PRODUCE, self.broker.address, *map(str, ids)], check=True, timeout=120)
+
+    def save(self) -> None:
+        self.broker.stop()
+        shutil.copytree(self.broker.folder, self.broker.folder + ".saved")
+        self.broker.start()
+
+    def restore(self) -> None:
+        self.broker.stop()
+        shutil.rmtree(self.broker.folder)
+        os.rename(self.broker.folder + ".saved", self.broker.folder)
+        self.broker.start()
+
+    def empty(self) -> None:
+        admin = AdminClient({"bootstrap.servers": self.broker.address, "log_level": 0})
+        for deleted in admin.delete_records([TopicPartition("clicks", number, OFFSET_END) for number in range(6)]).values():
+            deleted.result()
+
+    def renew(self) -> None:
+        admin = AdminClient({"bootstrap.servers": self.broker.address, "log_level": 0})
+        admin.delete_topics(["clicks"])["clicks"].result()
+
+    def replace(self) -> None:
+        os.mkdir(self.broker.folder + ".saved")
+        self.restore()
 
 
 @pytest.fixture(params=["files", "kafka"])

@@ -187,29 +187,6 @@ def test_a_server_that_becomes_a_replica_without_a_log(bare: Bare, my: Database)
         says(bare, "t", "does not log its primary's changes")
 
 
-@pytest.mark.parametrize(("server", "count"), [("pg", 3), pytest.param("my", 3, marks=pytest.mark.long),
-                                               pytest.param("pg", 200, marks=[pytest.mark.long, pytest.mark.seconds(300)])])
-def test_a_whole_schema_in_one_statement(bare: Bare, request: pytest.FixtureRequest, server: str, count: int) -> None:
-    db = request.getfixturevalue(server)
-    odd = '"It\'s"' if server == "pg" else "`It's`"
-    for name in [f"t{number}" for number in range(count)] + [odd, "t_old", "taken"]:
-        db(f"CREATE TABLE {name} (id int PRIMARY KEY)", f"INSERT INTO {name} VALUES (1)")
-    bare.sql("CREATE SCHEMA s; CREATE TABLE s.taken (n int)")
-    for patterns, words in (("'nothing*'", "no table like"), ("'t0', 'taken'", "already exists")):
-        with pytest.raises(Refused, match=words):
-            bare.sql(f"CREATE SOURCES IN SCHEMA s FOR {patterns} WITH (connection = 'shop')")
-    counted = "SELECT count(*) AS n FROM information_schema.tables WHERE table_schema = 's'"
-    assert bare.sql(counted) == [{"n": 1}]
-    statement = "CREATE SOURCES IN SCHEMA s FOR '*' EXCEPT '*_old', 'taken' WITH (connection = 'shop')"
-    bare.sql(statement, timeout=600)
-    db("CREATE TABLE later (id int PRIMARY KEY)", "INSERT INTO later VALUES (1)")
-    bare.sql(statement)
-    assert bare.sql(counted) == [{"n": count + 3}]
-    for name in [f"t{number}" for number in range(count)] + ['"It\'s"', "later"]:
-        same(bare, db, "SELECT 1", f"SELECT id FROM s.{name}")
-    assert server == "my" or db("SELECT count(*) FROM pg_replication_slots") == [(1,)]
-
-
 def test_cursors_that_are_null_too_high_or_gone(bare: Bare, pg: Database) -> None:
     pg("CREATE TABLE t (id int PRIMARY KEY, at timestamp, version bigint)", "INSERT INTO t VALUES (1, now(), 5000), (2, now() + interval '2 hours', 1e15)")
     for cursor in ("at", "version"):

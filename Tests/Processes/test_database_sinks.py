@@ -166,7 +166,7 @@ def test_each_node_writes_its_own_rows(cluster: Cluster) -> None:
         sink(a, "users", ", tasks = 2")
         a.sql("INSERT INTO users SELECT n, 0 FROM generate_series(1, 500) n; SELECT count(*) FROM users")
         arrives(a, pg, "SELECT * FROM users ORDER BY id")
-        assert pg("SELECT count(*) FROM _dataprism_sinks") == [(2,)]
+        assert pg("SELECT count(*) FROM _dataprism_sinks WHERE batch > 0") == [(2,)]
         a.sql("UPDATE users SET n = 1 WHERE id % 2 = 0")
         b.kill()
         cluster.settle()

@@ -1,12 +1,15 @@
 """`VERIFY` compares sources and sinks with their tables in real databases."""
 
+import os
 import random
 import re
+import time
 from collections.abc import Iterator
 
 import pytest
-from databases import Database, behind, capture, copied, database, same, writing
+from databases import Database, behind, capture, copied, database, same, status, writing
 from support import Bare, until
+from tally import Tally
 
 
 @pytest.fixture(params=["postgres", pytest.param("mysql", marks=pytest.mark.long)])
@@ -55,12 +58,55 @@ def test_it_names_the_keys_and_repairs_them(bare: Bare, shop: Database) -> None:
 @pytest.mark.long
 @pytest.mark.seconds(120)
 def test_writes_raise_no_alarm(bare: Bare, shop: Database) -> None:
+    began, written = time.monotonic(), 0
+
     def step(session: Database, dice: random.Random) -> None:
-        some = dice.randrange(1, 5000)
-        session(f"UPDATE t SET n = 1 - n WHERE id BETWEEN {some} AND {some + 20} OR id = 1")
+        """Keeps up 2,000 changed rows a second. One row changes back and forth all the time."""
+        nonlocal written
+        while written < (time.monotonic() - began) * 2000:
+            some = dice.sample(range(2, 5001), 19)
+            session(f"UPDATE t SET n = 1 - n WHERE id IN (1, {', '.join(map(str, some))})")
+            written += 20
     with writing(shop, step, pause=0.01):
-        for _ in range(3):
+        for _ in range(int(os.environ.get("TEST_VERIFICATIONS", "3"))):
             assert results(bare) == {"t": "equal", "back": "equal"}
+    print(f"{written / (time.monotonic() - began):.0f} writes a second")
+
+
+@pytest.mark.long
+@pytest.mark.seconds(300)
+def test_one_row_of_many_moves_few_bytes(bare: Bare) -> None:
+    count = int(os.environ.get("TEST_ROWS", "500000"))
+    with database("postgres", autovacuum="off") as db, Tally(db.port) as tally:
+        db("CREATE TABLE t (id int, n int, note text)", f"INSERT INTO t SELECT n, 0, 'the note of the row ' || n FROM {db.series(1, count)}",
+           "ALTER TABLE t ADD PRIMARY KEY (id)")
+        [(size,)] = db("SELECT sum(length(concat_ws(' ', id, n, note)) + 1) FROM t")
+        db.name_in(bare.start(), port=str(tally.port), verify="false")
+        capture(bare, "t")
+        bare.sql("CREATE SINK back FROM t WITH (connection = 'shop', table = 'u')")
+        for part in range(1, 11):
+            until("the sink's rows", lambda part=part: (status(bare, "back")["records"] or 0) >= count * part // 10)
+        copied(bare, "t")
+        change_unseen(db)
+        db("UPDATE u SET n = 5 WHERE id = 9")
+        for name, key in (("t", "id = 7"), ("back", "id = 9")):
+            before, began = tally.bytes, time.monotonic()
+            [found] = bare.sql(f"VERIFY {name} WITH REPAIR", timeout=1200)
+            print(f"{name}: {tally.bytes - before} of {size} bytes, in {time.monotonic() - began:.0f} s")
+            assert (found["result"], found["key"], found["rows"]) == ("equal", key, count) and tally.bytes - before <= size * 0.02
+        assert db("SELECT n FROM u WHERE id IN (7, 9) ORDER BY id") == [(1,), (0,)]
+
+
+@pytest.mark.long
+@pytest.mark.seconds(70)
+def test_the_background_needs_no_setting(bare: Bare) -> None:
+    with database("postgres") as db:
+        db("CREATE TABLE t (id int PRIMARY KEY, n int)", "INSERT INTO t VALUES (7, 0)")
+        db.name_in(bare.start())
+        capture(bare, "t")
+        same(bare, db, "TABLE t")
+        change_unseen(db)
+        until("the metric", lambda: b'verify_differing_rows{view="t"} 2' in bare.request("GET", "/metrics")[2])
 
 
 @pytest.mark.long

@@ -234,8 +234,6 @@ def test_a_publication_of_the_owner_and_limits(bare: Bare, pg: Database) -> None
     assert rows(bare, 'SELECT record FROM "t.dead"') == [('{"id":3}',)]
     bare.sql("ALTER TABLE t RENAME COLUMN note TO remark")
     pg("DELETE FROM t", "INSERT INTO t SELECT n, repeat('y', 1000) FROM generate_series(1, 3000) n")
-    says(bare, "t", "transaction_memory")
-    bare.sql("ALTER CONNECTION weak SET (transaction_memory = '1GB')")
     same(bare, pg, "SELECT count(*), max(note) FROM t", "SELECT count(*), max(remark) FROM t")
 
 

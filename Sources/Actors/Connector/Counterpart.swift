@@ -1,19 +1,43 @@
 package import Dataflow
 
-/// The other side of a source or a sink with a key, as `VERIFY` reads it. Rows have the columns of our side. Calls come
-/// one at a time.
+/// The other side of a source or a sink with a key, as `VERIFY` reads it. Calls come one at a time.
 package protocol Counterpart: Sendable {
+    typealias Barrier = @Sendable ([String: [UInt8]]) throws(ConnectorError) -> Bool
+
+    /// The columns of the rows that are compared, of which the first is the key. By default nil, for those of our side.
+    var columns: [ColumnSchema]? { get }
+
+    /// Our rows in these columns.
+    func project(_ own: [Delta]) -> [Delta]
+
     /// The rows that differ: ours with the weight 1, and its own with −1. It may stop once it has `limit` of them.
-    func differences(from own: [Delta], limit: Int) async throws(ConnectorError) -> Differences
+    func differences(from own: SlicedRows, limit: Int) async throws(ConnectorError) -> Differences
 
     /// Its rows with the keys of these.
     func rows(withKeysOf some: [Delta]) async throws(ConnectorError) -> [Delta]
 
-    /// For a source: a test of its positions, which holds once the log has all that the other side has now.
-    func barrier() async throws(ConnectorError) -> @Sendable ([String: [UInt8]]) throws(ConnectorError) -> Bool
+    /// For a source: a test of its positions, which holds once the log has all that the other side has now. With nil, the
+    /// task's own lag decides.
+    func barrier() async throws(ConnectorError) -> Barrier?
 
-    /// For a sink: writes the rows with the weight 1, and removes the others.
-    func repair(_ differences: [Delta]) async throws(ConnectorError)
+    /// For a sink: writes the rows with the weight 1, which are those of this epoch, and removes the others.
+    func repair(_ differences: [Delta], at epoch: Int64) async throws(ConnectorError)
+}
+
+extension Counterpart {
+    package var columns: [ColumnSchema]? { nil }
+
+    package func project(_ own: [Delta]) -> [Delta] { own }
+}
+
+/// The rows of our side, in slices by key that each fit into memory. Each call reads a slice's newest rows.
+package struct SlicedRows: Sendable {
+    package let sliceCount: Int
+    package let slice: @Sendable (Int) async throws(ConnectorError) -> [Delta]
+
+    package init(sliceCount: Int, slice: @escaping @Sendable (Int) async throws(ConnectorError) -> [Delta]) {
+        (self.sliceCount, self.slice) = (sliceCount, slice)
+    }
 }
 
 package struct Differences: Sendable {
@@ -23,6 +47,8 @@ package struct Differences: Sendable {
     /// How many of its rows were read, because their checksums differed, and how many of them do not fit our columns.
     package var readCount: Int = 0
     package var unfitCount: Int = 0
+    /// Which rows were left out.
+    package var notes: [String] = []
 
     package init() {}
 }
@@ -33,7 +59,16 @@ package protocol ComparingConnector: ConnectorKind {
     func counterpart(of table: FedTable, columns: Int, positions: [String: [UInt8]]) async throws(ConnectorError)
         -> any Counterpart
 
-    func counterpart(of sink: SinkDefinition, _ options: OptionValues) async throws(ConnectorError) -> any Counterpart
+    func counterpart(of sink: SinkDefinition, _ options: OptionValues, _ registry: ConnectorRegistry)
+        async throws(ConnectorError) -> any Counterpart
+}
+
+extension ComparingConnector {
+    package func counterpart(of table: FedTable, columns: Int, positions: [String: [UInt8]]) async throws(ConnectorError)
+        -> any Counterpart
+    {
+        throw ConnectorError("the connector \"\(description.name)\" has no sources", isFinal: true)
+    }
 }
 
 extension ConnectorRegistry {
@@ -49,7 +84,7 @@ extension ConnectorRegistry {
     package func counterpart(of sink: SinkDefinition) async throws(ConnectorError) -> any Counterpart {
         let options: OptionValues = OptionValues(
             sink.name, sink.options, description(of: sink.connector)?.sink?.options ?? [])
-        return try await comparing(sink.connector).counterpart(of: sink, options)
+        return try await comparing(sink.connector).counterpart(of: sink, options, self)
     }
 
     private func comparing(_ connector: String) throws(ConnectorError) -> any ComparingConnector {
@@ -70,16 +105,18 @@ package struct RowComparison: Sendable {
         KeyEncoder(types: columns.map(\.type), equality: .sql).encode(columns, count: count)
     }
 
+    /// Passes on each row's number, the hash of its key, and a hash of all its values, which is never 0.
+    package func forEachHash(of delta: Delta, _ body: (_ row: Int, _ key: UInt64, _ values: UInt64) -> Void) {
+        let keys: EncodedKeys = hashes(key.map { delta.columns[$0] }, count: delta.count)
+        let values: EncodedKeys = hashes(delta.columns, count: delta.count)
+        for row in 0..<delta.count { body(row, keys.hash(at: row), values.hash(at: row) | 1) }
+    }
+
     /// By the hash of each key whose rows do not cancel each other: a hash of these rows.
     package func digests(of rows: [Delta]) -> [UInt64: UInt64] {
         var digests: [UInt64: UInt64] = [:]
         for delta in rows {
-            let keys: EncodedKeys = hashes(key.map { delta.columns[$0] }, count: delta.count)
-            let values: EncodedKeys = hashes(delta.columns, count: delta.count)
-            for row in 0..<delta.count {
-                digests[keys.hash(at: row), default: 0] &+=
-                    (values.hash(at: row) | 1) &* UInt64(truncatingIfNeeded: delta.weight(at: row))
-            }
+            forEachHash(of: delta) { digests[$1, default: 0] &+= $2 &* UInt64(truncatingIfNeeded: delta.weight(at: $0)) }
         }
         return digests.filter { $0.value != 0 }
     }

@@ -58,7 +58,7 @@ final class APIClient {
         try options.text(name).map { (reference) throws(ConnectorError) in try reach.secrets.value(reference) }
     }
 
-    private static func basic(_ user: String, _ password: String) -> String {
+    static func basic(_ user: String, _ password: String) -> String {
         "Basic " + Data("\(user):\(password)".utf8).base64EncodedString()
     }
 

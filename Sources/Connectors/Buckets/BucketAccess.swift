@@ -65,7 +65,7 @@ struct BucketAccess: Sendable {
 }
 
 /// A file without a name, for an object on its way. It is gone when this is released, or the process ends.
-final class ScratchFile {
+final class ScratchFile: Sendable {
     let descriptor: Int32
 
     /// It opens the same file again.

@@ -2,6 +2,7 @@ internal import Actors
 internal import Dataflow
 internal import FoundationEssentials
 internal import Log
+internal import Reading
 internal import Synchronization
 
 /// Captures the changes of a database's tables from one stream, and copies the rows that they had before.
@@ -16,7 +17,24 @@ struct CaptureSource: SplitSource {
         let session: any DatabaseSession = try await access.connect()
         let missing: [String] = try session.missing(toCapture: nil, options)
         guard missing.isEmpty else { throw access.failure(missing.joined(separator: ". ")) }
-        try await Capture(self, session, task).run()
+        // A task that was replaced fails here, before it takes the stream from its successor.
+        let positions: [String: [UInt8]] = try await task.positions()
+        var proof: TaskBatch = TaskBatch()
+        proof.set(Self.streamName, to: positions[Self.streamName] ?? [])
+        try await task.append(proof)
+        try await ChunkLoans(task).recallAll()
+
+        var slot: SlotClaim = try SlotClaim(positions, token: task.token, session)
+        let known: StreamPosition? = try StoredJSON.value(positions[Self.streamName])
+        let offset: UInt64? = try known?.server == session.identity() ? known?.offset : nil
+        if try await slot.stream(of: session, options).hasOtherOwner(beyond: offset) {
+            throw ConnectorError(
+                "another installation reads the slot \(slot.name): one's log is a copy of the other's. To take "
+                    + "over, stop the other and resume this source. To run both, create the sources with a new connection",
+                isFinal: true)
+        }
+        try await slot.follow(options, session, task)
+        try await Capture(self, session, slot.stream(of: session, options), task).run()
     }
 
     func reset(_ table: FedTable, _ task: SourceTask) async throws(ConnectorError) {
@@ -24,14 +42,18 @@ struct CaptureSource: SplitSource {
     }
 
     func drop(_ table: FedTable, _ task: SourceTask) async throws(ConnectorError) {
+        try await ChunkLoans(task).recallAll()
         let positions: [String: [UInt8]] = try await task.positions()
         // Nothing is made on the server before the log has a position.
         if positions[Self.streamName] != nil, access.kind.spelling != .mySQL {
-            let stream: any ChangeStream = stream(of: try await access.connect(), task)
+            let session: any DatabaseSession = try await access.connect()
+            var slot: SlotClaim = try SlotClaim(positions, token: task.token, session)
+            let stream: any ChangeStream = slot.stream(of: session, options)
             let known: StreamPosition? = try StoredJSON.value(positions[Self.streamName])
             if try await stream.hasOtherOwner(beyond: known?.offset) {
                 task.note("the slot and its publications stay, because another installation reads them")
             } else if task.tables.isEmpty {
+                try await slot.finish(session, task)
                 try await stream.remove()
             } else {
                 var staying: [RemoteTable] = []
@@ -56,10 +78,6 @@ struct CaptureSource: SplitSource {
             isComplete: state.copy == nil && !state.hasGap && Set(table.columnMarks).isSubset(of: state.columns ?? []),
             newColumns: added.filter { !names.contains($0) }.compactMap { state.binding.table[$0]?.schema() }
                 + state.binding.widened(of: table))
-    }
-
-    fileprivate func stream(of session: any DatabaseSession, _ task: SourceTask) -> any ChangeStream {
-        session.stream(named: "dataprism_" + task.token, options)
     }
 }
 
@@ -87,6 +105,7 @@ private final class Capture {
     private let session: any DatabaseSession
     private let task: SourceTask
     private let stream: any ChangeStream
+    private let loans: ChunkLoans
     /// The readers of chunks that have nothing to do.
     private var idle: [DatabaseLink] = []
     /// Whose turn it is to be looked at, and to get a reader.
@@ -110,15 +129,15 @@ private final class Capture {
 
     private var isMySQL: Bool { session.isMySQL }
 
-    init(_ source: CaptureSource, _ session: any DatabaseSession, _ task: SourceTask) {
-        (self.source, self.session, self.task) = (source, session, task)
-        stream = source.stream(of: session, task)
+    init(_ source: CaptureSource, _ session: any DatabaseSession, _ stream: any ChangeStream, _ task: SourceTask) {
+        (self.source, self.session, self.stream, self.task, loans) = (source, session, stream, task, ChunkLoans(task))
     }
 
     func run() async throws(ConnectorError) {
         let tables: CapturedTables = try await open()
         defer { for table in tables.all { table.copy = nil } }
         let synced: Synced = Synced()
+        var list: TableList = TableList(try await task.positions())
         var (recorded, lookAt): (StreamPosition?, ContinuousClock.Instant) = (nil, .now)
         var (behindSince, schemaVersion): (Int64?, Int) = (nil, 0)
         while true {
@@ -131,9 +150,13 @@ private final class Capture {
                 lookAt = .now + Self.lookInterval
             }
             var batch: TaskBatch = TaskBatch()
-            tables.take(into: &batch)
+            if isLookDue { try list.look(session, task.tables, into: &batch) }
+            let began: ContinuousClock.Instant = .now
+            try tables.take(into: &batch)
+            for table in tables.all where table.copy != nil { try addChunks(of: table, tables, to: &batch) }
+            try await loans.recallAbandoned(of: tables)
+            try await loans.exchange(&batch, tables)
             for table in tables.all {
-                if table.copy != nil { addChunks(of: table, to: &batch) }
                 guard exchange(&table.isChanged, with: false), let state: CaptureState = table.state else { continue }
                 batch.set(table.positionName, to: try StoredJSON.bytes(state))
                 show(table)
@@ -143,6 +166,8 @@ private final class Capture {
                 batch.set(CaptureSource.streamName, to: try StoredJSON.bytes(position))
                 try await task.submit(batch) { synced.offset.store(position.offset, ordering: .releasing) }
                 recorded = position
+                // The server may have ended the stream meanwhile, and the next try must not meet the same batch.
+                if .now > began + Self.lookInterval { try await task.flush() }
             }
             let isCopying: Bool = try await readChunks(of: tables)
             try stream.confirm(synced.offset.load(ordering: .acquiring))
@@ -176,18 +201,12 @@ private final class Capture {
         if let first: CapturedTable = all.first, all.allSatisfy({ $0.state?.server ?? server != server }) {
             throw ConnectorError(CapturedTables.otherServer(first.name))
         }
-        // A task that was replaced fails here, before it takes the stream from its successor.
-        var proof: TaskBatch = TaskBatch()
-        proof.set(CaptureSource.streamName, to: positions[CaptureSource.streamName] ?? [])
-        try await task.append(proof)
-
-        let start: StreamPosition? = known?.server == server ? known : nil
-        if try await stream.hasOtherOwner(beyond: start?.offset) {
-            throw ConnectorError(
-                "another installation reads the slot dataprism_\(task.token): one's log is a copy of the other's. To take "
-                    + "over, stop the other and resume this source. To run both, create the sources with a new connection",
-                isFinal: true)
+        for table in all {
+            table.mendAfterLoans()
+            guard let start: RowNumbers.Start = table.state?.numbering, table.state?.copy == nil else { continue }
+            table.numbers = try await RowNumbers.read(table.fed, from: start, task)
         }
+        let start: StreamPosition? = known?.server == server ? known : nil
         let loss: String? = try await stream.open(at: start, server: server) { (loss) async throws(ConnectorError) in
             // After a crash, the old position must not seem to fit the new slot.
             var void: TaskBatch = TaskBatch()
@@ -245,7 +264,11 @@ private final class Capture {
 
     private func show(_ table: CapturedTable) {
         let failure: String? = table.trouble ?? table.copy?.failure
-        let notes: [String] = table.warnings + (table.state?.copy.map { ["copying: \($0.rows) rows so far"] } ?? [])
+        let notes: [String] =
+            table.warnings
+            + (table.state?.copy.map {
+                ["copying: \($0.rows) rows so far" + ($0.lentRows.map { ", \($0) of them by other nodes" } ?? "")]
+            } ?? [])
         let text: String? = failure ?? (notes.isEmpty ? nil : notes.joined(separator: "; "))
         guard shown.updateValue(text ?? "", forKey: table.positionName) != text ?? "" else { return }
         task.show(text, of: table.fed, isFailure: failure != nil)
@@ -253,18 +276,33 @@ private final class Capture {
 
     // MARK: Copies
 
-    private func addChunks(of table: CapturedTable, to batch: inout TaskBatch) {
-        while let chunk: TableCopy.Ready = table.copy?.ready(at: stream.position.offset) {
+    private func addChunks(of table: CapturedTable, _ tables: CapturedTables, to batch: inout TaskBatch)
+        throws(ConnectorError)
+    {
+        while let chunk: TableCopy.Ready = table.copy?.ready(at: stream.position.offset),
+            var copy: CaptureState.Copy = table.state?.copy
+        {
             idle.append(chunk.link)
-            batch.append(chunk.batch)
-            table.state?.copy?.rows += Int64(chunk.rowCount)
-            table.state?.copy?.after = chunk.end
+            (copy.rows, copy.after) = (copy.rows + Int64(chunk.rows.count), chunk.end)
+            if chunk.rows.isLent { copy.lentRows = (copy.lentRows ?? 0) + Int64(chunk.rows.count) }
+            table.state?.copy = chunk.end != nil ? copy : copy.repeats == true ? CaptureState.Copy() : nil
+            if table.rows.isNumbered {
+                table.numbers = RowNumbers()
+                table.state?.numbering = RowNumbers.Start(
+                    ends: copy.ends ?? [], rows: copy.rows, columns: RowNumbers.signature(of: table.rows.fields))
+                batch.add(RecordSet(marks: [.truncate]), to: table.fed)
+            }
+            batch.append(chunk.rows.batch)
+            try tables.add(chunk.rows.records, chunk.rows.spooled, of: table, to: &batch)
+            for changes in chunk.changes { try tables.add(changes, [], of: table, to: &batch) }
             guard chunk.end == nil else { continue }
-            if table.rows.hasKey { batch.sweep(table.fed, below: table.state?.copy?.ends ?? []) }
-            let repeats: Bool = table.state?.copy?.repeats == true
-            table.state?.copy = repeats ? CaptureState.Copy() : nil
+            if table.rows.hasKey { batch.sweep(table.fed, below: copy.ends ?? []) }
+            if let rows: Int64 = copy.lentRows {
+                tables.note("other nodes have read \(rows) rows of its copy", of: table)
+            }
             table.copy = nil
         }
+        if let copy: TableCopy = table.copy { table.state?.copy?.mayRevive = copy.mayRevive ? true : nil }
     }
 
     /// Gives work to the readers that have none. Returns whether a table is being copied.
@@ -274,30 +312,30 @@ private final class Capture {
             idle = []
             return false
         }
-        func number(_ option: String, of table: CapturedTable) -> Int {
-            table.fed.context.options.text(option).flatMap { Int($0) } ?? 1
-        }
-        var free: Int = copied.map { number("tasks", of: $0) }.max() ?? 1
+        var free: Int = copied.map { $0.number("tasks") }.max() ?? 1
         for table in copied { free -= table.copy?.chunkCount ?? 0 }
         // A reader that waits for one table's lock must not hold up the others.
         if free <= 0, copied.allSatisfy({ $0.copy?.chunkCount ?? 0 == 0 || $0.copy?.isWaiting == true }) { free = 1 }
         for step in copied.indices where free > 0 {
             let table: CapturedTable = copied[(served + step) % copied.count]
-            guard table.copy?.wantsChunk != false, table.copy?.chunkCount ?? 0 < number("tasks", of: table),
+            guard table.copy?.wantsChunk != false, table.copy?.chunkCount ?? 0 < table.number("tasks"),
                 let state: CaptureState = table.state, var progress: CaptureState.Copy = state.copy
             else { continue }
             let copy: TableCopy =
                 table.copy
                 ?? TableCopy(
-                    state.binding, for: table.fed, rows: number("chunk_rows", of: table),
+                    state.binding, for: table.fed, rows: table.number("chunk_rows"),
                     bytesMax: tables.bytesMax, isMySQL: isMySQL)
             if progress.ends == nil || progress.order != copy.order.map(\.id) {
                 try await task.flush()
-                progress = CaptureState.Copy(order: copy.order.map(\.id), ends: try await task.ends(of: table.fed))
+                progress = CaptureState.Copy(
+                    order: copy.order.map(\.id), ends: try await task.ends(of: table.fed), isShared: progress.isShared)
                 table.state?.copy = progress
             }
             table.copy = copy
-            copy.readChunk(after: progress.after, with: idle.popLast() ?? DatabaseLink(source.access))
+            copy.readChunk(
+                after: progress.after, with: idle.popLast() ?? DatabaseLink(source.access),
+                loan: table.wantsHelp ? loans.lend(table, readers: table.number("tasks")) : nil)
             (free, served) = (free - 1, served + step + 1)
             break
         }

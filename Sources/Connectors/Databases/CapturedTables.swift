@@ -14,6 +14,11 @@ struct CaptureState: Sendable, Equatable, Codable {
         var ends: [Int64]?
         /// Whether another copy must follow.
         var repeats: Bool?
+        /// Whether other nodes may read chunks, and how many rows they have read.
+        var isShared: Bool?
+        var lentRows: Int64?
+        /// Whether a chunk of another node may bring back a row that the stream has deleted.
+        var mayRevive: Bool?
     }
 
     var server: String
@@ -36,6 +41,7 @@ struct CaptureState: Sendable, Equatable, Codable {
     var inclusion: String?
     /// The names of our columns that are narrower than the database's.
     var narrow: [String]?
+    var numbering: RowNumbers.Start?
 }
 
 /// A table that a stream feeds.
@@ -57,14 +63,28 @@ final class CapturedTable {
     /// Whether it has begun with the rows that were there.
     let hasOldRows: Bool
     /// nil unless chunks are being read.
-    var copy: TableCopy?
+    var copy: TableCopy? { willSet { if newValue == nil, copy?.mayRevive == true { state?.copy?.mayRevive = true } } }
     /// Where the open transaction's records begin. nil if it has none for this table.
     fileprivate var start: RowEncoder.Mark?
+    /// The open transaction's records before those in ``rows``, if it is large.
+    var spooled: [PackedRecords] = []
+    /// All records of a large transaction that was committed after those in ``rows``.
+    fileprivate var committed: [PackedRecords] = []
+    /// nil unless its rows are numbered, and the numbers are known.
+    var numbers: RowNumbers?
     /// A copy of the state's, for the path of each row.
     fileprivate var since: UInt64 = .max
 
     var positionName: String { Self.positionName(fed) }
     var remote: RemoteTable? { state?.binding.table }
+    /// Whether rows that come again replace those that it has.
+    var canCopyAgain: Bool { !fed.schema.primaryKey.isEmpty }
+    /// Its first chunk shows that there are more, and that they fit into memory.
+    var wantsHelp: Bool {
+        copy != nil && state?.copy?.isShared == true && state?.copy?.after != nil && number("tasks") > 1
+    }
+
+    func number(_ option: String) -> Int { fed.context.options.text(option).flatMap { Int($0) } ?? 1 }
 
     static func positionName(_ fed: FedTable) -> String { positionName(fed.schema.topic) }
     static func positionName(_ topic: String) -> String { "table/" + topic }
@@ -77,11 +97,16 @@ final class CapturedTable {
 
     /// Has all rows read again, because the stream cannot tell what has become of them.
     func copyAgain(because reason: String) {
-        guard rows.hasKey || state?.copy != nil else {
+        guard canCopyAgain || state?.copy != nil else {
             return rows.addRefusal(because: "\(reason). The table has no key, so it cannot be copied again")
         }
         copy = nil
         state?.copy = CaptureState.Copy()
+    }
+
+    /// Call it when chunks of other nodes were given up. Reading them again mends all but rows that they have revived.
+    func mendAfterLoans() {
+        if state?.copy?.mayRevive == true || copy?.mayRevive == true { copyAgain(because: "") }
     }
 }
 
@@ -94,11 +119,16 @@ final class CapturedTables {
     private unowned let stream: any ChangeStream
     private let task: SourceTask
     private let server: String
-    /// The most bytes of a transaction.
+    /// The option `transaction_memory`.
     let bytesMax: Int
     private var touched: [CapturedTable] = []
     /// Of the transactions that were read since ``take(into:)``.
     private var committedBytes: Int = 0
+    /// It is replaced after each transaction that has used it.
+    private var spool: RecordSpool = RecordSpool()
+
+    /// What a transaction has for one table.
+    typealias Part = (table: CapturedTable, spooled: [PackedRecords], records: RecordSet)
 
     /// A stream hands over its transactions when they have so many bytes.
     private static let batchBytes: Int = 1 << 20
@@ -128,15 +158,28 @@ final class CapturedTables {
         }
         var bytes: Int = 0
         for table in touched { bytes &+= table.rows.size }
-        guard bytes <= bytesMax &+ committedBytes else {
-            throw ConnectorError(
-                "a transaction has more than \(bytesMax >> 20) MiB of rows, and is appended as a whole: "
-                    + "raise the connection's option transaction_memory")
-        }
+        if bytes > min(bytesMax, RecordSpool.memoryBytes) &+ committedBytes { try spill() }
         return true
     }
 
-    func commit(id: UInt32, end: UInt64) {
+    private func spill() throws(ConnectorError) {
+        for table in touched {
+            if let start: RowEncoder.Mark = table.start {
+                table.spooled += try spool.keep(table.rows.take(from: start))
+            }
+        }
+    }
+
+    func commit(id: UInt32, end: UInt64) throws(ConnectorError) {
+        if touched.contains(where: { !$0.spooled.isEmpty }) {
+            try spill()
+            for (table, spooled, _) in withdraw() {
+                table.copy?.miss(id: id, end: end)
+                if table.rows.hasKey || table.state?.copy == nil { table.committed += spooled }
+            }
+            // The stream hands it over before it reads on.
+            committedBytes += Self.batchBytes
+        }
         for table in touched {
             guard let start: RowEncoder.Mark = table.start.take(), table.rows.size > start.size else { continue }
             if !table.rows.hasKey, table.state?.copy != nil {
@@ -152,26 +195,56 @@ final class CapturedTables {
     }
 
     /// Takes back what the open transaction has added.
-    func withdraw() -> [(table: CapturedTable, records: RecordSet)] {
-        exchange(&touched, with: []).compactMap { table in table.start.take().map { (table, table.rows.take(from: $0)) }
+    func withdraw() -> [Part] {
+        spool = RecordSpool()
+        return exchange(&touched, with: []).compactMap { table in
+            table.start.take().map { (table, exchange(&table.spooled, with: []), table.rows.take(from: $0)) }
         }
     }
 
     /// Call it between two transactions.
-    func take(into batch: inout TaskBatch) {
-        for table in all where table.rows.size > 0 { batch.add(table.rows.take(), to: table.fed) }
+    func take(into batch: inout TaskBatch) throws(ConnectorError) {
+        let placed: RecordSpool = RecordSpool()
+        for table in all where table.rows.size > 0 || !table.committed.isEmpty {
+            let (records, pieces): (RecordSet, [PackedRecords]) = (
+                table.rows.take(), exchange(&table.committed, with: [])
+            )
+            // The next copy numbers all rows anew.
+            if table.rows.isNumbered, table.state?.copy != nil || table.trouble != nil { continue }
+            try add(records, pieces, of: table, to: &batch, placed)
+        }
         committedBytes = 0
+    }
+
+    /// Adds records, and then those that wait on disk. It numbers them if the table needs that.
+    func add(
+        _ records: RecordSet, _ pieces: [PackedRecords], of table: CapturedTable, to batch: inout TaskBatch,
+        _ spool: RecordSpool = RecordSpool()
+    ) throws(ConnectorError) {
+        func keyed(_ records: RecordSet) throws(ConnectorError) -> RecordSet {
+            guard table.numbers?.byteCount ?? 0 <= bytesMax else {
+                throw ConnectorError(
+                    "\(table.name) has no key, and counting its rows takes more than \(bytesMax >> 20) MiB: raise the connection's option transaction_memory"
+                )
+            }
+            return table.numbers?.number(records, table.rows.fields) ?? records
+        }
+        batch.add(try keyed(records), to: table.fed)
+        try spool.add(pieces, of: table.fed, to: &batch, through: keyed)
+        if table.numbers?.isAstray == true {
+            copyAgain(table, because: "the database has deleted a row that the source lacks")
+        }
     }
 
     func copyAgain(_ table: CapturedTable, because reason: String) {
         task.note(
-            "\(table.name) \(table.rows.hasKey ? "is copied again" : "may lack changes"): \(reason)", of: table.fed)
+            "\(table.name) \(table.canCopyAgain ? "is copied again" : "may lack changes"): \(reason)", of: table.fed)
         table.copyAgain(because: reason)
     }
 
     /// For what may happen all the time: a copy that is under way ends first, or none ever would.
     func copyAgainSoon(_ table: CapturedTable, because reason: String) {
-        guard table.rows.hasKey, table.state?.copy?.ends != nil else { return copyAgain(table, because: reason) }
+        guard table.canCopyAgain, table.state?.copy?.ends != nil else { return copyAgain(table, because: reason) }
         table.state?.copy?.repeats = true
     }
 
@@ -249,7 +322,7 @@ final class CapturedTables {
 
         let end: UInt64 = try stream.end()
         var state: CaptureState = old ?? CaptureState(server: server, binding: binding, since: end, described: end)
-        if old == nil, table.hasOldRows { state.copy = CaptureState.Copy() }
+        if old == nil, table.hasOldRows { state.copy = CaptureState.Copy(isShared: true) }
         if found != old?.binding.table { state.described = end }
         let was: RemoteTable = state.binding.table
         state.added = binding.unread.filter { column in
@@ -262,6 +335,8 @@ final class CapturedTables {
         (table.state, table.since, table.trouble) = (state, state.since, nil)
         if old?.binding != binding { table.copy = nil }
         table.rows.use(binding.fields(of: schema))
+        table.rows.isNumbered = binding.isNumbered(schema)
+        if state.numbering?.columns != RowNumbers.signature(of: table.rows.fields) { table.numbers = nil }
         version += 1
         if old?.hasGap == true {
             copyAgain(table, because: "its changes could not be read for a while")
@@ -271,6 +346,8 @@ final class CapturedTables {
             copyAgain(table, because: "its publication has changed, or may have left out changes")
         } else if table.rows.hasKey, old?.narrow?.allSatisfy(narrow.contains) == false {
             copyAgain(table, because: "a column is now wide enough for its values")
+        } else if table.rows.isNumbered, table.numbers == nil, state.copy == nil {
+            copyAgain(table, because: "it has no key, and its rows must be counted anew")
         }
         tell(of: table, was: old?.binding.table ?? found)
     }

@@ -22,13 +22,14 @@ extension DatabaseConnector: ComparingConnector {
         }
         let state: CaptureState? = try StoredJSON.value(positions[CapturedTable.positionName(table)])
         let link: DatabaseLink = DatabaseLink(try access(options))
-        return try await link.run { session throws(ConnectorError) -> ComparedTable in
+        return try await link.run { session throws(ConnectorError) -> any Counterpart in
             guard var remote: RemoteTable = try session.describe(schema.remoteName) else {
                 throw ConnectorError("the database has no table \(schema.remoteName), or the user may not see it")
             }
             if interval != nil { remote.excludesChildren = false }
             var binding: TableBinding = state?.binding ?? TableBinding(remote, to: schema)
             _ = binding.follow(remote, for: schema)
+            if binding.isNumbered(schema) { return Self.numbered(schema, binding, columns: columns, link) }
             return try ComparedTable(
                 Array(schema.columns.prefix(columns)), binding.fields(of: schema).filter { $0.place < columns },
                 in: remote,
@@ -36,7 +37,33 @@ extension DatabaseConnector: ComparingConnector {
         }
     }
 
-    func counterpart(of sink: SinkDefinition, _ options: OptionValues) async throws(ConnectorError) -> any Counterpart {
+    /// The server cannot compute our key, so all rows are read.
+    private static func numbered(_ schema: TableSchema, _ binding: TableBinding, columns: Int, _ link: DatabaseLink)
+        -> ScannedSide
+    {
+        var side: ScannedSide = ScannedSide(key: schema.primaryKey) { visit async throws(ConnectorError) in
+            try await link.run { session throws(ConnectorError) in
+                let (numbers, decoder): (RowNumbers, SourceDecoder) = (
+                    RowNumbers(), SourceDecoder(ofJSON: schema.columns)
+                )
+                let rows: RowEncoder = RowEncoder(binding.fields(of: schema), isMySQL: session.isMySQL)
+                func pass(_ rows: RowEncoder) -> Bool {
+                    visit(decoder.rows(of: numbers.number(rows.take(), rows.fields), columns: columns), .init())
+                    return true
+                }
+                rows.makeRoom = pass
+                _ = try session.read(
+                    session.select(rows.fields, from: binding.table, where: []), into: rows, bytesMax: 1 << 20)
+                _ = pass(rows)
+            }
+        }
+        side.wait = { () async throws(ConnectorError) in try await link.barrier(for: schema) }
+        return side
+    }
+
+    func counterpart(of sink: SinkDefinition, _ options: OptionValues, _ registry: ConnectorRegistry)
+        async throws(ConnectorError) -> any Counterpart
+    {
         let link: DatabaseLink = DatabaseLink(try access(options))
         return try await link.run { session throws(ConnectorError) -> ComparedTable in
             let target: SinkTable = try SinkTable(sink, named: options.text("table") ?? "", session)
@@ -90,18 +117,18 @@ private struct ComparedTable: Counterpart {
         (self.table, self.role, self.link) = (table, role, link)
     }
 
-    func differences(from own: [Delta], limit: Int) async throws(ConnectorError) -> Differences {
-        try await link.run { session throws(ConnectorError) in
+    func differences(from own: SlicedRows, limit: Int) async throws(ConnectorError) -> Differences {
+        try await link.run { session async throws(ConnectorError) in
             let source: String = session.source(table)
             let theirs: Int = Int(try session.row("SELECT count(*) FROM \(source)", count: 1)[0]) ?? 0
-            let count: Int = max(own.reduce(0) { $0 + $1.count }, theirs) / Self.bucketRows + 1
+            let ours: Int = try await own.slice(0).reduce(0) { $0 + $1.count } * own.sliceCount
+            let count: Int = max(ours, theirs) / Self.bucketRows + 1
             var sums: [UInt64] = Array(repeating: 0, count: count)
-            var buckets: [[Int32]] = []
-            for delta in own {
-                guard !Task.isCancelled else { throw ConnectorError.cancelled }
-                let places: [Int32] = Self.hashes(key.map { delta.columns[$0] }).map { Int32($0 % UInt64(count)) }
-                for (place, hash) in zip(places, Self.hashes(delta.columns)) { sums[Int(place)] &+= hash }
-                buckets.append(places)
+            func buckets(of delta: Delta) -> [Int] {
+                Self.hashes(key.map { delta.columns[$0] }).map { Int($0 % UInt64(count)) }
+            }
+            try await own.forEach { delta in
+                for (place, hash) in zip(buckets(of: delta), Self.hashes(delta.columns)) { sums[place] &+= hash }
             }
             let bucket: String = "\(session.hash(of: key.map { fields[$0] })) % \(count)"
             for row in try session.query("SELECT \(bucket), sum(\(session.hash(of: fields))) FROM \(source) GROUP BY 1")
@@ -118,9 +145,9 @@ private struct ComparedTable: Counterpart {
                 open = open.dropFirst(some.count)
                 let list: String = some.map { "\($0)" }.joined(separator: ",")
                 var rows: [Delta] = try read(where: "\(bucket) IN (\(list))", session, &found).map { $0.negated() }
-                for (delta, places) in zip(own, buckets) {
-                    let kept: [Int32] = (0..<Int32(delta.count)).filter { some.contains(Int(places[Int($0)])) }
-                    if !kept.isEmpty { rows.append(kept.withUnsafeBufferPointer { delta.gather($0) }) }
+                try await own.forEach { delta in
+                    let places: [Int] = buckets(of: delta)
+                    if case let kept = delta.kept({ some.contains(places[$0]) }), kept.count > 0 { rows.append(kept) }
                 }
                 rows += found.rows
                 found.rows = comparison.rows(rows, among: comparison.digests(of: rows))
@@ -163,19 +190,10 @@ private struct ComparedTable: Counterpart {
             throw ConnectorError("more than \(Self.bytesMax >> 20) MiB of rows may differ")
         }
         let records: RecordSet = rows.take()
-        let decoded: Delta? = records.lengths.withUnsafeBytes { lengths in
-            records.bytes.withUnsafeBytes { bytes -> Delta? in
-                guard records.count > 0, let sizes = lengths.baseAddress, let start = bytes.baseAddress else {
-                    return nil
-                }
-                return SourceDecoder(schema: schema, partition: 0).decode(
-                    RawRecords(bytes: start, lengths: sizes, count: records.count, firstOffset: 0, appendTime: 0)
-                ).rows
-            }
-        }
+        let decoded: [Delta] = SourceDecoder(schema: schema, partition: 0).rows(of: records, columns: fields.count)
         found.readCount += records.count
-        found.unfitCount += records.count - (decoded?.count ?? 0)
-        return decoded.map { [Delta(columns: Array($0.columns.prefix(fields.count)), count: $0.count)] } ?? []
+        found.unfitCount += decoded.reduce(records.count) { $0 - $1.count }
+        return decoded
     }
 
     func rows(withKeysOf some: [Delta]) async throws(ConnectorError) -> [Delta] {
@@ -209,25 +227,18 @@ private struct ComparedTable: Counterpart {
         }
     }
 
-    func barrier() async throws(ConnectorError) -> @Sendable ([String: [UInt8]]) throws(ConnectorError) -> Bool {
-        guard case .source(let own, let interval) = role else { return { _ in true } }
+    func barrier() async throws(ConnectorError) -> Barrier? {
+        guard case .source(let own, let interval) = role else { return nil }
         if let interval {
             // A poll without changes leaves no position.
             try await ConnectorError.sleep(for: interval + .milliseconds(500))
             return { positions throws(ConnectorError) in try PollingSource.copyState(of: own, in: positions).isComplete
             }
         }
-        let end: UInt64 = try await link.run { session throws(ConnectorError) in
-            try session.query("BEGIN")
-            return try session.endSnapshot()
-        }
-        return { positions throws(ConnectorError) in
-            let position: StreamPosition? = try StoredJSON.value(positions[CaptureSource.streamName])
-            return try CaptureSource.copyState(of: own, in: positions).isComplete && position?.offset ?? 0 >= end
-        }
+        return try await link.barrier(for: own)
     }
 
-    func repair(_ differences: [Delta]) async throws(ConnectorError) {
+    func repair(_ differences: [Delta], at epoch: Int64) async throws(ConnectorError) {
         guard case .sink(let target) = role else { return }
         try await link.run { session throws(ConnectorError) in
             let record: SinkRecord = SinkRecord(
@@ -240,6 +251,20 @@ private struct ComparedTable: Counterpart {
                 throw ConnectorError("a row is refused: \(refusal)")
             }
             try session.query("COMMIT")
+        }
+    }
+}
+
+extension DatabaseLink {
+    /// Holds once a capture has all that the database has now.
+    fileprivate func barrier(for own: TableSchema) async throws(ConnectorError) -> Counterpart.Barrier {
+        let end: UInt64 = try await run { session throws(ConnectorError) in
+            try session.query("BEGIN")
+            return try session.endSnapshot()
+        }
+        return { positions throws(ConnectorError) in
+            let position: StreamPosition? = try StoredJSON.value(positions[CaptureSource.streamName])
+            return try CaptureSource.copyState(of: own, in: positions).isComplete && position?.offset ?? 0 >= end
         }
     }
 }

@@ -15,15 +15,17 @@ extension DatabaseConnector: ListingConnector {
                 }
             }
             let all: [RemoteTable] = try session.tables().filter { $0.name != SinkTable.marksName }
-            for pattern in patterns where !all.contains(where: { matches($0, pattern, in: standard) }) {
+            let isLater: Bool = options.text(TableFamily.option.name) != nil
+            let skipped: [Substring] = isLater ? options.text("skip_tables")?.split(separator: ",") ?? [] : []
+            let others: [String] = others + skipped.map { String($0.drop { $0 == " " }) }
+            for pattern in patterns where !isLater && !all.contains(where: { matches($0, pattern, in: standard) }) {
                 throw ConnectorError("the database has no table like '\(pattern)', or the user may not see it")
             }
             return all.filter { table in
                 patterns.contains { matches(table, $0, in: standard) }
                     && !others.contains { matches(table, $0, in: "*") }
             }.map { table in
-                let isPlain: Bool = RemoteTable.parts(of: table.fullName) == [table.schema, table.name]
-                let full: String = isPlain ? table.fullName : session.name(of: table)
+                let full: String = session.spelling(of: table)
                 return ListedTable(name: table.name, spellings: table.schema == standard ? [full, table.name] : [full])
             }
         }

@@ -8,22 +8,27 @@ struct DatabaseConnector: ConsumingConnector {
     let description: ConnectorDescription
     let kind: any (DatabaseSession & SendableMetatype).Type
     let reach: Reach
+    private let pools: LinkPool.All = LinkPool.All()
 
     init(_ kind: any (DatabaseSession & SendableMetatype).Type, reach: Reach) {
         (self.kind, self.reach) = (kind, reach)
         let table: ConnectorOption = ConnectorOption(
             "table", .text, "The database's table, with or without its schema.", example: "table = 'public.orders'")
         let memory: ConnectorOption = ConnectorOption(
-            "transaction_memory", .text, "For sources: the most bytes of rows that one transaction may have.",
+            "transaction_memory", .text,
+            "For sources: the most memory for the changes that wait for a table's copy, and for counting the rows of a table without a key.",
             standard: "1GB")
+        let skipped: ConnectorOption = ConnectorOption(
+            "skip_tables", .text, "Patterns of new tables that get no source by themselves, with commas between them.")
         description = ConnectorDescription(
             name: kind.product.connector,
             source: .init(
                 help: "Copies a table of \(kind.product.name), and then [captures its changes](databases.md).",
                 options: [
-                    table,
+                    table, TableFamily.option,
                     ConnectorOption(
-                        "tasks", .integer(1...64), "How many chunks of a copy are read at once.", standard: "2"),
+                        "tasks", .integer(1...64), "How many chunks of a copy are read at once, on all nodes together.",
+                        standard: "2"),
                     ConnectorOption(
                         "chunk_rows", .integer(1...1_000_000), "The most rows of a chunk.", standard: "50000"),
                     ConnectorOption(
@@ -39,8 +44,10 @@ struct DatabaseConnector: ConsumingConnector {
                 ], hasFormat: false, copiesTables: true, rules: ReadingRules.origins, check: Self.check),
             sink: .init(
                 help: "Keeps a table of \(kind.product.name) [equal to its input](databases.md#sinks), exactly once.",
-                options: [table, .interval("100 milliseconds"), .onError, .sinkTasks], hasFormat: false),
-            connection: DatabaseAccess.options(port: kind.product.port) + [memory] + kind.ownOptions)
+                options: [table, .interval("100 milliseconds"), .onError, .sinkTasks, TableFamily.option],
+                hasFormat: false),
+            connection: DatabaseAccess.options(port: kind.product.port) + [memory, skipped, .followColumns, .verify]
+                + kind.ownOptions)
     }
 
     @Sendable private static func check(_ table: TableSchema) throws(OptionProblem) {
@@ -61,7 +68,7 @@ struct DatabaseConnector: ConsumingConnector {
         guard table.options["cursor"] == nil else { return nil }
         return table.options[Connection.option]
             ?? ["host", "port", "database", "user", "publication"].map { table.options[$0] ?? "" }.joined(
-                separator: "/")
+                separator: "/") + (table.options["slot"].map { "/" + $0 } ?? "")
     }
 
     func spreadsTasks(of table: TableSchema) -> Bool { false }
@@ -83,7 +90,9 @@ struct DatabaseConnector: ConsumingConnector {
 
     func target(_ sink: SinkDefinition, _ context: SinkContext) throws(OptionError) -> any SinkTarget {
         DatabaseSink(
-            sink, try DatabaseAccess(kind, context.options, reach), table: try context.options.required("table"))
+            sink, pools.pool(for: try DatabaseAccess(kind, context.options, reach), context.options),
+            table: try context.options.required("table"),
+            followsColumns: context.options.isOn(ConnectorOption.followColumns.name))
     }
 
     func access(_ options: OptionValues) throws(ConnectorError) -> DatabaseAccess {
@@ -114,10 +123,18 @@ struct DatabaseConnector: ConsumingConnector {
                 "the database has no table \(declared.remoteName), or the user may not see it", isMissing: true)
         }
         let cursor: String? = probe.options.text("cursor")
-        let columns: [ColumnSchema] = remote.columns.filter { $0.isLogged || cursor != nil }.map {
+        var columns: [ColumnSchema] = remote.columns.filter { $0.isLogged || cursor != nil }.map {
             $0.schema(isKey: remote.key.contains($0.name))
         }
-        findings.columns = FoundColumns(columns, key: remote.key)
+        var key: [String] = remote.key
+        // In MySQL, every table has a full identity, so that does not say that its rows change.
+        if key.isEmpty, !remote.identity.isEmpty, !session.isMySQL, cursor == nil, probe.options.isOn("copy"),
+            declared.rules >= ReadingRules.exact, remote[TableSchema.numberColumn] == nil
+        {
+            key = [TableSchema.numberColumn]
+            columns.append(ColumnSchema(name: key[0], type: .uuid, isNullable: false))
+        }
+        findings.columns = FoundColumns(columns, key: key)
         var table: TableSchema = declared
         if table.columns.isEmpty {
             if let name: String = remote.key.first(where: { name in !columns.contains { $0.name == name } }) {
@@ -126,7 +143,7 @@ struct DatabaseConnector: ConsumingConnector {
                         + "poll the table, with the option cursor")
             }
             table.columns = columns
-            table.primaryKey = remote.key.compactMap { name in columns.firstIndex { $0.name == name } }
+            table.primaryKey = key.compactMap { name in columns.firstIndex { $0.name == name } }
         }
         let binding: TableBinding = TableBinding(remote, to: table)
         if cursor == nil { findings.missing = try session.missing(toCapture: remote, probe.options) }
@@ -146,7 +163,9 @@ struct DatabaseConnector: ConsumingConnector {
         do throws(ConnectorError) {
             let select: String = session.select(rows.fields, from: remote, where: [])
             _ = try session.read("\(select) LIMIT \(probe.samplesMax)", into: rows, bytesMax: .max)
-            findings.samples = rows.take().records.compactMap(\.value)
+            let records: RecordSet = rows.take()
+            findings.samples = (binding.isNumbered(table) ? RowNumbers().number(records, rows.fields) : records).records
+                .compactMap(\.value)
         } catch {
             let user: String = session.quoted(probe.options.text("user") ?? "")
             findings.missing.append(

@@ -21,8 +21,8 @@ protocol DatabaseSession: AnyObject {
     // MARK: Statements
 
     @discardableResult func query(_ statement: String) throws(ConnectorError) -> [[String?]]
-    /// Adds the rows of a query to `rows`, until that has more than `bytesMax`. Returns whether it has all. If not, the
-    /// session is of no more use.
+    /// Adds the rows of a query to `rows`, until that has more than `bytesMax` and cannot make room. Returns whether it
+    /// has all. If not, the session is of no more use.
     func read(_ select: String, into rows: RowEncoder, bytesMax: Int) throws(ConnectorError) -> Bool
     /// nil if there is no such table.
     func describe(_ name: String) throws(ConnectorError) -> RemoteTable?
@@ -57,7 +57,7 @@ protocol DatabaseSession: AnyObject {
     /// Ends that transaction. Returns an offset that the stream will reach, behind all that the snapshot has seen.
     func endSnapshot() throws(ConnectorError) -> UInt64
     /// The stream uses this session for its questions, and one of its own for the log.
-    func stream(named name: String, _ options: OptionValues) -> any ChangeStream
+    func stream(named name: String, slot: String, _ options: OptionValues) -> any ChangeStream
 
     // MARK: Sinks
 
@@ -74,6 +74,8 @@ protocol DatabaseSession: AnyObject {
     ///
     /// - Parameter keyCount: how many columns the key has, if this is one of them. Otherwise 0.
     func typeName(for column: ColumnSchema, keyCount: Int) -> String
+    /// The part of an `ALTER TABLE` that changes only a column's type.
+    func widening(_ column: RemoteColumn, of table: RemoteTable, to type: String) throws(ConnectorError) -> String
     /// It gets the names of the sink's key, and of its other columns.
     func traits(of table: RemoteTable, key: [String], others: [String]) throws(ConnectorError) -> TargetTraits
     /// What follows the rows of an `INSERT`, so that they replace those with the same key, and no others.

@@ -10,7 +10,8 @@ internal import Reading
 actor DatabaseSink: SinkTarget {
     private let sink: SinkDefinition
     private let name: String
-    private let link: DatabaseLink
+    private let link: LinkPool
+    private let followsColumns: Bool
     private var table: SinkTable?
     private var last: Mark = Mark(sink: String(UInt128.random(in: 0...UInt128.max), radix: 36), batch: 0)
     private var kept: (batch: Int64, text: KeptText)?
@@ -31,20 +32,23 @@ actor DatabaseSink: SinkTarget {
         }
     }
 
-    init(_ sink: SinkDefinition, _ access: DatabaseAccess, table: String) {
-        (self.sink, name, link) = (sink, table, DatabaseLink(access))
+    init(_ sink: SinkDefinition, _ link: LinkPool, table: String, followsColumns: Bool) {
+        (self.sink, name, self.link, self.followsColumns) = (sink, table, link, followsColumns)
     }
 
     func open(_ record: SinkRecord?) async throws(ConnectorError) -> Bool {
         let (sink, name, mark): (SinkDefinition, String, Mark?) = (sink, name, record.flatMap(Mark.init))
+        let followsColumns: Bool = followsColumns
         if let mark { last = mark }
         let found: (table: SinkTable, batch: Int64?) = try await link.run { session throws(ConnectorError) in
             var table: SinkTable = try SinkTable(sink, named: name, session)
+            if followsColumns, try table.followColumns(session) { table = try SinkTable(sink, named: name, session) }
             if let problem: String = try table.missing(session).first { throw ConnectorError(problem) }
             if !table.isComplete {
                 try table.create(session)
                 table = try SinkTable(sink, named: name, session)
             }
+            try table.noteColumns(session)
             guard let mark else { return (table, nil) }
             let whole: [[String?]] = try session.query(
                 "SELECT batch FROM \(session.name(of: table.marks)) WHERE sink = '\(mark.sink)' AND written = \(Int64.max)"

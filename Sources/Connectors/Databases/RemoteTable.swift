@@ -148,6 +148,9 @@ struct TableBinding: Sendable, Equatable, Codable {
         }
     }
 
+    /// Whether ``RowNumbers`` makes our key.
+    func isNumbered(_ schema: TableSchema) -> Bool { schema.isNumbered && table[TableSchema.numberColumn] == nil }
+
     /// Takes a newer description of either table. Returns whether rows may now differ in ways that the database's log
     /// does not tell.
     ///
@@ -211,7 +214,9 @@ struct TableBinding: Sendable, Equatable, Codable {
         narrow += fields(of: schema).filter(\.roundsKey).map {
             "\"\($0.own.name)\" is wider in \(table.fullName), so keys may be rounded or refused: create the source anew"
         }
-        guard !schema.primaryKey.isEmpty, !table.key.isEmpty || wasUnique == true, !hasUniqueKey(of: schema) else {
+        guard !schema.primaryKey.isEmpty, !isNumbered(schema), !table.key.isEmpty || wasUnique == true,
+            !hasUniqueKey(of: schema)
+        else {
             return narrow
         }
         return narrow + ["no index of \(table.fullName) keeps the source's key unique: rows that share one are merged"]
@@ -220,7 +225,8 @@ struct TableBinding: Sendable, Equatable, Codable {
     /// Why our table cannot be read from this one. nil if it can.
     func obstacle(for schema: TableSchema, captures: Bool) -> String? {
         let fields: [Field] = fields(of: schema)
-        for place in schema.primaryKey where !fields.contains(where: { $0.place == place }) {
+        let isNumbered: Bool = captures && isNumbered(schema)
+        for place in schema.primaryKey where !isNumbered && !fields.contains(where: { $0.place == place }) {
             return "\(table.fullName) has no column \"\(schema.columns[place].name)\", which is part of the key"
         }
         if fields.isEmpty { return "\(table.fullName) has none of the table's columns" }
@@ -234,16 +240,23 @@ struct TableBinding: Sendable, Equatable, Codable {
             return "the database's log has no values of the column \"\(field.remote.name)\" of \(table.fullName): "
                 + "leave it out. Compute a generated column in a view"
         }
-        guard let field: Field = fields.first(where: { $0.isKey && !table.identity.contains($0.remote.name) }) else {
+        guard
+            let field: Field = fields.first(where: {
+                ($0.isKey || isNumbered) && !table.identity.contains($0.remote.name)
+            })
+        else {
             return nil
         }
         return "the database's log does not name \"\(field.remote.name)\" when a row of \(table.fullName) changes: "
-            + "give that table this primary key, or run ALTER TABLE \(table.fullName) REPLICA IDENTITY FULL"
+            + (isNumbered ? "" : "give that table this primary key, or ")
+            + "run ALTER TABLE \(table.fullName) REPLICA IDENTITY FULL"
     }
 
     /// The database's columns that could feed one of ours, and do not.
     var unread: [RemoteColumn] { table.columns.filter { $0.isLogged && !ids.values.contains($0.id) } }
 
     /// The columns of ours that get no values.
-    func unfed(of schema: TableSchema) -> [String] { schema.columns.map(\.name).filter { ids[$0] == nil } }
+    func unfed(of schema: TableSchema) -> [String] {
+        schema.columns.map(\.name).filter { ids[$0] == nil && !(schema.isNumbered && $0 == TableSchema.numberColumn) }
+    }
 }

@@ -34,6 +34,12 @@ final class RowEncoder {
         .allocate(capacity: 1), .allocate(capacity: 1)
     )
     private(set) var hasKey: Bool = false
+    /// Whether ``RowNumbers`` gives the records their keys afterwards.
+    var isNumbered: Bool = false
+    /// Takes records away when a query has too many. Returns whether that may go on.
+    var makeRoom: ((RowEncoder) -> Bool)?
+    /// Set it before the first row of a chunk.
+    var keys: ChunkKeys?
     private var columns: [Column] = []
     private var names: [UInt8] = []
     /// Of the key's fields whose values may not fit.
@@ -99,10 +105,17 @@ final class RowEncoder {
     // MARK: Adding
 
     /// Adds ``cells`` as a row.
-    func add() { add(cells, onlyKey: false) }
+    func add() {
+        keys?.add(cells)
+        add(cells, onlyKey: false)
+    }
 
     /// Adds a row that replaces ``former``. Without a key, that is a dead letter.
     func addUpdate(hasFormer: Bool) {
+        if isNumbered {
+            addDeletion()
+            return add()
+        }
         guard hasKey else { return refuse(cells, "a row was changed in the database, but the table has no key") }
         if hasFormer, hasKeyChanged { add(former, onlyKey: true) }
         add()
@@ -110,6 +123,14 @@ final class RowEncoder {
 
     /// Deletes ``former``.
     func addDeletion() {
+        if isNumbered {
+            let start: Int = size
+            add(former, onlyKey: false)
+            if buffer[start] == UInt8(ascii: "{") {
+                lengths[lengths.count - 1] = .init(key: Int32(size - start), value: -1)
+            }
+            return
+        }
         guard hasKey else { return refuse(former, "a row was deleted in the database, but the table has no key") }
         add(former, onlyKey: true)
     }

@@ -10,8 +10,7 @@ internal import Synchronization
 /// of the chunks, so each sees all that the one before has seen.
 final class TableCopy {
     private let fed: FedTable
-    private let table: RemoteTable
-    private let fields: [TableBinding.Field]
+    private let binding: TableBinding
     /// The columns by which the table is cut. Without any, it is one chunk.
     let order: [RemoteColumn]
     private let isMySQL: Bool
@@ -20,27 +19,35 @@ final class TableCopy {
     /// The transactions that a chunk may not have seen.
     private var recent: [(id: UInt32, end: UInt64, records: RecordSet)] = []
     private var recentBytes: Int = 0
+    /// Whether ``recent`` has deletions, and whether it had when chunks of other nodes were given up.
+    private var (hasDeletions, hasLeftDeletions): (Bool, Bool) = (false, false)
     /// Whether ``recent`` lacks transactions, so that the next chunk must wait for them.
     private var hasForgotten: Bool = true
     private var (rowCount, rowsMax): (Int, Int)
+    /// The last chunk's last key, if that is a whole number, and whether the chunk had nearly all numbers up to it.
+    private var (lastNumber, isDense): (Int?, Bool) = (nil, false)
     private var notBefore: ContinuousClock.Instant = .now
     private var backoff: Backoff = Backoff(first: .milliseconds(200), most: .seconds(15))
     /// Why the last chunk could not be read.
     private(set) var failure: String?
 
     /// A chunk that turns out larger is read again with fewer rows.
-    private static let chunkBytesMax: Int = 64 << 20
+    static let chunkBytesMax: Int = 64 << 20
 
-    /// - Parameter bytesMax: of a table that is one chunk, and of the transactions that are remembered.
+    /// - Parameter bytesMax: of the transactions that are remembered.
     init(_ binding: TableBinding, for fed: FedTable, rows: Int, bytesMax: Int, isMySQL: Bool) {
         let schema: TableSchema = fed.schema
-        self.fed = fed
-        (table, fields) = (binding.table, binding.fields(of: schema))
-        order = schema.primaryKey.isEmpty ? [] : binding.table.key.compactMap { binding.table[$0] }
+        (self.fed, self.binding) = (fed, binding)
+        order =
+            schema.primaryKey.isEmpty || binding.isNumbered(schema)
+            ? [] : binding.table.key.compactMap { binding.table[$0] }
         (rowCount, rowsMax, self.bytesMax, self.isMySQL) = (rows, rows, bytesMax, isMySQL)
     }
 
-    deinit { for chunk in chunks { chunk.task.cancel() } }
+    deinit { giveUp() }
+
+    /// Whether a chunk of another node may have a row that the stream has deleted.
+    var mayRevive: Bool { hasDeletions && chunks.contains { $0.loan != nil } || hasLeftDeletions }
 
     var chunkCount: Int { chunks.count }
 
@@ -57,17 +64,25 @@ final class TableCopy {
         guard chunks.first?.progress.cut?.snapshot.sees(id, end) != true else { return }
         recent.append((id, end, records))
         recentBytes += records.bytes.count
+        hasDeletions = hasDeletions || records.lengths.contains { $0.value < 0 }
         if recentBytes > bytesMax { giveUp() }
+    }
+
+    /// For a transaction that is too large to be remembered. The chunks that have not seen it are read again.
+    func miss(id: UInt32, end: UInt64) {
+        guard chunks.first?.progress.cut?.snapshot.sees(id, end) != true else { return }
+        hasDeletions = true
+        giveUp()
     }
 
     /// Begins to read the next chunk.
     ///
     /// - Parameter done: the last key that was appended.
-    func readChunk(after done: [String]?, with link: DatabaseLink) {
+    func readChunk(after done: [String]?, with link: DatabaseLink, loan: ChunkLoan?) {
         let request: Request = Request(
-            fed: fed, table: table, fields: fields, order: order, after: chunks.last?.progress.cut?.end ?? done,
-            rowCount: rowCount, awaitsWriters: exchange(&hasForgotten, with: false),
-            bytesMax: order.isEmpty ? bytesMax : Self.chunkBytesMax, isMySQL: isMySQL)
+            fed: fed, binding: binding, loan: loan, order: order, after: chunks.last?.progress.cut?.end ?? done,
+            rowCount: rowCount, isDense: isDense, awaitsWriters: exchange(&hasForgotten, with: false),
+            bytesMax: order.isEmpty ? min(bytesMax, RecordSpool.memoryBytes) : Self.chunkBytesMax, isMySQL: isMySQL)
         let progress: Progress = Progress()
         let task: Task<Void, Never> = Task {
             do throws(ConnectorError) {
@@ -79,14 +94,14 @@ final class TableCopy {
                 progress.finish(.failure(error))
             }
         }
-        chunks.append(Chunk(progress: progress, task: task, link: link))
+        chunks.append(Chunk(progress: progress, task: task, link: link, loan: loan))
     }
 
     /// A chunk that can be appended.
     struct Ready {
-        /// Its rows, and then the changes that they lack.
-        let batch: TaskBatch
-        let rowCount: Int
+        let rows: Rows
+        /// The changes that they may lack.
+        let changes: [RecordSet]
         /// Its last key. nil for the last chunk.
         let end: [String]?
         let link: DatabaseLink
@@ -106,23 +121,47 @@ final class TableCopy {
                 (failure, notBefore) = (error.message, .now + backoff.next())
             }
             return nil
-        case .success(let rows):
+        case .success(var rows):
+            if rows.isLent {
+                guard case .answered(let answer)? = first.loan?.stage else { return nil }
+                guard answer.failure == nil else {
+                    giveUp()
+                    return nil
+                }
+                (rows.count, rows.offset) = (answer.rowCount, answer.offset)
+            }
             guard offset >= rows.offset, let cut: Cut = first.progress.cut else { return nil }
-            chunks.removeFirst()
+            chunks.removeFirst().loan?.advance(to: .settled)
             recent.removeAll { cut.snapshot.sees($0.id, $0.end) }
-            let changes: RecordSet = RecordSet(joining: recent.map(\.records))
-            (recentBytes, failure) = (changes.bytes.count, nil)
+            (recentBytes, failure) = (recent.reduce(0) { $0 + $1.records.bytes.count }, nil)
+            hasDeletions = recent.contains { $0.records.lengths.contains { $0.value < 0 } }
             backoff.reset()
-            if rows.batch.bytes < Self.chunkBytesMax / 8 { rowCount = min(rowCount * 2, rowsMax) }
-            var batch: TaskBatch = rows.batch
-            batch.add(changes, to: fed)
-            return Ready(batch: batch, rowCount: rows.count, end: cut.end, link: first.link)
+            if let end: Int = Self.number(cut.end, order), let start: Int = exchange(&lastNumber, with: end) {
+                isDense = end - start <= rows.count + rows.count / 16
+            }
+            if !rows.isLent, rows.batch.bytes < Self.chunkBytesMax / 8 { rowCount = min(rowCount * 2, rowsMax) }
+            var changes: [RecordSet] = [RecordSet()]
+            for transaction in recent {
+                if changes[changes.count - 1].bytes.count > RecordSpool.pieceBytes { changes.append(RecordSet()) }
+                changes[changes.count - 1].append(contentsOf: transaction.records)
+            }
+            return Ready(rows: rows, changes: changes, end: cut.end, link: first.link)
         }
     }
 
     private func giveUp() {
-        for chunk in chunks { chunk.task.cancel() }
-        (chunks, recent, recentBytes, hasForgotten) = ([], [], 0, true)
+        hasLeftDeletions = mayRevive
+        for chunk in chunks {
+            chunk.task.cancel()
+            chunk.loan?.advance(to: .abandoned)
+        }
+        (chunks, recent, recentBytes, hasForgotten, hasDeletions) = ([], [], 0, true, false)
+    }
+
+    /// nil unless the key is one whole number, far from overflowing.
+    private static func number(_ key: [String]?, _ order: [RemoteColumn]) -> Int? {
+        guard order.count == 1, order[0].family.hasSuffix("int") || order[0].family == "integer" else { return nil }
+        return key.flatMap { Int($0[0].filter { $0 != "'" }) }.flatMap { $0.magnitude < 1 << 61 ? $0 : nil }
     }
 
     // MARK: Reading
@@ -131,6 +170,7 @@ final class TableCopy {
         let progress: Progress
         let task: Task<Void, Never>
         let link: DatabaseLink
+        let loan: ChunkLoan?
         let begun: ContinuousClock.Instant = .now
     }
 
@@ -139,11 +179,17 @@ final class TableCopy {
         let end: [String]?
     }
 
-    private struct Rows: Sendable {
-        let batch: TaskBatch
-        let count: Int
+    struct Rows: Sendable {
+        /// Those of a part of the table, in their partitions.
+        var batch: TaskBatch = TaskBatch()
+        /// Those of a table that is one chunk: in memory, and on disk.
+        var records: RecordSet = RecordSet()
+        var spooled: [PackedRecords] = []
+        /// Whether another node appends them instead.
+        var isLent: Bool = false
+        var count: Int = 0
         /// The stream must reach it first.
-        let offset: UInt64
+        var offset: UInt64 = 0
     }
 
     /// What the reader of a chunk has found so far.
@@ -167,36 +213,74 @@ final class TableCopy {
 
     private struct Request: Sendable {
         let fed: FedTable
-        let table: RemoteTable
-        let fields: [TableBinding.Field]
+        let binding: TableBinding
+        let loan: ChunkLoan?
         let order: [RemoteColumn]
         let after: [String]?
         let rowCount: Int
+        let isDense: Bool
         let awaitsWriters: Bool
         let bytesMax: Int
         let isMySQL: Bool
 
+        /// The chunk's last key. Where numbers have few gaps, the server need not count rows to find it.
+        private func bound(_ session: any DatabaseSession) throws(ConnectorError) -> [String]? {
+            let far: [String] =
+                (isDense ? number(after, order) : nil).map { ["\(session.quoted(order[0].name)) >= \($0 + rowCount)"] }
+                ?? []
+            return try session.bound(
+                of: binding.table, by: order, where: far.isEmpty ? session.range(order, after: after) : far,
+                count: far.isEmpty ? rowCount : 1)
+        }
+
         func read(_ session: any DatabaseSession, _ progress: Progress) async throws(ConnectorError) -> Rows {
+            let (table, fields): (RemoteTable, [TableBinding.Field]) = (binding.table, binding.fields(of: fed.schema))
             if awaitsWriters { try await session.awaitWriters(of: table) }
             let rows: RowEncoder = RowEncoder(fields, isMySQL: isMySQL)
             let snapshot: DatabaseSnapshot = try await session.beginSnapshot(of: table, isExact: !rows.hasKey)
-            let end: [String]? =
-                order.isEmpty
-                ? nil
-                : try session.bound(of: table, by: order, where: session.range(order, after: after), count: rowCount)
+            if !order.isEmpty { rows.keys = ChunkKeys(fields, of: fed.schema) }
+            let end: [String]? = order.isEmpty ? nil : try bound(session)
             progress.set(Cut(snapshot: snapshot, end: end))
-            let select: String = session.select(
-                fields, from: table, where: session.range(order, after: after, upTo: end))
-            guard try session.read(select, into: rows, bytesMax: bytesMax) else {
-                progress.noteTooLarge()
-                throw ConnectorError(
-                    "\(table.fullName) has more than \(bytesMax >> 20) MiB of rows, and without a key it is copied as a "
-                        + "whole: give it a primary key, or raise the connection's option transaction_memory")
+            let conditions: [String] = session.range(order, after: after, upTo: end)
+            // The last chunk stays here, so a table has all its rows only when they are right.
+            if let loan, end != nil {
+                try session.query("COMMIT")
+                loan.advance(
+                    to: .cut(
+                        ChunkLoan.Order(
+                            ticket: .random(in: 1 ... .max), server: loan.server, schema: fed.schema, binding: binding,
+                            conditions: conditions)))
+                return Rows(isLent: true)
             }
-            let (offset, count): (UInt64, Int) = (try session.endSnapshot(), rows.mark.count)
-            var batch: TaskBatch = TaskBatch()
-            batch.place(rows.take(), in: fed)
-            return Rows(batch: batch, count: count, offset: offset)
+            var found: Rows = Rows()
+            var failure: ConnectorError = ConnectorError(
+                "a row of \(table.fullName) has more than \(bytesMax >> 20) MiB")
+            let spool: RecordSpool = RecordSpool()
+            rows.makeRoom = { rows in
+                guard order.isEmpty else { return false }
+                do throws(ConnectorError) { found.spooled += try spool.keep(rows.take()) } catch {
+                    failure = error
+                    return false
+                }
+                return true
+            }
+            guard
+                try session.read(session.select(fields, from: table, where: conditions), into: rows, bytesMax: bytesMax)
+            else {
+                progress.noteTooLarge()
+                throw failure
+            }
+            (found.offset, found.count) = (
+                try session.endSnapshot(), found.spooled.reduce(rows.mark.count) { $0 + $1.count }
+            )
+            if !order.isEmpty {
+                found.batch.add(chunk: rows, to: fed)
+            } else if found.spooled.isEmpty {
+                found.records = rows.take()
+            } else {
+                found.spooled += try spool.keep(rows.take())
+            }
+            return found
         }
     }
 }

@@ -4,7 +4,7 @@ internal import Reading
 
 /// Reads records from files on a node's machine, and writes changes to files.
 struct FileConnector: TopicOpener {
-    private let folders: FileFolders
+    let folders: FileFolders
     private let thread: FileThread
 
     init(folders: FileFolders) {

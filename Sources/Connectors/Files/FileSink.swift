@@ -37,7 +37,7 @@ actor FileSink: SinkTarget {
     // MARK: Names
 
     /// Keeps letters, digits, `_` and `-`. Other bytes become `%` and two digits.
-    private static func escaped(_ name: String) -> String {
+    static func escaped(_ name: String) -> String {
         var text = ""
         for byte in name.utf8 {
             switch byte {

@@ -29,7 +29,7 @@ struct HTTPConnector: ConnectorKind {
             ],
             check: Self.check))
 
-    @Sendable private static func check(_ options: [String: String]) throws(OptionProblem) {
+    @Sendable static func check(_ options: [String: String]) throws(OptionProblem) {
         let url = options["url"] ?? ""
         guard let scheme = ["http://", "https://"].first(where: { url.lowercased().hasPrefix($0) }) else {
             throw OptionProblem(

@@ -18,7 +18,7 @@ final class BinlogEvents {
     private var maps: [UInt64: (bytes: [UInt8], routes: [BinlogValues])] = [:]
     private var version: Int = -1
     /// The rows of XA transactions that wait for their decision, and the name of the open one.
-    private var prepared: [String: [(table: CapturedTable, records: RecordSet)]] = [:]
+    private var prepared: [String: [CapturedTables.Part]] = [:]
     private var branch: String = ""
     /// Of the last GTID.
     private var origin: (id: (UInt64, UInt64), name: String) = ((0, 0), "")
@@ -105,10 +105,10 @@ final class BinlogEvents {
             note(origin: (body.little(4), server), number)
             (isInTransaction, isAlone) = (true, body.byte() & 1 != 0)
         case .query, .load, .packedQuery: try readStatement(&body, kind, end: end, tables)
-        case .commit: commit(end, tables)
+        case .commit: try commit(end, tables)
         case .prepare:
             if body.byte() == 0 { prepared[branch] = tables.withdraw() }
-            commit(end, tables)
+            try commit(end, tables)
         case .tableMap: try readMap(&body, tables)
         case .incident:
             for table in tables.all { tables.copyAgain(table, because: "the server says that its log lacks changes") }
@@ -132,8 +132,8 @@ final class BinlogEvents {
         position.gtids?[origin.name] = number
     }
 
-    private func commit(_ end: UInt64, _ tables: CapturedTables) {
-        tables.commit(id: 0, end: end)
+    private func commit(_ end: UInt64, _ tables: CapturedTables) throws(ConnectorError) {
+        try tables.commit(id: 0, end: end)
         isInTransaction = false
         if maps.count > Self.mapsMax { maps = [:] }
     }
@@ -229,20 +229,41 @@ final class BinlogEvents {
             if field == 2 { method = value.packed() } else if field == 3 { size = value.packed() }
         }
         let packed: UnsafeBufferPointer<UInt8> = body.rest()
-        guard (0...max(tables.bytesMax, 1 << 30)).contains(size) else { throw broken }
-        var bytes: [UInt8] = method == 0 ? Array(repeating: 0, count: size) : Array(packed)
-        guard method != 0 || ZSTD_decompress(&bytes, size, packed.baseAddress, packed.count) == size else {
-            throw broken
+        guard method == 0 else {
+            guard try readEvents(packed, end: end, tables) == packed.count else { throw broken }
+            return
         }
-        try bytes.withUnsafeBufferPointer { bytes throws(ConnectorError) in
-            var all: WireCursor = WireCursor(bytes)
-            while all.remaining > 0 {
-                var header: WireCursor = all
-                header.skip(9)
-                let event: WireCursor = WireCursor(all.bytes(max(header.length(4), Self.headerBytes)))
-                guard !all.isBroken else { throw broken }
-                _ = try read(event, into: tables, outer: end)
+        // The whole may be larger than memory.
+        let context: OpaquePointer? = ZSTD_createDCtx()
+        defer { ZSTD_freeDCtx(context) }
+        var input: ZSTD_inBuffer = ZSTD_inBuffer(src: packed.baseAddress, size: packed.count, pos: 0)
+        var bytes: [UInt8] = []
+        while size > 0 {
+            let part: [UInt8] = Array(unsafeUninitializedCapacity: min(size, 1 << 20)) { buffer, count in
+                var output: ZSTD_outBuffer = ZSTD_outBuffer(dst: buffer.baseAddress, size: buffer.count, pos: 0)
+                count = ZSTD_isError(ZSTD_decompressStream(context, &output, &input)) == 0 ? output.pos : 0
             }
+            guard !part.isEmpty else { throw broken }
+            bytes += part
+            size -= part.count
+            bytes.removeFirst(
+                try bytes.withUnsafeBufferPointer { all throws(ConnectorError) in try readEvents(all, end: end, tables)
+                })
+        }
+        guard bytes.isEmpty else { throw broken }
+    }
+
+    /// Returns how many bytes its whole events have.
+    private func readEvents(_ bytes: UnsafeBufferPointer<UInt8>, end: UInt64, _ tables: CapturedTables)
+        throws(ConnectorError) -> Int
+    {
+        var all: WireCursor = WireCursor(bytes)
+        while true {
+            var header: WireCursor = all
+            header.skip(9)
+            let size: Int = max(header.length(4), Self.headerBytes)
+            guard size <= all.remaining else { return bytes.count - all.remaining }
+            _ = try read(WireCursor(all.bytes(size)), into: tables, outer: end)
         }
     }
 
@@ -263,20 +284,20 @@ final class BinlogEvents {
             (isInTransaction, isAlone) = (true, false)
         } else if text == "COMMIT" || text == "ROLLBACK" {
             // A rollback is logged only for tables that cannot undo it.
-            commit(end, tables)
+            try commit(end, tables)
         } else if text.hasPrefix("XA ") {
             try decide(text.split(separator: " ", maxSplits: 2), end: end, tables)
         } else {
             let statement: LoggedStatement = LoggedStatement(
                 text, database: String(decoding: database, as: UTF8.self), foldsNames: foldsNames)
             if statement.begins(with: "ROLLBACK") {
-                for (table, _) in tables.withdraw() {
+                for (table, _, _) in tables.withdraw() {
                     tables.copyAgain(table, because: "a transaction was undone in part")
                 }
             }
             if !statement.writes { programs = nil } else if programs == nil { programs = try session.programs() }
             for table in tables.all { try follow(statement, with: table, tables) }
-            if isAlone || !isInTransaction { commit(end, tables) }
+            if isAlone || !isInTransaction { try commit(end, tables) }
         }
     }
 
@@ -284,16 +305,17 @@ final class BinlogEvents {
         guard words.count == 3 else { return }
         branch = String(words[2].prefix { $0 != " " })
         guard words[1] == "COMMIT" || words[1] == "ROLLBACK" else { return }
-        let parts: [(table: CapturedTable, records: RecordSet)]? = prepared.removeValue(forKey: branch)
+        let parts: [CapturedTables.Part]? = prepared.removeValue(forKey: branch)
         if words[1] == "COMMIT" {
-            for (table, records) in parts ?? [] where try tables.touch(table, at: position.offset) {
+            for (table, spooled, records) in parts ?? [] where try tables.touch(table, at: position.offset) {
+                table.spooled += spooled
                 table.rows.add(records)
             }
             for table in tables.all where parts == nil && !words[2].hasSuffix("ONE PHASE") {
                 tables.copyAgain(table, because: "an XA transaction was prepared before the source began to read")
             }
         }
-        commit(end, tables)
+        try commit(end, tables)
     }
 
     private func follow(_ statement: LoggedStatement, with table: CapturedTable, _ tables: CapturedTables)

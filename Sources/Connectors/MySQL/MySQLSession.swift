@@ -169,7 +169,7 @@ final class MySQLSession: DatabaseSession {
                     } ?? .null
             }
             rows.add()
-            return rows.size <= bytesMax
+            return rows.size <= bytesMax || rows.makeRoom?(rows) == true
         }
         return isWhole
     }
@@ -301,7 +301,7 @@ final class MySQLSession: DatabaseSession {
         return try endOfLog()
     }
 
-    func stream(named name: String, _ options: OptionValues) -> any ChangeStream { BinlogStream(self) }
+    func stream(named name: String, slot: String, _ options: OptionValues) -> any ChangeStream { BinlogStream(self) }
 
     // MARK: Sinks
 
@@ -332,6 +332,16 @@ final class MySQLSession: DatabaseSession {
         case .bytea: return keyCount > 0 ? "varbinary(\(share * 4))" : "longblob"
         default: return (keyCount > 0 ? "varchar(\(share)) " : "longtext ") + exact
         }
+    }
+
+    /// `MODIFY` forgets all that it does not repeat, such as a default.
+    func widening(_ column: RemoteColumn, of table: RemoteTable, to type: String) throws(ConnectorError) -> String {
+        let head: String = "  \(quoted(column.name)) \(column.declared)"
+        let lines: [Substring] = try row("SHOW CREATE TABLE \(name(of: table))", count: 2)[1].split(separator: "\n")
+        guard let rest: Substring = lines.first(where: { $0.hasPrefix(head) })?.dropFirst(head.count) else {
+            throw access.failure("\"\(column.name)\" of \(table.fullName) cannot be widened: make it \(type)")
+        }
+        return "MODIFY \(quoted(column.name)) \(type.prefix { $0 != " " })\(rest.dropLast(rest.hasSuffix(",") ? 1 : 0))"
     }
 
     func traits(of table: RemoteTable, key: [String], others: [String]) throws(ConnectorError) -> TargetTraits {

@@ -43,7 +43,7 @@ final class PgOutput {
         case "C":
             message.skip(9)
             let end: UInt64 = message.big(8)
-            tables.commit(id: id, end: end)
+            try tables.commit(id: id, end: end)
             isInTransaction = false
             return end
         case "R": try readRelation(&message, tables)
@@ -148,6 +148,12 @@ final class PgOutput {
             kind != "D" && Self.readTuple(&message, route.fields, into: rows.cells, count: rows.fields.count)
         guard !message.isBroken else { throw broken }
         if kind == "D" { return rows.addDeletion() }
+        if rows.isNumbered, kind == "U", !hasFormer {
+            return tables.copyAgain(route.table, because: "its replica identity has not always been FULL")
+        }
+        for index in 0..<(keeps && rows.isNumbered ? rows.fields.count : 0) where rows.cells[index].isKept {
+            rows.cells[index] = rows.former[index]
+        }
         // A row that moves to another partition is deleted and inserted.
         if keeps, rows.hasKey { return try addIncomplete(to: route.table, hasFormer: hasFormer, tables) }
         if kind == "I" { rows.add() } else { rows.addUpdate(hasFormer: hasFormer) }

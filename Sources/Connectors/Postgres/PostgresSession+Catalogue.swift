@@ -53,6 +53,9 @@ extension PostgresSession {
         } else if table.identity.isEmpty {
             table.caveat =
                 "\(table.fullName) has no key, so only inserted rows come. Updates and deletions are not seen"
+                + (table.excludesChildren
+                    ? ": run ALTER TABLE \(self.name(of: table)) REPLICA IDENTITY FULL, and create the source anew"
+                    : "")
         }
         return table
     }
@@ -182,7 +185,7 @@ extension PostgresSession {
                 has_database_privilege(current_database(), 'CREATE')
             FROM pg_roles WHERE rolname = current_user
             """, count: 5)
-        var missing: [String] = []
+        var missing: [String] = options.text("slot").flatMap(SlotClaim.problem).map { [$0] } ?? []
         if facts[0] != "logical" {
             missing.append("wal_level is \(facts[0]): run ALTER SYSTEM SET wal_level = logical, and restart the server")
         }

@@ -9,7 +9,9 @@ final class PostgresSession: DatabaseSession {
     static let ownOptions: [ConnectorOption] = [
         ConnectorOption(
             "publication", .text,
-            "For sources: a publication that has all their tables. By default, Dataprism keeps its own.")
+            "For sources: a publication that has all their tables. By default, Dataprism keeps its own."),
+        ConnectorOption(
+            "slot", .text, "For sources: the name of the replication slot that they make. By default, `dataprism_…`."),
     ]
     static let spelling: SQLSpelling = .postgres
 
@@ -168,14 +170,14 @@ final class PostgresSession: DatabaseSession {
             Self.split(UnsafeMutableRawPointer(line).assumingMemoryBound(to: UInt8.self), length - 1, cells, count)
             rows.add()
             PQfreemem(line)
-            guard rows.size <= bytesMax else { return false }
+            guard rows.size <= bytesMax || rows.makeRoom?(rows) == true else { return false }
         }
         _ = try results()
         return true
     }
 
     /// Cuts a line of `COPY` at its tabs, and undoes its escapes in place.
-    private static func split(
+    static func split(
         _ line: UnsafeMutablePointer<UInt8>, _ length: Int, _ cells: UnsafeMutablePointer<RowEncoder.Cell>, _ count: Int
     ) {
         let hasEscapes: Bool = memchr(line, 0x5C, length) != nil
@@ -294,8 +296,8 @@ final class PostgresSession: DatabaseSession {
         UInt64(try row(statement, count: 1)[0]) ?? 0
     }
 
-    func stream(named name: String, _ options: OptionValues) -> any ChangeStream {
-        PostgresStream(self, slot: name, publication: options.text("publication"))
+    func stream(named name: String, slot: String, _ options: OptionValues) -> any ChangeStream {
+        PostgresStream(self, name: name, slot: slot, publication: options.text("publication"))
     }
 
     // MARK: Sinks
@@ -311,6 +313,15 @@ final class PostgresSession: DatabaseSession {
     func typeName(for column: ColumnSchema, keyCount: Int) -> String {
         guard column.modifier == nil, column.type.element ?? column.type == .character else { return column.typeName }
         return column.type == .character ? "bpchar" : "bpchar[]"
+    }
+
+    func widening(_ column: RemoteColumn, of table: RemoteTable, to type: String) throws(ConnectorError) -> String {
+        let collation: String = try row(
+            """
+            SELECT ' COLLATE ' || nullif(attcollation, 0)::regcollation FROM pg_attribute
+            WHERE attrelid = \(table.id) AND attnum = \(column.id)
+            """, count: 1)[0]
+        return "ALTER COLUMN \(quoted(column.name)) TYPE \(type)\(collation)"
     }
 
     func traits(of table: RemoteTable, key: [String], others: [String]) throws(ConnectorError) -> TargetTraits {

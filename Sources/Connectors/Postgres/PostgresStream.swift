@@ -7,10 +7,11 @@ internal import Log
 final class PostgresStream: ChangeStream {
     private let session: PostgresSession
     private let slot: String
-    /// The user's own. nil if this stream keeps two: `slot` for all changes, and `inserts`.
+    private let own: String
+    /// The user's own. nil if this stream keeps two: `own` for all changes, and `inserts`.
     private let publication: String?
     /// For tables without an identity. If their updates were published, the server would refuse them.
-    private var inserts: String { slot + "_inserts" }
+    private var inserts: String { own + "_inserts" }
     private var sender: PostgresSession?
     private lazy var decoder: PgOutput = PgOutput(session)
     private(set) var position: StreamPosition = StreamPosition(server: "", offset: 0)
@@ -19,16 +20,16 @@ final class PostgresStream: ChangeStream {
 
     let tellsAlterations: Bool = false
 
-    init(_ session: PostgresSession, slot: String, publication: String?) {
-        (self.session, self.slot, self.publication) = (session, slot, publication)
+    init(_ session: PostgresSession, name: String, slot: String, publication: String?) {
+        (self.session, self.slot, self.publication, own) = (session, slot, publication, name)
     }
 
     /// A living reader confirms a new offset well within this time.
     private static let ownerPatience: Duration = .seconds(3)
 
     /// The publications as the plug-in takes them, and as a list in a query.
-    private var pluginNames: String { session.literal(publication.map(session.quoted) ?? "\(slot),\(inserts)") }
-    private var listedNames: String { publication.map { session.literal($0) } ?? "'\(slot)', '\(inserts)'" }
+    private var pluginNames: String { session.literal(publication.map(session.quoted) ?? "\(own),\(inserts)") }
+    private var listedNames: String { publication.map { session.literal($0) } ?? "'\(own)', '\(inserts)'" }
 
     /// How far the slot was confirmed, if it is there and a condition holds.
     private func slotOffset(where condition: String) throws(ConnectorError) -> UInt64? {
@@ -102,12 +103,12 @@ final class PostgresStream: ChangeStream {
             """
             PREPARE without_identity AS SELECT c.oid
             FROM pg_publication p JOIN pg_publication_rel ON prpubid = p.oid JOIN pg_class c ON c.oid = prrelid
-            WHERE pubname = '\(slot)' AND relreplident <> 'f' AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid
+            WHERE pubname = '\(own)' AND relreplident <> 'f' AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid
                 AND indisvalid AND CASE relreplident WHEN 'd' THEN indisprimary WHEN 'i' THEN indisreplident END)
             """)
         // The server looks them up as of each change, so they must be older than the slot.
         var isNew: Bool = false
-        for (name, changes) in publication == nil ? [(slot, "insert, update, delete"), (inserts, "insert")] : []
+        for (name, changes) in publication == nil ? [(own, "insert, update, delete"), (inserts, "insert")] : []
         where try session.query("SELECT FROM pg_publication WHERE pubname = '\(name)'").isEmpty {
             if !isNew { try await dropSlot() }
             isNew = true
@@ -121,14 +122,14 @@ final class PostgresStream: ChangeStream {
         if let loss {
             try await willWait(loss)
             try await dropSlot()
-            try sender.query("CREATE_REPLICATION_SLOT \(slot) LOGICAL pgoutput NOEXPORT_SNAPSHOT")
+            try sender.query("CREATE_REPLICATION_SLOT \(session.quoted(slot)) LOGICAL pgoutput NOEXPORT_SNAPSHOT")
             position = StreamPosition(
                 server: server, offset: try slotOffset(where: "true") ?? 0, last: StreamPosition.Commit())
         } else if let known {
             position = known
         }
         try sender.query(
-            "START_REPLICATION SLOT \(slot) LOGICAL \(Self.text(position.offset)) "
+            "START_REPLICATION SLOT \(session.quoted(slot)) LOGICAL \(Self.text(position.offset)) "
                 + "(proto_version '1', publication_names \(pluginNames))")
         (self.sender, heard) = (sender, .now)
         return loss
@@ -153,9 +154,20 @@ final class PostgresStream: ChangeStream {
             "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = '\(slot)'")
     }
 
+    /// It can be repeated.
+    func rename(to name: String) async throws(ConnectorError) {
+        try await release()
+        try session.query(
+            """
+            SELECT pg_copy_logical_replication_slot(slot_name, '\(name)') FROM pg_replication_slots WHERE slot_name = '\(slot)'
+            AND wal_status <> 'lost' AND NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = '\(name)')
+            """)
+        try await dropSlot()
+    }
+
     func remove() async throws(ConnectorError) {
         try await dropSlot()
-        if publication == nil { try session.query("DROP PUBLICATION IF EXISTS \(slot), \(inserts)") }
+        if publication == nil { try session.query("DROP PUBLICATION IF EXISTS \(own), \(inserts)") }
     }
 
     // MARK: Tables
@@ -213,8 +225,8 @@ final class PostgresStream: ChangeStream {
     }
 
     private func publish(_ table: RemoteTable) throws(ConnectorError) {
-        let wanted: String = table.identity.isEmpty ? inserts : slot
-        let present: [String] = try members().filter { $0.id == String(table.id) }.map(\.publication)
+        let wanted: String = table.identity.isEmpty ? inserts : own
+        let present: [String] = try members(where: "prrelid = \(table.id)").map(\.publication)
         guard present != [wanted] else { return }
         let changes: [String] =
             present.map { "ALTER PUBLICATION \($0) DROP TABLE ONLY \(session.name(of: table))" }
@@ -235,11 +247,13 @@ final class PostgresStream: ChangeStream {
         }
     }
 
-    private func members() throws(ConnectorError) -> [(publication: String, id: String, name: String)] {
+    private func members(where condition: String = "true") throws(ConnectorError) -> [(
+        publication: String, id: String, name: String
+    )] {
         try session.query(
             """
             SELECT pubname, prrelid, prrelid::regclass FROM pg_publication p JOIN pg_publication_rel ON prpubid = p.oid
-            WHERE pubname IN ('\(slot)', '\(inserts)')
+            WHERE pubname IN ('\(own)', '\(inserts)') AND \(condition)
             """
         ).map { ($0[0] ?? "", $0[1] ?? "", $0[2] ?? "") }
     }

@@ -7,10 +7,10 @@ struct RedisCommands: RecordFormat {
     private let inner: any RecordFormat
     /// With the prefix.
     let key: RowTemplate
-    private let isHash: Bool
+    let isHash: Bool
     private let valueColumn: Int?
     /// In milliseconds.
-    private let expiry: [UInt8]?
+    let expiry: [UInt8]?
 
     init(_ options: [String: String], columns: [ColumnSchema], key own: [Int], format: any RecordFormat)
         throws(OptionProblem)
@@ -73,8 +73,12 @@ struct RedisCommands: RecordFormat {
     }
 
     static func append(_ words: [String], to bytes: inout [UInt8]) {
+        append(words: words.map { Array($0.utf8) }, to: &bytes)
+    }
+
+    static func append(words: [[UInt8]], to bytes: inout [UInt8]) {
         append("*", words.count, to: &bytes)
-        for word in words { append(word: Array(word.utf8), to: &bytes) }
+        for word in words { append(word: word, to: &bytes) }
     }
 
     private static func append(_ sign: Unicode.Scalar, _ number: Int, to bytes: inout [UInt8]) {

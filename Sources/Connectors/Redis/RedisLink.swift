@@ -69,18 +69,31 @@ final class RedisLink: Sendable {
         return try await send(bytes, count: 1)
     }
 
+    /// For each command, all texts of its answer.
+    func answers(to commands: [[[UInt8]]]) async throws(ConnectorError) -> [[[UInt8]]] {
+        guard !commands.isEmpty else { return [] }
+        var bytes: [UInt8] = []
+        for words in commands { RedisCommands.append(words: words, to: &bytes) }
+        return try await send(bytes, count: commands.count, keepsAll: true).all
+    }
+
     /// Sends so many commands. Returns the text of the last answer, which is empty for an array, and nil for nothing.
     func send(_ commands: [UInt8], count: Int) async throws(ConnectorError) -> String? {
+        try await send(commands, count: count, keepsAll: false).last
+    }
+
+    private func send(_ commands: [UInt8], count: Int, keepsAll: Bool) async throws(ConnectorError) -> Answers.Texts {
         let (channel, ending): (any Channel, Ending) = (channel, ending)
         do {
             return try await withTaskCancellationHandler {
                 try await channel.eventLoop.flatSubmit {
-                    let promise: EventLoopPromise<String?> = channel.eventLoop.makePromise()
+                    let promise: EventLoopPromise<Answers.Texts> = channel.eventLoop.makePromise()
                     do {
                         guard channel.isActive else {
                             throw ending.error.withLock { $0 } ?? ChannelError.ioOnClosedChannel
                         }
-                        try channel.pipeline.syncOperations.handler(type: Answers.self).expect(count, promise)
+                        try channel.pipeline.syncOperations.handler(type: Answers.self).expect(
+                            count, keepsAll: keepsAll, promise)
                     } catch {
                         promise.fail(error)
                     }
@@ -107,17 +120,22 @@ private final class Ending: Sendable {
 /// Counts answers. The first error ends the connection.
 private final class Answers: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
+    typealias Texts = (last: String?, all: [[[UInt8]]])
 
     private let reader: UnsafeMutablePointer<redisReader>? = redisReaderCreate()
     private var missing: Int = 0
-    private var promise: EventLoopPromise<String?>?
+    private var promise: EventLoopPromise<Texts>?
+    /// nil unless they are wanted.
+    private var all: [[[UInt8]]]?
     private let ending: Ending
 
     init(_ ending: Ending) { self.ending = ending }
 
     deinit { redisReaderFree(reader) }
 
-    func expect(_ count: Int, _ promise: EventLoopPromise<String?>) { (missing, self.promise) = (count, promise) }
+    func expect(_ count: Int, keepsAll: Bool, _ promise: EventLoopPromise<Texts>) {
+        (missing, self.promise, all) = (count, promise, keepsAll ? [] : nil)
+    }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         Self.unwrapInboundIn(data).withUnsafeReadableBytes {
@@ -137,8 +155,17 @@ private final class Answers: ChannelInboundHandler {
                 return errorCaught(context: context, error: ConnectorError(Self.text(failed ?? reply)))
             }
             missing -= 1
-            if missing == 0 { promise.take()?.succeed(reply.type == REDIS_REPLY_NIL ? nil : Self.text(reply)) }
+            all?.append(Self.texts(reply))
+            if missing == 0 {
+                promise.take()?.succeed((reply.type == REDIS_REPLY_NIL ? nil : Self.text(reply), all.take() ?? []))
+            }
         }
+    }
+
+    private static func texts(_ reply: redisReply) -> [[UInt8]] {
+        if let text = reply.str { return [Array(UnsafeRawBufferPointer(start: text, count: reply.len))] }
+        return UnsafeBufferPointer(start: reply.element, count: reply.elements).compactMap { $0?.pointee }.flatMap(
+            texts)
     }
 
     private static func text(_ reply: redisReply) -> String {

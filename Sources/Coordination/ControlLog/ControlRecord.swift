@@ -65,6 +65,7 @@ package enum ControlRecord: Hashable, Sendable {
             if !operations.fitEarlierRecords { wire = WireVersions.operations }
             if operations.needReleases { wire = WireVersions.releases }
             if operations.needUnreadTopics { wire = WireVersions.unreadTopics }
+            if operations.needWholeDatabases { wire = WireVersions.wholeDatabases }
             if operations.needWorkflows { wire = WireVersions.workflows }
             if operations.deployments.contains(where: { $0.relation.schema?.needsExactRules == true }) {
                 wire = WireVersions.exactRules

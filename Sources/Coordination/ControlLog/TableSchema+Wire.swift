@@ -1,9 +1,32 @@
+internal import Actors
 internal import Cluster
 internal import Dataflow
 
 extension WireVersions {
     /// What a node must speak for ``ReadingRules/exact``, and to read files as documents.
     static let exactRules: Int = 10
+    /// What a node must speak to lend chunks, to number rows, and for the connectors and options below.
+    static let wholeDatabases: Int = 10
+}
+
+extension [CatalogOperation] {
+    /// Whether they need ``WireVersions/wholeDatabases``.
+    var needWholeDatabases: Bool {
+        func isNew(_ connector: String, _ options: [String: String], isNumbered: Bool = false) -> Bool {
+            guard ["postgres", "mysql"].contains(connector) else {
+                return ["clickhouse", "opensearch"].contains(connector)
+            }
+            return isNumbered
+                || ["family", "slot", "skip_tables", "follow_columns", "verify"].contains { options[$0] != nil }
+        }
+        for case .connection(_, let new?) in self where isNew(new.connector, new.options) { return true }
+        return deployments.contains { new in
+            new.relation.schema.map { isNew($0.connector, $0.options, isNumbered: $0.isNumbered) } == true
+                || new.graph.nodes.contains {
+                    if case .sink(let sink) = $0.kind { isNew(sink.connector, sink.options) } else { false }
+                }
+        }
+    }
 }
 
 extension TableSchema {

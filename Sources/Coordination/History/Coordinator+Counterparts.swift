@@ -8,19 +8,31 @@ extension Coordinator {
     private static let steadyRounds: Int = 5
     private static let roundsMax: Int = 20
     private static let differingRowsMax: Int = 100_000
-    /// A repair may cross a sink's own write.
+    /// A repair may cross a task's own write.
     private static let repairsMax: Int = 3
     /// How long a copy may take to catch up, and how long it may fail or pause meanwhile.
     private static let (catchUpMax, stallMax): (Duration, Duration) = (.seconds(3_600), .seconds(3))
 
+    /// About how many bytes of our rows are in memory at once.
+    private static let sliceBytes: Int = 64 << 20
+    /// Without `--verify-interval`: the time before the first comparison, and the shortest for all.
+    private static let (firstPause, roundTime): (Duration, Duration) = (.seconds(60), .seconds(3_600))
+
     func hasCounterpart(_ relation: Relation) -> Bool {
         if let table: TableSchema = relation.schema {
-            let options: [ConnectorOption] = connectors.description(of: table.connector)?.source?.allOptions ?? []
-            return relation.hasShards && connectors.compares(table.connector)
-                && OptionValues(table.name, table.options, options).isOn("copy")
+            return relation.hasShards && connectors.compares(table.connector) && connectors.hasTask(table)
+                && table.options["copy"] != "false"
         }
         return SinkDefinition(relation, control.state.catalog).map { connectors.compares($0.connector) } == true
             && keeper(ofRowsOf: relation) != nil
+    }
+
+    /// Whether its other side is a database. People take files and records away on purpose.
+    func isComparedByDefault(_ relation: Relation) -> Bool {
+        let catalog: Catalog = control.state.catalog
+        guard relation.standby == nil, hasCounterpart(relation) else { return false }
+        return relation.schema.map { isOn("verify", $0.connector, catalog.connected($0.options)) }
+            ?? SinkDefinition(relation, catalog).map { isOn("verify", $0.connector, $0.options) } ?? false
     }
 
     /// The relation whose shards have the rows of a source or a sink.
@@ -35,32 +47,39 @@ extension Coordinator {
 
     /// Whether another sink may write to the same table. Servers and schemas have many names, so they are not compared.
     private func sharesTarget(_ relation: Relation) -> Bool {
-        func target(_ sink: SinkDefinition) -> [String?] {
-            [
-                sink.connector,
-                sink.options["table"]?.split(separator: ".").last?.lowercased().filter { $0 != "\"" && $0 != "`" },
-            ]
+        func target(_ sink: SinkDefinition) -> String? {
+            sink.options["table"]?.split(separator: ".").last?.lowercased().filter { $0 != "\"" && $0 != "`" }
+                ?? sink.options["index"] ?? sink.options["topic"]
         }
         guard let own: SinkDefinition = SinkDefinition(relation, control.state.catalog) else { return false }
-        return control.state.sinks.contains { $0.id != own.id && target($0) == target(own) }
+        return control.state.sinks.contains { other in
+            guard other.id != own.id, other.connector == own.connector else { return false }
+            guard let prefix: String = own.options["prefix"] else {
+                return target(own) != nil && target(other) == target(own)
+            }
+            return zip(prefix, other.options["prefix"] ?? "").allSatisfy(==)
+        }
     }
 
     /// On the driver: compares one source or sink after the other, until the task is cancelled.
     func compareCounterparts() async {
-        guard let interval: Duration = context.configuration.verifyInterval else { return }
-        var (turn, pause): (Int, Duration) = (0, interval)
+        let interval: Duration? = context.configuration.verifyInterval
+        // A driver that often changes must not always begin with the same one.
+        var (turn, pause): (Int, Duration) = (Int.random(in: 0..<1 << 30), interval ?? Self.firstPause)
         while true {
             do { try await Task.sleep(for: pause) } catch { return }
-            let all: [Relation] = control.state.catalog.ordered.filter { hasCounterpart($0) }
-            guard served.isReady, generation.leads, !all.isEmpty else { continue }
-            let (relation, began): (Relation, ContinuousClock.Instant) = (all[turn % all.count], .now)
-            if await copyStates(of: [relation.id])[relation.id]?.isComplete == false {
-                turn += 1
-                continue
+            guard served.isReady, generation.leads, !sourceTasks.holds.isDrill else { continue }
+            // A table that is polled may be an outbox, whose rows go when we have them.
+            let all: [Relation] = control.state.catalog.ordered.filter {
+                isComparedByDefault($0) && (interval != nil || $0.schema?.options["cursor"] == nil)
             }
+            guard !all.isEmpty else { continue }
+            turn += 1
+            let (relation, began): (Relation, ContinuousClock.Instant) = (all[turn % all.count], .now)
+            guard await copyStates(of: [relation.id])[relation.id]?.isComplete != false else { continue }
             verifications.keep(await compareWithCounterpart(relation, repairs: false), of: relation.id)
             // The other side is somebody's production.
-            (turn, pause) = (turn + 1, max(interval, (.now - began) * 10))
+            pause = max(interval ?? Self.roundTime / all.count, (.now - began) * (interval == nil ? 30 : 10))
         }
     }
 
@@ -73,25 +92,26 @@ extension Coordinator {
             guard let keeper: Relation = keeper(ofRowsOf: relation) else {
                 throw ConnectorError("its input is no table or materialized view with a key, or leaves rows out")
             }
-            let sink: SinkDefinition? = SinkDefinition(relation, control.state.catalog)
-            let group: SourceGroup? = sink == nil ? sourceGroup(of: relation.id) : nil
-            let log: PositionLog? = group.map {
-                PositionLog(topic: PositionLog.topic(of: $0.id, in: context.log), log: context.log)
-            }
-            let other: any Counterpart
-            if let sink {
-                other = try await connectors.counterpart(of: sink)
-            } else if let log, let member = group?.members.first(where: { $0.schema.topic == relation.schema?.topic }) {
-                other = try await connectors.counterpart(
-                    of: member, columns: relation.columns.count, positions: log.newest())
-            } else {
-                throw ConnectorError("it has no other side")
-            }
-            var different: [Delta] = try await compare(relation, keeper, with: other, log, &found)
+            let (other, member): (any Counterpart, SourceGroup.Member?) = try await counterpart(of: relation)
+            var different: Differences = try await compare(relation, keeper, with: other, &found)
             let first: Verification = found
-            for _ in 0..<(sink == nil ? 1 : Self.repairsMax) where repairs && !different.isEmpty {
-                if sink == nil { try await reset(relation) } else { try await other.repair(different) }
-                different = try await compare(relation, keeper, with: other, log, &found)
+            for _ in 0..<Self.repairsMax where repairs && !different.rows.isEmpty {
+                // Single rows cannot be numbered, and lack the columns of a release's other version.
+                let resets: Bool =
+                    member.map { table in
+                        connectors.copiesTables(table.schema)
+                            && (!different.isWhole || table.schema.isNumbered
+                                || table.schema.columns.count != relation.columns.count)
+                    } == true
+                if resets {
+                    try await reset(relation)
+                } else if let member {
+                    try await mend(different.rows, in: member)
+                } else {
+                    try await other.repair(different.rows, at: found.epoch?.rawValue ?? 0)
+                }
+                different = try await compare(relation, keeper, with: other, &found)
+                if resets { break }
             }
             if first.result == .differs, found.result == .equal {
                 (found.differences, found.note) = (
@@ -109,87 +129,141 @@ extension Coordinator {
         return found
     }
 
-    /// Returns the rows that differ.
+    /// The second is nil for a sink.
+    private func counterpart(of relation: Relation) async throws -> (any Counterpart, SourceGroup.Member?) {
+        if let sink: SinkDefinition = SinkDefinition(relation, control.state.catalog) {
+            return (try await connectors.counterpart(of: sink), nil)
+        }
+        guard let group: SourceGroup = sourceGroup(of: relation.id),
+            var member: SourceGroup.Member = group.members.first(where: { $0.schema.topic == relation.schema?.topic })
+        else { throw ConnectorError("it has no other side") }
+        if let own: TableSchema = relation.schema, !connectors.copiesTables(own) {
+            // Several tables may read one topic.
+            member.schema = control.state.catalog.connected(own)
+            let hasNewest: Bool = control.state.nodes.contains {
+                if case .upsert(_, _?) = $0.kind { $0.owner == relation.id } else { false }
+            }
+            let computes: Bool = own.columns.contains {
+                if case .literal? = $0.defaultValue { false } else { $0.defaultValue != nil }
+            }
+            guard !hasNewest, !computes, own.amendments == nil, own.lineage == nil else {
+                throw ConnectorError(
+                    "its rows also depend on newest_by, computed defaults, amendments or former versions", isFinal: true
+                )
+            }
+        }
+        return (
+            try await connectors.counterpart(
+                of: member, columns: relation.columns.count, positions: sourceTasks.positions(of: group)), member
+        )
+    }
+
     private func compare(
-        _ relation: Relation, _ keeper: Relation, with other: any Counterpart, _ log: PositionLog?,
-        _ found: inout Verification
-    ) async throws -> [Delta] {
-        try await catchUp(relation, with: other, log)
-        var own: (rows: [Delta], epoch: Epoch) = try await verifications.servedRows(of: keeper)
+        _ relation: Relation, _ keeper: Relation, with other: any Counterpart, _ found: inout Verification
+    ) async throws -> Differences {
+        try await catchUp(relation, with: other)
+        let key: [Int] = other.columns == nil ? relation.key : [0]
+        let (comparison, seen): (RowComparison, SeenRows) = (RowComparison(key: key), SeenRows())
         let room: MemoryBudget.Share = context.configuration.memory.share(.queries)
         defer { room.set(0) }
-        guard room.set(2 * own.rows.reduce(0) { $0 + $1.byteCount }) else {
-            throw ConnectorError(room.refusal("comparing the rows of \(relation.name)"))
-        }
-        let first: Differences = try await other.differences(from: own.rows, limit: Self.differingRowsMax)
+        let own: SlicedRows = try await ownRows(of: keeper, key: relation.key, other, seen, room)
+        var first: Differences = try await other.differences(from: own, limit: Self.differingRowsMax)
         var (different, steady): ([Delta], Int) = (first.rows, 0)
-        let isShared: Bool = sharesTarget(relation)
-        if isShared {
-            let comparison: RowComparison = RowComparison(key: relation.key)
+        if sharesTarget(relation) {
             different = comparison.rows(
                 different, among: comparison.digests(of: different.filter { $0.weight(at: 0) > 0 }))
+            first.notes.append("another sink writes there too, so only this one's keys count")
         }
         for _ in 0..<Self.roundsMax where !different.isEmpty && steady < Self.steadyRounds {
-            try await catchUp(relation, with: other, log)
-            own = try await verifications.servedRows(of: keeper)
-            let theirs: [Delta] = try await other.rows(withKeysOf: different)
-            let still: [Delta] = await Self.unchanged(different, own.rows, theirs, RowComparison(key: relation.key))
+            try await catchUp(relation, with: other)
+            let still: [Delta] = try await Self.unchanged(different, own, other, comparison)
             (different, steady) = (still, SinkBatch.count(still) == SinkBatch.count(different) ? steady + 1 : 0)
         }
         found = Verification(view: relation.name)
-        DecimalScratch.scoped { found.add(different, of: relation) }
-        (found.epoch, found.vnodes, found.rows) = (own.epoch, VNode.count, SinkBatch.count(own.rows))
+        DecimalScratch.scoped { found.add(different, columns: other.columns ?? relation.columns, key: key) }
+        (found.epoch, found.vnodes, found.rows) = (seen.epoch, VNode.count, seen.counts.values.reduce(0, +))
         found.differingRows += Int64(first.unfitCount)
         found.result = found.differingRows > 0 ? .differs : first.isWhole ? .equal : .unchecked
-        found.note =
-            "\(Verification.counterpartNote), of which \(first.readCount) rows were read"
-            + (first.unfitCount > 0 ? "; \(first.unfitCount) of them do not fit the columns here" : "")
-            + (first.isWhole ? "" : "; it stopped after \(Self.differingRowsMax) rows that differed or changed")
-        if isShared { found.note?.append("; another sink writes there too, so only this one's keys count") }
-        return different
+        if !first.isWhole {
+            first.notes.append("it stopped after \(Self.differingRowsMax) rows that differed or changed")
+        }
+        if first.unfitCount > 0 { first.notes.insert("\(first.unfitCount) of them do not fit the columns here", at: 0) }
+        found.note = (["\(Verification.counterpartNote), of which \(first.readCount) rows were read"] + first.notes)
+            .joined(separator: "; ")
+        first.rows = different
+        return first
+    }
+
+    /// What the slices of our rows last had.
+    @NodeActor private final class SeenRows {
+        var counts: [Int: Int64] = [:]
+        var epoch: Epoch?
+    }
+
+    /// A sample of the rows says how many slices they need.
+    private func ownRows(
+        of keeper: Relation, key: [Int], _ other: any Counterpart, _ seen: SeenRows, _ room: MemoryBudget.Share
+    ) async throws -> SlicedRows {
+        let read: @NodeActor @Sendable (Int, Int) async throws -> [Delta] = { [verifications] index, count in
+            let part: VNodeRows = VNodeRows(
+                columns: key, vnodes: VNode.count * index / count..<VNode.count * (index + 1) / count)
+            let (rows, epoch) = try await verifications.servedRows(of: keeper, in: part)
+            (seen.counts[index], seen.epoch) = (SinkBatch.count(rows), epoch)
+            return rows
+        }
+        let bytes: Int = try await read(0, 64).reduce(0) { $0 + $1.byteCount } * 64
+        let count: Int = min(bytes / Self.sliceBytes + 1, VNode.count)
+        guard room.set(2 * bytes / count) else {
+            throw ConnectorError(room.refusal("comparing the rows of \(keeper.name)"))
+        }
+        return SlicedRows(sliceCount: count) { index async throws(ConnectorError) in
+            guard !Task.isCancelled else { throw .cancelled }
+            do { return await Self.project(try read(index, count), other) } catch {
+                throw ConnectorError((error as? CoordinationError)?.message ?? "\(error)")
+            }
+        }
+    }
+
+    @concurrent private nonisolated static func project(_ rows: [Delta], _ other: any Counterpart) async -> [Delta] {
+        other.project(rows)
     }
 
     /// The differences whose rows are still the same, on both sides.
     @concurrent private nonisolated static func unchanged(
-        _ different: [Delta], _ own: [Delta], _ theirs: [Delta], _ comparison: RowComparison
-    ) async -> [Delta] {
+        _ different: [Delta], _ own: SlicedRows, _ other: any Counterpart, _ comparison: RowComparison
+    ) async throws(ConnectorError) -> [Delta] {
         let before: [UInt64: UInt64] = comparison.digests(of: different)
+        var rows: [Delta] = []
+        for index in 0..<own.sliceCount { rows += comparison.rows(try await own.slice(index), among: before) }
         let now: [UInt64: UInt64] = comparison.digests(
-            of: comparison.rows(own, among: before) + theirs.map { $0.negated() })
+            of: rows + (try await other.rows(withKeysOf: different)).map { $0.negated() })
         return comparison.rows(different, among: before.filter { now[$0.key] == $0.value })
     }
 
     /// Returns when the copy has all that its original has now.
-    ///
-    /// - Parameter log: the positions of a source. nil for a sink.
-    private func catchUp(_ relation: Relation, with other: any Counterpart, _ log: PositionLog?) async throws {
-        let hasPassed = try await other.barrier()
+    private func catchUp(_ relation: Relation, with other: any Counterpart) async throws {
+        let hasPassed: Counterpart.Barrier? = try await other.barrier()
         let began: ContinuousClock.Instant = .now
         var ran: ContinuousClock.Instant = began
         while .now < began + Self.catchUpMax {
             try await Task.sleep(for: .milliseconds(100))
             let waited: Duration = .now - began
             let task: ConnectorStatus? = await status(isBrief: true).connectors[relation.name]
-            guard let task, [.running, .starting].contains(task.state) else {
+            guard let task, [.running, .starting, .finished].contains(task.state) else {
                 if .now < ran + Self.stallMax { continue }
                 throw ConnectorError(task?.state == .paused ? "it is paused" : task?.lastError ?? "it does not run")
             }
             ran = .now
-            if let log {
-                if try hasPassed(await log.newest()) { return try await awaitRecords(of: [relation.id]) }
-            } else if task.state == .running, let lag: Int64 = task.lag, .microseconds(lag) < waited {
-                return
+            if let hasPassed, let group: SourceGroup = sourceGroup(of: relation.id) {
+                guard try hasPassed(await sourceTasks.positions(of: group)) else { continue }
+            } else {
+                guard task.state != .starting, let lag: Int64 = task.lag ?? task.behind?.microseconds,
+                    .microseconds(lag) < waited
+                else { continue }
             }
+            return try await awaitRecords(of: [relation.id])
         }
         throw ConnectorError("it has not caught up in \(Self.catchUpMax)")
-    }
-
-    /// Only a source's own task can put rows into the order of its changes, so it copies the table again.
-    private func reset(_ source: Relation) async throws(CoordinationError) {
-        let version: Int64 = control.state.catalogVersion
-        var orders: SinkOrders = control.state.catalog[source.id]?.orders ?? SinkOrders()
-        orders.resetAt = version
-        _ = try await change([.order(source.id, orders)], after: version)
     }
 }
 

@@ -43,9 +43,9 @@ package struct Verification: Sendable, Hashable, Codable {
     init(view: String) { self.view = view }
 
     /// Takes the rows that are only served, with weights above 0, and those that were only computed.
-    mutating func add(_ different: [Delta], of relation: Relation) {
-        let shown: Range<Int> = relation.columns.indices
-        let key: [Int] = relation.key.isEmpty ? Array(shown) : relation.key
+    mutating func add(_ different: [Delta], columns names: [ColumnSchema], key: [Int]) {
+        let shown: Range<Int> = names.indices
+        let key: [Int] = key.isEmpty ? Array(shown) : key
         var places: [String: Int] = [:]
         for rows in different {
             for row in 0..<rows.count {
@@ -54,7 +54,7 @@ package struct Verification: Sendable, Hashable, Codable {
                 func text(_ columns: some Sequence<Int>) -> String {
                     let pairs: [String] = columns.map { index in
                         let value: Datum = rows.columns[index].datum(at: row)
-                        return "\(relation.columns[index].name) = \(value.isNull ? "NULL" : TextFormat.string(value))"
+                        return "\(names[index].name) = \(value.isNull ? "NULL" : TextFormat.string(value))"
                     }
                     return String(pairs.joined(separator: ", ").prefix(Self.textMax))
                 }

@@ -28,7 +28,7 @@ extension Coordinator {
 
     /// What `VERIFY` takes if it names nothing.
     package func verifiable() -> [Relation] {
-        control.state.catalog.ordered.filter { $0.hasShards || hasCounterpart($0) }
+        control.state.catalog.ordered.filter { $0.hasShards || isComparedByDefault($0) }
     }
 
     /// What this node has last found out about each view, or is finding out.
@@ -87,15 +87,17 @@ extension Coordinator {
             metadata: ["name": "\(found.view)", "rows": "\(found.differingRows)"])
     }
 
-    /// The rows that a relation serves now, with only the columns that users see.
-    func servedRows(of relation: Relation) async throws(CoordinationError) -> (rows: [Delta], epoch: Epoch) {
+    /// The rows that a relation serves now, with only the columns that users see. Its key's hash chooses among them.
+    func servedRows(of relation: Relation, in part: VNodeRows) async throws(CoordinationError) -> (
+        rows: [Delta], epoch: Epoch
+    ) {
         guard let serving: Serving = served.serving else { throw served.catchingUp }
         guard let types: [DataType] = state.nodes.first(where: { $0.id == relation.node })?.types,
             serving.hasSeen(serving.epoch, of: relation.id)
         else { throw CoordinationError(.notReady, state.suspension(of: relation.id) ?? "it is being built") }
         served.pin(serving.epoch)
         defer { served.release(serving.epoch) }
-        let rows: [Delta] = try await Self.rows(of: relation.id, types, nil, in: serving.group, asOf: serving.epoch)
+        let rows: [Delta] = try await Self.rows(of: relation.id, types, part, in: serving.group, asOf: serving.epoch)
         return (
             rows.map { Delta(columns: Array($0.columns.prefix(relation.columns.count)), count: $0.count) },
             serving.epoch
@@ -214,7 +216,7 @@ extension Coordinator {
         let own: [Delta]
         do {
             defer { served.release(serving.epoch) }
-            own = try await Self.rows(of: id, types, cut, in: serving.group, asOf: serving.epoch)
+            own = try await Self.rows(of: id, types, cut?.rows, in: serving.group, asOf: serving.epoch)
         }
         // The comparison needs as much again.
         guard room.set(2 * own.reduce(0) { $0 + $1.byteCount }) else {
@@ -224,17 +226,17 @@ extension Coordinator {
         PluginPurity.beginCheck()
         defer { PluginPurity.endCheck() }
         let result: ReplayWorkers = try await replay(id, only: cut, until: serving.moment, noting: &found)
-        let computed: [Delta] = try await Self.rows(of: id, types, cut, in: result.group(), asOf: result.epoch)
+        let computed: [Delta] = try await Self.rows(of: id, types, cut?.rows, in: result.group(), asOf: result.epoch)
         found = await Self.comparing(own, computed, types, of: relation, found)
         (found.epoch, found.vnodes) = (serving.epoch, cut == nil ? VNode.count : vnodes.upperBound)
         return found
     }
 
     @concurrent private nonisolated static func rows(
-        of id: RelationID, _ types: [DataType], _ cut: VNodeCut?, in group: WorkerGroup, asOf epoch: Epoch
+        of id: RelationID, _ types: [DataType], _ part: VNodeRows?, in group: WorkerGroup, asOf epoch: Epoch
     ) async throws(CoordinationError) -> [Delta] {
-        switch try await group.rows(.views, of: id, asOf: epoch, through: QueryFragment(cut?.rows, of: types)) {
-        case .success(let rows): return cut.map { cut in rows.map { $0.kept(cut.rows) } } ?? rows
+        switch try await group.rows(.views, of: id, asOf: epoch, through: QueryFragment(part, of: types)) {
+        case .success(let rows): return part.map { part in rows.map { $0.kept(part) } } ?? rows
         case .failure(let error):
             throw CoordinationError(error.code == .outOfMemory ? .tooLarge : .refused, error.message)
         }
@@ -246,7 +248,9 @@ extension Coordinator {
         var found: Verification = before
         for rows in own { found.rows += (0..<rows.count).reduce(0) { $0 + rows.weight(at: $1) } }
         DecimalScratch.scoped {
-            found.add(Consolidation.consolidate(own + computed.map { $0.negated() }, types: types), of: relation)
+            found.add(
+                Consolidation.consolidate(own + computed.map { $0.negated() }, types: types), columns: relation.columns,
+                key: relation.key)
         }
         return found
     }

@@ -7,16 +7,45 @@ extension Coordinator {
     /// What the log has of these tables. It leaves out those that are not copied.
     package func copyStates(of tables: [RelationID]) async -> [RelationID: CopyState] {
         var found: [RelationID: CopyState] = [:]
-        let groups: [SourceGroup] = tables.isEmpty ? [] : control.state.sourceGroups
-        for table in tables.compactMap({ control.state.catalog[$0]?.schema }) where connectors.copiesTables(table) {
-            for group in groups {
-                // It has the columns of all versions.
-                guard let fed: TableSchema = group.members.first(where: { $0.schema.topic == table.topic })?.schema
-                else { continue }
-                found[table.id] = await sourceTasks.copyState(of: fed, in: group) ?? CopyState(isComplete: false)
+        let own: [String: [TableSchema]] = Dictionary(
+            grouping: tables.compactMap { control.state.catalog[$0]?.schema }.filter(connectors.copiesTables),
+            by: \.topic)
+        for group in own.isEmpty ? [] : control.state.sourceGroups
+        where group.members.contains(where: { own[$0.schema.topic] != nil }) {
+            // A member has the columns of all versions.
+            let fed: [TableSchema] = group.members.map(\.schema).filter { own[$0.topic] != nil }
+            let states: [CopyState]? = await sourceTasks.copyStates(of: fed, in: group)
+            for (index, member) in fed.enumerated() {
+                for table in own[member.topic] ?? [] {
+                    found[table.id] = states?[index] ?? CopyState(isComplete: false)
+                }
             }
         }
         return found
+    }
+
+    /// The positions of a table's source. nil if they cannot be read.
+    package func positions(of table: RelationID) async -> [String: [UInt8]]? {
+        guard let group: SourceGroup = sourceGroup(of: table) else { return nil }
+        do { return try await sourceTasks.positions(of: group) } catch { return nil }
+    }
+
+    /// Whether this node creates the sources of new tables.
+    package var followsTables: Bool { drives && served.isReady && !sourceTasks.holds.isDrill }
+
+    /// Says among the status's warnings why new tables have no sources.
+    package func show(newTables problems: [String]) { sourceTasks.newTableProblems = problems }
+
+    /// The sinks that alter their tables when their columns change.
+    package var sinksThatFollowColumns: Set<RelationID> {
+        Set(
+            control.state.sinks.filter { takesWorkflows && isOn("follow_columns", $0.connector, $0.options) }.map(
+                \.relation))
+    }
+
+    /// Whether the connector's connections have this option, and it is true.
+    func isOn(_ option: String, _ connector: String, _ options: [String: String]) -> Bool {
+        OptionValues("", options, connectors.description(of: connector)?.connection ?? []).isOn(option)
     }
 
     /// Returns when this node's queries see the records that these tables have now.

@@ -23,8 +23,15 @@ internal import Logging
     var holds: Holds
     /// The positions that this node has looked at, by source.
     private var watched: [String: PositionLog] = [:]
+    private let aides: SourceAides
+    /// The sources that copy tables, and whose tasks run on other nodes.
+    private var elsewhere: [SourceGroup] = []
+    var newTableProblems: [String] = []
     /// Rings when other connectors must run.
     private nonisolated let bell = Doorbell()
+
+    /// From here on, the status warns. PostgreSQL keeps about so much anyway.
+    private static let heldBytesMax: Int64 = 80 << 20
 
     private struct Key: Hashable {
         let source: String
@@ -48,7 +55,7 @@ internal import Logging
     nonisolated init(
         _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served
     ) {
-        self.context = context
+        (self.context, aides) = (context, SourceAides(context))
         holds = context.configuration.holds
         self.control = control
         self.seat = seat
@@ -75,7 +82,7 @@ internal import Logging
 
     /// Starts the tasks that this node is to run, and stops all others.
     func update() {
-        isOutdated = false
+        (isOutdated, elsewhere) = (false, [])
         var wanted: [Key: Placed] = [:]
         let own: Set<String>? = seat.ownTasks
         for group in state.sourceGroups {
@@ -94,6 +101,9 @@ internal import Logging
             {
                 hold =
                     "this log is a drill, so no source reads a database or a bus; to go on with it, restore without --drill"
+            }
+            if hold == nil, !group.isPaused, own?.contains(group.name(ofTask: 0)) == false, copiesTables(group) {
+                elsewhere.append(group)
             }
             for index in 0..<group.taskCount where own?.contains(group.name(ofTask: index)) != false {
                 wanted[Key(source: group.id, index: index)] = Placed(group: group, hold: hold)
@@ -188,6 +198,9 @@ internal import Logging
                         status.notes = (status.notes ?? []) + ["it waits with \(names), whose position it shares"]
                     }
                 }
+                if let bytes: Int64 = aides.heldBytes[key.source] {
+                    status.behind = SourceLag(microseconds: status.behind?.microseconds, heldBytes: bytes)
+                }
                 (status.node, status.task) = (seat.own?.name.text, task.group.taskCount > 1 ? key.index : nil)
                 found[table.id, default: []].append(status)
             }
@@ -195,24 +208,55 @@ internal import Logging
         return found
     }
 
-    /// What the log says about the copy of a table, wherever its task runs. nil if the log cannot be read.
-    func copyState(of table: TableSchema, in group: SourceGroup) async -> CopyState? {
-        do {
-            let topic: String = PositionLog.topic(of: group.id, in: context.log)
-            if watched[group.id] == nil, try await context.log.topics().contains(where: { $0.name == topic }) {
-                watched[group.id] = PositionLog(topic: topic, log: context.log)
+    private func copiesTables(_ group: SourceGroup) -> Bool {
+        group.members.first.map { context.connectors.copiesTables($0.schema) } == true
+    }
+
+    private func jobsOfAides() async -> [SourceAides.Job] {
+        var jobs: [SourceAides.Job] = []
+        // An older task would not wait for the chunks that its forerunner has lent.
+        if let name: String = seat.own?.name.text, state.member(below: WireVersions.wholeDatabases) == nil {
+            jobs = elsewhere.map { SourceAides.Job(group: $0, helper: name) }
+        }
+        for task in tasks.values where copiesTables(task.group) && !holds.isDrill {
+            if await task.connector?.status.isFailing != false {
+                jobs.append(SourceAides.Job(group: task.group, helper: nil))
             }
-            let positions: [String: [UInt8]] = try await watched[group.id]?.newest() ?? [:]
-            return try context.connectors.kind(named: table.connector)?.copyState(of: table, in: positions)
+        }
+        return jobs
+    }
+
+    /// The positions of a source, wherever its tasks run.
+    func positions(of group: SourceGroup) async throws -> [String: [UInt8]] {
+        let topic: String = PositionLog.topic(of: group.id, in: context.log)
+        if watched[group.id] == nil, try await context.log.topics().contains(where: { $0.name == topic }) {
+            watched[group.id] = PositionLog(topic: topic, log: context.log)
+        }
+        return try await watched[group.id]?.newest() ?? [:]
+    }
+
+    /// What they say about the copies of its tables. nil if the log cannot be read.
+    func copyStates(of tables: [TableSchema], in group: SourceGroup) async -> [CopyState]? {
+        do {
+            let positions: [String: [UInt8]] = try await positions(of: group)
+            return try tables.map {
+                try context.connectors.kind(named: $0.connector)?.copyState(of: $0, in: positions)
+                    ?? CopyState(isComplete: false)
+            }
         } catch {
             context.logger.debug("a source's positions were not read", metadata: ["error": "\(error)"])
             return nil
         }
     }
 
-    /// Why the clean-up after dropped sources does not end.
+    /// Why the clean-up after dropped sources does not end, why new tables have none, and which fill a server's disk.
     func warnings() async -> [String] {
-        var found: [String] = []
+        var found: [String] = newTableProblems
+        for (source, bytes) in aides.heldBytes where bytes >= Self.heldBytesMax {
+            found.append(
+                "the source \"\(state.name(ofTask: source))\" does not read, so its server keeps \(bytes >> 20) MiB of its log, and more with each write: resume or drop the sources of its connection"
+            )
+        }
         for task in tasks.values where task.group.members.isEmpty {
             guard let status: ConnectorStatus = await task.connector?.status, status.state != .finished,
                 let error: String = status.lastError
@@ -228,6 +272,7 @@ internal import Logging
     func run() async {
         await withDiscardingTaskGroup { group in
             group.addTask { await self.findLeftSources() }
+            group.addTask { await self.aides.run { await self.jobsOfAides() } }
             while !Task.isCancelled {
                 if isOutdated { update() }
                 for (key, task) in tasks where !task.hasBegun {

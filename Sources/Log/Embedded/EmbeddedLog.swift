@@ -305,10 +305,10 @@ package final class EmbeddedLog: EventLog {
         var blobs: [(append: PartitionAppend, blob: UnsealedBlob)] = []
         var bytes = 0
         for append in appends {
-            let packedBytes: Int? = append.packed?.blob.withUnsafeBytes { BatchCodec.contentBytes($0) }
+            let packedBytes: Int? = append.packed?.unpackedBytes
             try BatchCodec.check(packedBytes ?? append.records.bytes.count + append.records.count * 8, append.partition)
-            let blob = append.packed?.blob ?? BatchCodec.encode(append.records)
-            bytes += blob.count
+            let blob = append.packed == nil ? BatchCodec.encode(append.records) : []
+            bytes += append.packed?.byteCount ?? blob.count
             blobs.append((append, UnsealedBlob(blob)))
         }
         if let idempotency, idempotency.key.utf8.count > Self.keyBytesMax {

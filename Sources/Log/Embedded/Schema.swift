@@ -373,6 +373,8 @@ struct AppendTransaction {
             topic: topic.id, partition: Int64(append.partition.partition), firstOffset: first, count: count,
             appendTime: time)
         guard count > 0 else { return place }
+        // Packed records may be more than memory holds, so each set is fetched only now.
+        let blob: UnsealedBlob = if let packed = append.packed { UnsealedBlob(try packed.blob()) } else { blob }
         try Schema.insert(place, blob.sealed(at: place), connection)
         let unneeded = min(append.neededFrom, first)
         if unneeded > earliest, try Schema.deleteFirst(key, below: unneeded, connection) > 0 {

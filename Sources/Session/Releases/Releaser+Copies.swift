@@ -100,14 +100,16 @@ extension Releaser {
             let new: [ColumnSchema] = states[table.id]?.newColumns ?? []
             guard !new.isEmpty, let draft: ReleaseDraft = table.release(adding: new) else { continue }
             tried.tables.insert(table.id)
-            // What a sink writes must not change by itself.
+            // What a sink writes must not change by itself, unless its table follows.
+            let following: Set<RelationID> = await coordinator.sinksThatFollowColumns
             let versions: [ReleasePlan.Version] = try await compile(draft, catalog).versions
             let widened: Set<RelationID> = Set(
                 versions.filter { $0.old?.columns.map(\.typeName) != $0.new.relation.columns.map(\.typeName) }
                     .compactMap(\.old?.id))
             guard
                 !versions.contains(where: {
-                    $0.old?.kind == .sink && $0.old?.dependencies.contains(where: widened.contains) == true
+                    guard let old: Relation = $0.old, old.kind == .sink else { return false }
+                    return !following.contains(old.id) && old.dependencies.contains(where: widened.contains)
                 }),
                 await platform.catalog().version == version
             else { continue }
@@ -118,7 +120,7 @@ extension Releaser {
 }
 
 extension Sessions {
-    /// On the driver: releases the columns that the databases of sources get, until the task is cancelled. `failed` is called
+    /// On the driver: follows the columns and tables that the databases of sources get, until the task is cancelled. `failed` is called
     /// once for each reason why it cannot.
     package func watchColumns(failed: @Sendable (String) -> Void) async {
         let releaser: Releaser = .init(self, for: .node)
@@ -126,6 +128,7 @@ extension Sessions {
         let news: News = coordinator.news(of: .log, gap: .seconds(1))
         var tried: (version: Int64, tables: Set<RelationID>) = (0, [])
         var told: String?
+        async let tables: Void = NewTables(self).run()
         while await news.next() {
             guard await coordinator.drives, await coordinator.findsRows else { continue }
             do throws(SessionError) {
@@ -136,6 +139,7 @@ extension Sessions {
                 told = error.isFinal ? error.message : nil
             }
         }
+        await tables
     }
 }
 

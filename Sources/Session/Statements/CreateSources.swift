@@ -8,28 +8,17 @@ internal import SQL
 struct CreateSources: OwnStatement {
     static let form: String =
         "CREATE SOURCES [IN SCHEMA name] FOR 'pattern', … [EXCEPT 'pattern', …] WITH (connection = '…')"
-    private let schema: String
-    private var patterns: [String] = []
-    private var others: [String] = []
-    private let options: [OptionSyntax]
+    private let family: Family
+    private var options: [OptionSyntax] = []
 
-    init(_ parser: inout StatementParser) throws(Failure) {
-        schema = parser.take("IN SCHEMA") ? try parser.identifier() : "public"
-        try parser.expect("FOR")
-        repeat { patterns.append(try parser.string()) } while parser.take(",")
-        if parser.take("EXCEPT") { repeat { others.append(try parser.string()) } while parser.take(",") }
-        try parser.expect("WITH")
-        options = try parser.options()
-    }
+    init(_ parser: inout StatementParser) throws(Failure) { family = try Family(&parser, options: &options) }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
-        for option in options where ["table", "topic"].contains(option.name) {
+        for option in options where ["table", "topic", TableFamily.option.name].contains(option.name) {
             throw Failure(
                 .syntaxError, "each source gets its own option \"\(option.name)\": leave it out", at: option.location)
         }
-        guard var table: OptionSyntax = options.first(where: { $0.name == Connection.option }) else {
-            throw Failure(.syntaxError, "CREATE SOURCES needs the option \"\(Connection.option)\"")
-        }
+        var table: OptionSyntax = options[0]
         (table.name, table.value) = ("table", "tables")
         let (draft, catalog): (TableSchema, Catalog) = (
             try binder.draft(options + [table], connection: nil), binder.catalog
@@ -40,31 +29,19 @@ struct CreateSources: OwnStatement {
             )
             let listed: [ListedTable]
             do throws(ConnectorError) {
-                listed = try await context.coordinator.connectors.tables(like: patterns, except: others, for: draft)
+                listed = try await context.coordinator.connectors.tables(
+                    like: family.patterns, except: family.except, for: draft)
             } catch {
                 throw SessionError(.execution, .invalidTableDefinition, "no sources were created: \(error.message)")
             }
-            let read: Set<String> = Set(
-                catalog.ordered.filter {
-                    $0.standby == nil && $0.schemaName == schema
-                        && $0.schema?.options[Connection.option] == draft.options[Connection.option]
-                }.compactMap { $0.schema?.options["table"] })
-            let new: [ListedTable] = listed.filter { read.isDisjoint(with: $0.spellings) }
-            let session: SQLSession = context.sessions.open(SessionSettings(), for: context.caller.client)
-            do throws(SessionError) {
-                for text in ["BEGIN"] + new.map(statement) + ["COMMIT"] { try await session.execute(text) }
-            } catch {
-                try await session.execute("ROLLBACK")
-                throw error
-            }
-            return StatementResult(.session("CREATE SOURCES"), notice: "\(new.count) of \(listed.count) tables are new")
+            let new: [ListedTable] = family.unread(listed, in: family.schema, catalog)
+            let follows: Bool = await context.coordinator.takesWorkflows
+            try await context.sessions.run(
+                new.map { try family.source(for: $0, in: family.schema, follows: follows) }, as: context.caller.client)
+            let limit: String =
+                follows && family.options["cursor"] == nil ? "" : ". Later tables get no source by themselves"
+            return StatementResult(
+                .session("CREATE SOURCES"), notice: "\(new.count) of \(listed.count) tables are new" + limit)
         }
-    }
-
-    private func statement(for table: ListedTable) -> String {
-        let pairs: [(String, String)] = options.map { ($0.name, $0.value) } + [("table", table.spellings[0])]
-        let list: [String] = pairs.map { "\($0) = \(SQLText.literal($1))" }
-        return
-            "CREATE SOURCE \(SQLText.identifier(schema)).\(SQLText.identifier(table.name)) WITH (\(list.joined(separator: ", ")))"
     }
 }

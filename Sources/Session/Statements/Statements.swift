@@ -15,7 +15,7 @@ extension SQLSession {
             RevokeStatement.self, CreateToken.self, DropToken.self, CreateIdentityProvider.self,
             DropIdentityProvider.self, ShowAccess.self, SetSchema.self, ShowCreate.self, SetConstraints.self,
             OrderSource.self, CheckConnector.self, ShowConnections.self, DropTopic.self, DropUnreadTopics.self,
-            CreateSources.self,
+            CreateSources.self, CreateSinks.self,
             CreatePolicy.self, AlterPolicy.self, DropPolicy.self,
             Listen.self, CreateSequence.self, AlterSequence.self, DropSequence.self,
             AlterTable.self,

@@ -53,3 +53,13 @@ extension ConnectorRegistry {
         description(of: table.connector)?.source?.copiesTables == true
     }
 }
+
+extension TableSchema {
+    /// The key that a copy gives the rows of a table without one.
+    package static let numberColumn: String = "_row"
+
+    /// Whether it has that key.
+    package var isNumbered: Bool {
+        primaryKey.count == 1 && columns[primaryKey[0]].name == Self.numberColumn && columns[primaryKey[0]].type == .uuid
+    }
+}

@@ -10,9 +10,21 @@ package struct ListedTable: Sendable {
     package init(name: String, spellings: [String]) { (self.name, self.spellings) = (name, spellings) }
 }
 
+/// The sources or sinks that one statement has created. Later tables join them.
+package enum TableFamily {
+    /// The option by which each member remembers that statement.
+    package static let option: ConnectorOption = ConnectorOption(
+        "family", .text, "Set by [`CREATE SOURCES` and `CREATE SINKS`](databases.md#a-whole-schema), to follow new tables.")
+
+    /// The position that changes whenever the other side gets or loses a table.
+    package static let listPosition: String = "tables"
+    /// With a table's most exact spelling: the position that says that it has had a source, and needs no new one.
+    package static let takenPrefix: String = "taken/"
+}
+
 /// A connector that can say which tables its other side has.
 package protocol ListingConnector: ConnectorKind {
-    /// In a pattern, `*` stands for any text.
+    /// In a pattern, `*` stands for any text. For a source of a ``TableFamily``, a pattern may match nothing.
     func tables(like patterns: [String], except others: [String], _ options: OptionValues) async throws(ConnectorError)
         -> [ListedTable]
 }

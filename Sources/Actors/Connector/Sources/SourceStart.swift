@@ -11,7 +11,7 @@ package struct SourceStart: Sendable {
     let version: Int64
     let connectors: ConnectorRegistry
 
-    private typealias Plan = SplitMove.Plan
+    typealias Plan = SplitMove.Plan
 
     private static let planName: String = "plan"
 
@@ -111,7 +111,7 @@ package struct SourceStart: Sendable {
     }
 
     /// Reads all that fenced writers have appended.
-    private func catchUp(_ stored: PositionLog, _ writer: any LogWriter) async throws(ConnectorError) {
+    func catchUp(_ stored: PositionLog, _ writer: any LogWriter) async throws(ConnectorError) {
         try await append(PositionLog.barrier(), writer, stored)
     }
 
@@ -130,7 +130,7 @@ package struct SourceStart: Sendable {
 
     // MARK: Plans
 
-    private static func plan(in stored: PositionLog) async throws(ConnectorError) -> Plan? {
+    static func plan(in stored: PositionLog) async throws(ConnectorError) -> Plan? {
         guard let bytes: [UInt8] = await stored.own(planName) else { return nil }
         do {
             var plan: Plan = try JSONDecoder().decode(Plan.self, from: Data(bytes))

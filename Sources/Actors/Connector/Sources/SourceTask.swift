@@ -1,5 +1,5 @@
 package import Dataflow
-internal import Log
+package import Log
 package import Reading
 internal import Synchronization
 
@@ -121,6 +121,16 @@ package final class SourceTask: Sendable {
         }
     }
 
+    /// The next records of one of a table's partitions. nil if they were deleted.
+    package func read(_ table: FedTable, partition: Int, from offset: Int64) async throws(ConnectorError) -> [RecordBatch]? {
+        do throws(LogError) {
+            return try await host.log.read(TopicPartition(table.schema.topic, partition), from: offset, bytesMax: 1 << 20)
+        } catch {
+            guard error.code == .offsetOutOfRange else { throw ConnectorError(error) }
+            return nil
+        }
+    }
+
     // MARK: Status
 
     /// Says in one table's status what it is doing, such as a first copy, or why it gets no records while the other
@@ -177,8 +187,8 @@ package final class SourceTask: Sendable {
             }
             appends += place(part, in: table)
             guard !part.isMark else { continue }
-            counts[part.topic, default: .init()].records += part.records.count
-            counts[part.topic, default: .init()].bytes += part.records.bytes.count
+            counts[part.topic, default: .init()].records += part.packed?.count ?? part.records.count
+            counts[part.topic, default: .init()].bytes += part.packed?.byteCount ?? part.records.bytes.count
         }
         let failure: ConnectorError? = state.withLock { state in
             guard state.failure == nil else { return state.failure }
@@ -204,6 +214,9 @@ package final class SourceTask: Sendable {
             }
         }
         let partition: Int = (part.partition ?? index) % table.partitionCount
+        if let packed: PackedRecords = part.packed {
+            return [PartitionAppend(partition: TopicPartition(part.topic, partition), packed: packed)]
+        }
         var (records, marks): (RecordSet, OriginMarks) = (part.records, OriginMarks(schema))
         if let origin: Origin = part.origin {
             // In Kafka, the records of two tasks may mix. Each then names its origin.
@@ -282,7 +295,7 @@ package final class SourceTask: Sendable {
         var joined: [PartitionAppend] = []
         var last: [TopicPartition: Int] = [:]
         for append in appends {
-            if let place: Int = last[append.partition],
+            if let place: Int = last[append.partition], append.packed == nil, joined[place].packed == nil,
                 joined[place].records.bytes.count + append.records.bytes.count <= 1 << 20
             {
                 joined[place].records.append(contentsOf: append.records)

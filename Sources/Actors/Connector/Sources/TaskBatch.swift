@@ -12,6 +12,8 @@ package struct TaskBatch: Sendable {
         let partition: Int?
         var origin: Origin?
         var isMark: Bool = false
+        /// It takes the place of `records`.
+        var packed: PackedRecords?
     }
 
     private(set) var parts: [Part] = []
@@ -79,10 +81,16 @@ package struct TaskBatch: Sendable {
     }
 
     /// Adds records whose partition is settled, whatever keys they have.
-    mutating func add(placed records: RecordSet, to topic: String, partition: Int) {
+    package mutating func add(placed records: RecordSet, to topic: String, partition: Int) {
         guard records.count > 0 else { return }
         parts.append(Part(topic: topic, records: records, partition: partition))
         bytes += records.bytes.count
+    }
+
+    /// The same for records that may wait on disk.
+    package mutating func add(placed records: PackedRecords, to topic: String, partition: Int) {
+        parts.append(Part(topic: topic, records: RecordSet(), partition: partition, packed: records))
+        bytes += records.byteCount
     }
 
     /// Sets the position of a split. It should name the identity of what it points into, such as a server's id.

@@ -31,7 +31,12 @@ final class NATSConsumer: BusConsumer {
     private var isRecorded: Bool = false
     private(set) var backlog: Int64?
 
-    var position: [UInt8] { Array("\(sequence) \(stream.created)".utf8) }
+    /// The last message that was delivered. A stream that was restored and has grown again has another in its place.
+    private var landmark: (sequence: Int64, time: Int64)?
+
+    var position: [UInt8] {
+        Array("\(sequence) \(landmark.map { "\($0.sequence) \($0.time) " } ?? "")\(stream.created)".utf8)
+    }
 
     init(_ link: NATSLink, _ bus: NATSBus, _ split: BusSplit, into messages: BusMessages) throws(ConnectorError) {
         (self.link, self.bus, self.messages) = (link, bus, messages)
@@ -47,6 +52,14 @@ final class NATSConsumer: BusConsumer {
             try gap(isNew ? "was deleted and made anew" : "has lost its messages \(stream.last + 1) to \(last)")
             known = isNew ? 0 : stream.last
             info = try remove()
+        } else if words.count == 4, let place: Int64 = Int64(words[1]), let time: Int64 = Int64(words[2]) {
+            if try stream.time(of: place, link) ?? time == time {
+                landmark = (place, time)
+            } else {
+                try gap("was put back to an earlier state, and has another message \(place) than the one that was read")
+                known = info.flatMap { JSONPath.integer("ack_floor.stream_seq", in: $0) } ?? 0
+                info = try remove()
+            }
         }
         // In other streams, that would delete the messages which wait for the consumer.
         if known == nil, info != nil, !acknowledgesEach { info = try remove() }
@@ -173,7 +186,7 @@ final class NATSConsumer: BusConsumer {
             stream = try NATSStream(stream.name, link)
             try checkBeginning(before: numbers.sequence)
         }
-        sequence = numbers.sequence
+        (sequence, landmark) = (numbers.sequence, (numbers.sequence, numbers.nanoseconds / 1000))
         if messages.wantsHeaders { addHeaders(message) }
         messages.add(
             BusMessage(

@@ -59,15 +59,24 @@ struct NATSStream {
                 line[(colon + 1)...].drop { $0 == 0x20 }.withUnsafeBytes { messages.header(name, $0) }
             }
         }
-        // Digits beyond microseconds are cut off, as for messages that a consumer gets.
-        let stamp: [Substring] = JSONPath.text("message.time", in: answer)?.dropLast().split(separator: ".") ?? []
-        let time: Int64? = OptionType.time(
-            (stamp.prefix(1) + stamp.dropFirst().map { $0.prefix(6) }).joined(separator: "."))
+        let time: Int64? = Self.time(in: answer)
         Array((JSONPath.text("message.subject", in: answer) ?? "").utf8).withUnsafeBytes { route in
             bytes("message.data").withUnsafeBytes {
                 messages.add(BusMessage(body: $0, route: route, time: time, sequence: sequence))
             }
         }
         return sequence
+    }
+
+    /// When a message was stored, in microseconds. nil if the stream no longer has it.
+    func time(of sequence: Int64, _ link: NATSLink) throws(ConnectorError) -> Int64? {
+        try link.ask("STREAM.MSG.GET.\(name)", "{\"seq\":\(sequence)}", absent: [NATSLink.noMessage]).flatMap(Self.time)
+    }
+
+    private static func time(in answer: [UInt8]) -> Int64? {
+        // Digits beyond microseconds are cut off, as for messages that a consumer gets.
+        let stamp: [Substring] = JSONPath.text("message.time", in: answer)?.dropLast().split(separator: ".") ?? []
+        return OptionType.time(
+            (stamp.prefix(1) + stamp.dropFirst().map { $0.prefix(6) }).joined(separator: "."))
     }
 }

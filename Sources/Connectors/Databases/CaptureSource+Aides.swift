@@ -1,0 +1,65 @@
+internal import Actors
+internal import Dataflow
+internal import Log
+
+/// What nodes do for a capture beside its task.
+extension CaptureSource: AidedSource {
+    private static let watchInterval: Duration = .seconds(2)
+
+    func wantsHelp(_ positions: [String: [UInt8]]) -> Bool { positions[ChunkLoan.wanted] != nil }
+
+    func help(as name: String, _ task: SourceTask) async throws(ConnectorError) {
+        let session: any DatabaseSession = try await access.connect()
+        let server: String = try session.identity()
+        while case let positions = try await task.positions(), wantsHelp(positions) {
+            let last: ChunkLoan.Answer? = try StoredJSON.value(positions[ChunkLoan.answerPrefix + name])
+            var (batch, answer): (TaskBatch, ChunkLoan.Answer) = (TaskBatch(), .init())
+            if let order: ChunkLoan.Order = try StoredJSON.value(positions[ChunkLoan.orderPrefix + name]),
+                order.ticket != last?.ticket
+            {
+                answer.ticket = order.ticket
+                do throws(ConnectorError) {
+                    guard order.server == server else { throw access.failure("the node reaches another server") }
+                    try await read(order, session, task, into: &batch, &answer)
+                } catch { answer.failure = error.message }
+            } else if last != nil {
+                try await ConnectorError.sleep(for: ChunkLoans.pollInterval)
+                continue
+            }
+            batch.set(ChunkLoan.answerPrefix + name, to: try StoredJSON.bytes(answer))
+            try await task.append(batch)
+            if let failure: String = answer.failure { throw ConnectorError(failure) }
+        }
+    }
+
+    private func read(
+        _ order: ChunkLoan.Order, _ session: any DatabaseSession, _ task: SourceTask, into batch: inout TaskBatch,
+        _ answer: inout ChunkLoan.Answer
+    ) async throws(ConnectorError) {
+        guard var fed: FedTable = task.tables.first(where: { $0.schema.topic == order.schema.topic }) else {
+            throw ConnectorError("the node does not know \"\(order.schema.name)\" yet")
+        }
+        fed.schema = order.schema
+        let rows: RowEncoder = RowEncoder(order.binding.fields(of: fed.schema), isMySQL: session.isMySQL)
+        rows.keys = ChunkKeys(rows.fields, of: fed.schema)
+        _ = try await session.beginSnapshot(of: order.binding.table, isExact: false)
+        let select: String = session.select(rows.fields, from: order.binding.table, where: order.conditions)
+        guard try session.read(select, into: rows, bytesMax: TableCopy.chunkBytesMax) else {
+            throw ConnectorError("a chunk has more than \(TableCopy.chunkBytesMax >> 20) MiB")
+        }
+        (answer.offset, answer.rowCount) = (try session.endSnapshot(), rows.mark.count)
+        batch.add(chunk: rows, to: fed)
+    }
+
+    func watch(token: String, _ positions: [String: [UInt8]], report: @Sendable (Int64?) async -> Void)
+        async throws(ConnectorError)
+    {
+        guard access.kind.spelling != .mySQL else { return }
+        let session: any DatabaseSession = try await access.connect()
+        let stream: any ChangeStream = try SlotClaim(positions, token: token, session).stream(of: session, options)
+        while true {
+            await report(try stream.heldBytes())
+            try await ConnectorError.sleep(for: Self.watchInterval)
+        }
+    }
+}

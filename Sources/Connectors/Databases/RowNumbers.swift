@@ -1,0 +1,117 @@
+internal import Actors
+internal import CXXHash
+internal import Dataflow
+internal import Log
+internal import Reading
+
+/// Gives the rows of a table without a key the key `_row`: a hash of their values, and their number among equal rows. A
+/// deletion takes the highest number. This is a stored format.
+final class RowNumbers {
+    /// What the log keeps of the last copy.
+    struct Start: Sendable, Equatable, Codable {
+        /// Where our partitions ended before it.
+        var ends: [Int64]
+        var rows: Int64
+        /// See ``RowNumbers/signature(of:)``.
+        var columns: [String]
+    }
+
+    /// How many rows have each hash, whose lowest 32 bits are 0.
+    private var counts: [UInt128: Int32] = [:]
+    /// Whether a row was deleted that it does not have.
+    private(set) var isAstray: Bool = false
+
+    private static let head: [UInt8] = Array("{\"\(TableSchema.numberColumn)\":\"".utf8)
+    private static let digits: [UInt8] = Array("0123456789abcdef".utf8)
+
+    /// With the room that a dictionary leaves free.
+    var byteCount: Int { counts.count * 40 }
+
+    /// With other fields, all rows get other keys.
+    static func signature(of fields: [TableBinding.Field]) -> [String] {
+        fields.map { "\($0.own.name) \($0.own.typeName)" }
+    }
+
+    /// Counts the rows in the log. nil if that lacks records, or if a new copy is quicker.
+    static func read(_ table: FedTable, from start: Start, _ task: SourceTask) async throws(ConnectorError)
+        -> RowNumbers?
+    {
+        let ends: [Int64] = try await task.ends(of: table)
+        guard ends.reduce(0, +) - start.ends.reduce(0, +) < 10 * start.rows + 1_000_000 else { return nil }
+        let numbers: RowNumbers = RowNumbers()
+        for (partition, (first, end)) in zip(start.ends, ends).enumerated() {
+            var (offset, counts): (Int64, [UInt128: Int32]) = (first, [:])
+            while offset < end {
+                guard let batches: [RecordBatch] = try await task.read(table, partition: partition, from: offset) else {
+                    return nil
+                }
+                for batch in batches { batch.slice(offset..<end)?.records.forEachRecord { count($0, $1, in: &counts) } }
+                offset = batches.last?.end ?? end
+            }
+            numbers.counts.merge(counts, uniquingKeysWith: +)
+        }
+        return numbers
+    }
+
+    private static func count(
+        _ key: UnsafeRawBufferPointer?, _ value: UnsafeRawBufferPointer?, in counts: inout [UInt128: Int32]
+    ) {
+        if isTruncation(key) { return counts = [:] }
+        guard let text: UnsafeRawBufferPointer = value ?? key, text.starts(with: head) else { return }
+        let hash: UInt128 =
+            text.dropFirst(head.count).prefix(24).reduce(0) { $0 << 4 | UInt128(($1 & 15) + ($1 > 0x39 ? 9 : 0)) } << 32
+        let count: Int32 = counts[hash, default: 0] + (value == nil ? -1 : 1)
+        counts[hash] = count > 0 ? count : nil
+    }
+
+    private static func isTruncation(_ key: UnsafeRawBufferPointer?) -> Bool {
+        key.map { RecordMark.isMarked($0) && $0.elementsEqual(RecordMark.key([.truncate])) } == true
+    }
+
+    /// The same records with their keys. A deletion comes with its whole row. Rows that do not fit become dead letters.
+    func number(_ records: RecordSet, _ fields: [TableBinding.Field]) -> RecordSet {
+        var (numbered, text): (RecordSet, [UInt8]) = (RecordSet(), [])
+        var hashes: IndexingIterator<[UInt128?]> = Self.hashes(of: records, fields).makeIterator()
+        records.forEachRecord { key, value in
+            guard case let hash?? = hashes.next() else {
+                if Self.isTruncation(key) { counts = [:] }
+                return numbered.append(key: key, value: value)
+            }
+            let number: Int32 = counts[hash, default: 0] - (value == nil ? 1 : 0)
+            guard number >= 0 else { return isAstray = true }
+            counts[hash] = value != nil ? number + 1 : number > 0 ? number : nil
+            text.removeAll(keepingCapacity: true)
+            text += Self.head
+            for shift in stride(from: 124, through: 0, by: -4) {
+                text.append(Self.digits[Int((hash | UInt128(number)) >> shift & 15)])
+            }
+            text += (value == nil ? "\"}" : "\",").utf8
+            guard let value else { return numbered.append(key: text, value: nil) }
+            text += value.dropFirst()
+            numbered.append(value: text)
+        }
+        return numbered
+    }
+
+    /// Of the typed values, because a query and a database's log may spell them differently.
+    private static func hashes(of records: RecordSet, _ fields: [TableBinding.Field]) -> [UInt128?] {
+        var (hashes, text): ([UInt128?], [UInt8]) = (Array(repeating: nil, count: records.count), [])
+        let values: RecordSet = RecordSet(
+            bytes: records.bytes, lengths: records.lengths.map { .init(key: -1, value: max($0.key, $0.value)) })
+        guard let rows: Delta = SourceDecoder(ofJSON: fields.map(\.own)).decode(values)?.rows, rows.count > 0 else {
+            return hashes
+        }
+        rows.columns[fields.count + 1].withValues(as: Int64.self) { places in
+            for row in 0..<rows.count {
+                text.removeAll(keepingCapacity: true)
+                for column in rows.columns.prefix(fields.count) {
+                    if column.isNull(row) { text.append(0xFE) } else { TextFormat.append(column, row: row, to: &text) }
+                    text.append(0xFF)
+                }
+                let hash: XXH128_hash_t = XXH3_128bits(text, text.count)
+                hashes[Int(places[row])] = UInt128(hash.high64) << 64 | UInt128(hash.low64 << 32)
+            }
+        }
+        return hashes
+    }
+}

@@ -1,0 +1,43 @@
+internal import Actors
+internal import Dataflow
+internal import Reading
+
+/// Tells the driver through positions when a database has other tables, and which have had a source (``TableFamily``).
+struct TableList {
+    private var stored: [String: [UInt8]]
+    private var last: [UInt8]?
+    private var due: ContinuousClock.Instant = .now
+
+    private static let interval: Duration = .seconds(1)
+
+    init(_ positions: [String: [UInt8]]) {
+        stored = positions.filter { $0.key == TableFamily.listPosition || $0.key.hasPrefix(TableFamily.takenPrefix) }
+    }
+
+    mutating func look(_ session: any DatabaseSession, _ tables: [FedTable], into batch: inout TaskBatch)
+        throws(ConnectorError)
+    {
+        guard case let began = ContinuousClock.now, began >= due else { return }
+        let members: [FedTable] = tables.filter { $0.schema.options[TableFamily.option.name] != nil }
+        guard !members.isEmpty else { return }
+        let names: [String] = try session.tables().map { TableFamily.takenPrefix + session.spelling(of: $0) }
+        due = .now + max(Self.interval, (.now - began) * 100)
+        let present: Set<String> = Set(names)
+        var wanted: [String: [UInt8]] = stored.filter { $0.key == TableFamily.listPosition || present.contains($0.key) }
+        for member in members { wanted[TableFamily.takenPrefix + member.schema.remoteName] = [] }
+        // A new table may get its key with the next statement.
+        let digest: [UInt8] = Array("\(Origin(name: names.joined(separator: "\n")).id)".utf8)
+        if exchange(&last, with: digest) == digest { wanted[TableFamily.listPosition] = digest }
+        for name in Set(wanted.keys).union(stored.keys) where wanted[name] != stored[name] {
+            batch.set(name, to: wanted[name])
+        }
+        stored = wanted
+    }
+}
+
+extension DatabaseSession {
+    /// The most exact way to write a table in the option `table`.
+    func spelling(of table: RemoteTable) -> String {
+        RemoteTable.parts(of: table.fullName) == [table.schema, table.name] ? table.fullName : name(of: table)
+    }
+}

@@ -1,0 +1,98 @@
+internal import Actors
+internal import AsyncHTTPClient
+internal import Dataflow
+internal import NIOCore
+internal import NIOHTTP1
+
+/// The HTTP port of a ``VersionedStore``.
+struct StoreServer: Sendable {
+    struct Answer: Sendable {
+        let status: UInt
+        var body: [UInt8] = []
+
+        var isGood: Bool { (200...299).contains(status) }
+    }
+
+    let options: OptionValues
+    private let product: String
+    private let url: String
+    private let reach: Reach
+
+    static let options: [ConnectorOption] = [
+        ConnectorOption("url", .address, "The server's HTTP or HTTPS address.", example: "url = 'https://server:8443'"),
+        ConnectorOption("user", .text, "The user to log in as."),
+        ConnectorOption("password", .secret, "Where the password is."),
+    ]
+
+    /// How long an answer may take, how long one may take that has all rows, and how much of one is in memory.
+    private static let (patience, scanPatience): (Duration, Duration) = (.seconds(120), .seconds(3_600))
+    private static let bytesMax: Int = 256 << 20
+
+    init(_ product: String, _ options: OptionValues, _ reach: Reach) {
+        let url: String = options.text("url") ?? ""
+        (self.product, self.options, self.reach, self.url) = (
+            product, options, reach, url.hasSuffix("/") ? url : url + "/"
+        )
+    }
+
+    func failure(_ message: String) -> ConnectorError {
+        Task.isCancelled
+            ? .cancelled
+            : ConnectorError(
+                "\(product) at \(url): \(message.split(whereSeparator: \.isWhitespace).joined(separator: " "))")
+    }
+
+    func failure(_ answer: Answer) -> ConnectorError {
+        let reason: String =
+            JSONPath.text("error.reason", in: answer.body) ?? String(decoding: answer.body.prefix(400), as: UTF8.self)
+        return failure("it answers \(answer.status): \(reason.prefix(400))")
+    }
+
+    /// - Parameter take: gets a good answer's body as it grows, and removes what it has used.
+    func ask(
+        _ method: String, _ path: String, _ body: [UInt8] = [], type: String = "application/json",
+        take: (@Sendable (inout [UInt8]) -> Void)? = nil
+    ) async throws(ConnectorError) -> Answer {
+        do { try HTTPConnector.check(["url": url]) } catch { throw ConnectorError(error.message, isFinal: true) }
+        var request: HTTPClientRequest = HTTPClientRequest(url: url + path)
+        (request.method, request.headers) = (HTTPMethod(rawValue: method), ["Content-Type": type])
+        if !body.isEmpty { request.body = .bytes(ByteBuffer(bytes: body)) }
+        let password: String? = try options.text("password").map(reach.secrets.value)
+        if let user: String = options.text("user") ?? password.map({ _ in "default" }) {
+            request.headers.add(name: "Authorization", value: APIClient.basic(user, password ?? ""))
+        }
+        var (response, reason): (HTTPClientResponse?, String) = (nil, "")
+        for client in try await reach.clients(for: url) where response == nil {
+            do { response = try await client.execute(request, timeout: TimeAmount(Self.patience)) } catch {
+                reason = RequestFailure.reason(error)
+            }
+        }
+        guard let response else { throw failure(reason) }
+        do { return try await Self.read(response, take) } catch { throw failure(RequestFailure.reason(error)) }
+    }
+
+    private static func read(_ response: HTTPClientResponse, _ take: (@Sendable (inout [UInt8]) -> Void)?) async throws
+        -> Answer
+    {
+        try await withThrowingTaskGroup(of: Answer.self) { group in
+            group.addTask {
+                var answer: Answer = Answer(status: response.status.code)
+                for try await part in response.body {
+                    part.withUnsafeReadableBytes { answer.body += $0 }
+                    if answer.isGood { take?(&answer.body) }
+                    guard answer.body.count <= bytesMax else {
+                        throw ConnectorError("an answer has more than \(bytesMax >> 20) MiB")
+                    }
+                }
+                try Task.checkCancellation()
+                return answer
+            }
+            group.addTask {
+                try await Task.sleep(for: take == nil ? patience : scanPatience)
+                throw HTTPClientError.deadlineExceeded
+            }
+            defer { group.cancelAll() }
+            return try await group.next() ?? Answer(status: 0)
+        }
+    }
+}

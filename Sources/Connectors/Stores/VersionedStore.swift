@@ -1,0 +1,111 @@
+internal import Actors
+internal import Dataflow
+internal import Reading
+
+/// A sink's table in a server without transactions. Each row has a version, and that of a key's highest counts. So a batch
+/// may be written twice, and a node that was replaced overwrites nothing (decision 83).
+protocol VersionedStore: Sendable {
+    /// The name of the connector, the name of the product, and the option that names the table.
+    static var product: (connector: String, name: String, target: ConnectorOption) { get }
+    /// The options of a connection that only this server has.
+    static var ownOptions: [ConnectorOption] { get }
+    static func version(of server: StoreServer) async throws(ConnectorError) -> String
+
+    init(_ sink: SinkDefinition, _ name: String, _ server: StoreServer)
+
+    /// Why the sink cannot write to the table as it is. It changes nothing.
+    func problem() async throws(ConnectorError) -> String?
+    /// Creates the table and that of the marks, and follows the sink's columns.
+    mutating func open() async throws(ConnectorError)
+    /// How ``write(_:in:version:slice:)`` takes rows, once it is open.
+    var format: any RecordFormat { get }
+
+    /// Returns why one of the rows is refused. nil if the server has kept all.
+    func write(_ rows: SinkRows, in range: Range<Int>, version: Int64, slice: Int) async throws(ConnectorError)
+        -> String?
+    /// Whether the table still has one of these rows, or a later version of it.
+    func has(_ witness: StoreMark.Witness) async throws(ConnectorError) -> Bool
+
+    func mark() async throws(ConnectorError) -> StoreMark?
+    /// A mark never replaces one with a higher ``StoreMark/step``.
+    func store(_ mark: StoreMark) async throws(ConnectorError)
+
+    func counterpart() async throws(ConnectorError) -> ScannedSide
+}
+
+/// What the server keeps of a sink's last batch. This is a stored format.
+struct StoreMark: Sendable, Codable {
+    /// Some of the rows that were last added.
+    struct Witness: Sendable, Codable {
+        var version: Int64
+        var keys: [String]
+    }
+
+    var version: Int64
+    var slices: Int
+    var arrived: Int = 0
+    var witness: Witness?
+
+    var step: Int64 { version + Int64(arrived) }
+
+    /// What the mark of a sink is called.
+    static func name(of sink: SinkDefinition, in table: String) -> String {
+        "\(sink.plainName)-\(sink.id)-\(Origin(name: table).id)"
+    }
+}
+
+/// Keeps a table of such a server equal to a sink's input.
+struct StoreConnector<Store: VersionedStore>: ComparingConnector {
+    let reach: Reach
+
+    let description: ConnectorDescription = ConnectorDescription(
+        name: Store.product.connector,
+        sink: .init(
+            help: "Keeps the rows of its input in [\(Store.product.name)](stores.md), each once.",
+            options: [
+                Store.product.target, .interval("1 second"), .onError, TableFamily.option,
+            ], hasFormat: false, check: HTTPConnector.check),
+        connection: StoreServer.options + Store.ownOptions + [.verify])
+
+    private func store(_ sink: SinkDefinition, _ options: OptionValues) -> Store {
+        Store(sink, options.text(Store.product.target.name) ?? "", StoreServer(Store.product.name, options, reach))
+    }
+
+    func target(_ sink: SinkDefinition, _ context: SinkContext) -> any SinkTarget {
+        StoreSink(sink, store(sink, context.options))
+    }
+
+    func probe(_ probe: Probe) async throws(ConnectorError) -> Findings {
+        var findings: Findings = Findings()
+        findings.notes = [
+            "\(Store.product.name) \(try await Store.version(of: StoreServer(Store.product.name, probe.options, reach)))"
+        ]
+        guard case .sink(let sink) = probe.subject else { return findings }
+        findings.missing = [sink.lackOfKey, try await store(sink, probe.options).problem()].compactMap(\.self)
+        return findings
+    }
+
+    func counterpart(of sink: SinkDefinition, _ options: OptionValues, _ registry: ConnectorRegistry)
+        async throws(ConnectorError) -> any Counterpart
+    {
+        try await store(sink, options).counterpart()
+    }
+}
+
+extension SinkDefinition {
+    var lackOfKey: String? {
+        key.isEmpty && !isAppendOnly
+            ? "its rows can be removed, but have no key: let its input select the key of its table, or GROUP BY one"
+            : nil
+    }
+}
+
+/// A format that only writes, with this writer.
+struct StoreFormat: RecordFormat {
+    let make: @Sendable () -> any RowWriter
+
+    var description: FormatDescription { FormatDescription(name: "store", help: "Rows in requests.") }
+
+    func reader(_ input: FormatInput) -> any RecordReader { JSONRecordFormat().reader(input) }
+    func writer(_ output: FormatOutput) -> (any RowWriter)? { make() }
+}

@@ -1,0 +1,104 @@
+internal import Actors
+internal import Dataflow
+internal import Log
+internal import Reading
+
+/// The last record of each key is a topic's row.
+extension KafkaConnector: ComparingConnector {
+    /// How long reading may stand still, as at an open transaction.
+    private static let stallMax: Duration = .seconds(30)
+
+    func counterpart(of table: FedTable, columns: Int, positions: [String: [UInt8]]) async throws(ConnectorError)
+        -> any Counterpart
+    {
+        guard table.context.options.text("start") == "earliest" else {
+            throw ConnectorError("it has not read its topic from the beginning", isFinal: true)
+        }
+        var side: ScannedSide = try await side(
+            table.schema, table.context.format, table.context.options, columns: columns)
+        // A task tells its lag once a second.
+        side.wait(for: .seconds(1))
+        return side
+    }
+
+    func counterpart(of sink: SinkDefinition, _ options: OptionValues, _ registry: ConnectorRegistry)
+        async throws(ConnectorError) -> any Counterpart
+    {
+        let (table, format) = sink.reader(registry)
+        var side: ScannedSide = try await side(table, format, options, columns: table.columns.count)
+        var mender: SinkDefinition = sink
+        mender.options["delivery"] = "at_least_once"
+        side.mend(through: mender, registry)
+        return side
+    }
+
+    private func side(_ table: TableSchema, _ format: any RecordFormat, _ options: OptionValues, columns: Int)
+        async throws(ConnectorError) -> ScannedSide
+    {
+        let access: KafkaAccess = try OptionError.final { () throws(OptionError) in try KafkaAccess(options, reach) }
+        var side: ScannedSide = ScannedSide(key: table.primaryKey) { visit async throws(ConnectorError) in
+            try await Self.using(access) { try await Self.scan(table, format, columns: columns, $0, visit) }
+        }
+        try await Self.using(access) { consumer in
+            guard try await consumer.configurations(of: [table.topic])[table.topic]?["cleanup.policy"] != "compact"
+            else { return }
+            side.mayLack = "the topic may delete old records, so only its keys count"
+        }
+        return side
+    }
+
+    private static func using(_ access: KafkaAccess, _ body: (KafkaConsumer) async throws -> Void)
+        async throws(ConnectorError)
+    {
+        var consumer: KafkaConsumer?
+        do {
+            let new: KafkaConsumer = try await KafkaConsumer(access.settings(), wait: .milliseconds(5))
+            consumer = new
+            try await body(new)
+            await new.close()
+        } catch {
+            await consumer?.close()
+            throw ConnectorError((error as? LogError)?.message ?? "\(error)")
+        }
+    }
+
+    private static func scan(
+        _ table: TableSchema, _ format: any RecordFormat, columns: Int, _ consumer: KafkaConsumer,
+        _ visit: ScannedSide.Visit
+    ) async throws {
+        guard let count: Int = try await consumer.partitionCount(of: table.topic) else {
+            throw ConnectorError("there is no topic \"\(table.topic)\"")
+        }
+        let partitions: [TopicPartition] = (0..<count).map { TopicPartition(table.topic, $0) }
+        let (starts, ends) = (
+            try await consumer.offsets(partitions, at: .earliest), try await consumer.offsets(partitions, at: .end)
+        )
+        let (messages, decoder): (KafkaMessages, SourceDecoder) = (
+            KafkaMessages(table, format), SourceDecoder(timeless: table)
+        )
+        for (index, partition) in partitions.enumerated() where starts[partition] != ends[partition] {
+            let cursor: KafkaCursor = try await consumer.cursor(table.topic, index, from: starts[partition] ?? 0)
+            var moved: ContinuousClock.Instant = .now
+            do {
+                while case let before = cursor.position, before < ends[partition] ?? 0 {
+                    try Task.checkCancellation()
+                    guard .now < moved + stallMax else {
+                        throw ConnectorError("\(partition) cannot be read from offset \(before) on")
+                    }
+                    let found: KafkaRecords = try await cursor.next(
+                        bytesMax: 1 << 20, atMost: .milliseconds(200), withHeaders: messages.hasHeaders)
+                    try await messages.prepare(for: found)
+                    visit(
+                        decoder.rows(
+                            of: messages.records(found, partition: index, isOnly: count == 1), columns: columns),
+                        .init(split: index))
+                    if cursor.position > before { moved = .now }
+                }
+            } catch {
+                await consumer.end(cursor)
+                throw error
+            }
+            await consumer.end(cursor)
+        }
+    }
+}

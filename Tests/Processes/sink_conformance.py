@@ -1,0 +1,91 @@
+"""The contract of sinks that keep rows by key, as checks that hold for each of them. test_sink_conformance.py has their targets."""
+
+from conformance import listed
+from databases import status
+from support import Bare, until
+
+
+class Target:
+    """The other side of a sink. Its rows have the columns `id bigint` and `note text`."""
+
+    def connection(self) -> dict[str, str]:
+        """With the connector."""
+        raise NotImplementedError
+
+    def options(self) -> dict[str, str]:
+        raise NotImplementedError
+
+    def rows(self) -> dict[int, str]:
+        raise NotImplementedError
+
+    def put(self, key: int, note: str | None) -> None:
+        """Changes a row behind the sink's back. None deletes it."""
+        raise NotImplementedError
+
+    def empty(self) -> None:
+        raise NotImplementedError
+
+    def drop(self) -> None:
+        """Removes the table itself."""
+        raise NotImplementedError
+
+    def replace(self) -> None:
+        """Leaves nothing that the sink has made, as on a new server."""
+        raise NotImplementedError
+
+    def crash(self, saves: bool = False, restores: bool = False) -> None:
+        """Kills the server and starts it again. In between, it can save its files, or get the saved ones back."""
+        raise NotImplementedError
+
+
+class Sink:
+    def __init__(self, node: Bare, target: Target) -> None:
+        self.node, self.target, self.turn = node, target, 0
+        node.sql(f"CREATE CONNECTION other WITH ({listed(target.connection())}); CREATE TABLE t (id bigint PRIMARY KEY, note text)")
+        node.sql("INSERT INTO t SELECT n, 'it''s \\ é😀' FROM generate_series(1, 100) n")
+        node.sql(f"CREATE SINK out FROM t WITH (connection = 'other', interval = '20 milliseconds', {listed(target.options())})")
+        self.arrive()
+
+    def write(self) -> None:
+        self.turn += 1
+        self.node.sql(f"""BEGIN; DELETE FROM t WHERE id = 10 + {self.turn}; UPDATE t SET note = '{self.turn}' WHERE id = 50 + {self.turn};
+                          INSERT INTO t VALUES (100 + {self.turn}, 'new'); COMMIT""")
+
+    def arrive(self) -> None:
+        until("the rows", lambda: self.node.sql(f"SELECT 1 FROM t WHERE id = 100 + {self.turn}"))
+        wanted = {row["id"]: row["note"] for row in self.node.sql("TABLE t")}
+        try:
+            until("the target's rows", lambda: self.target.rows() == wanted and not status(self.node, "out")["delay"])
+        finally:
+            print(status(self.node, "out"))
+
+    def check_verifying(self) -> None:
+        """A changed, a missing and a surplus row are named and repaired, also a second time."""
+        assert [row["result"] for row in self.node.sql("VERIFY out")] == ["equal"]
+        for _ in range(2):
+            for key, note in ((1, "wrong"), (2, None), (0, "more")):
+                self.target.put(key, note)
+            found = self.node.sql("VERIFY out WITH REPAIR")
+            assert [(row["result"], (row["key"] or " ")[-1], bool(row["served"]), bool(row["computed"])) for row in found] == [
+                ("equal", "0", False, True), ("equal", "1", True, True), ("equal", "2", True, False)], found
+            self.write()
+            self.arrive()
+
+    def check_losses(self) -> None:
+        """Kills lose nothing. If the target loses rows, the sink says so, and a resync brings them back."""
+        for _ in range(2):
+            self.write()
+            self.node.kill()
+            self.node.start()
+        self.write()
+        self.target.crash(saves=True)
+        for act in (lambda: self.target.crash(restores=True), self.target.empty, self.target.drop, self.target.replace):
+            for _ in range(2):
+                self.write()
+                self.arrive()
+            act()
+            self.write()
+            until("the reason", lambda: (task := status(self.node, "out"))["state"] == "waiting" and "RESYNC" in task["error"])
+            self.target.empty()
+            self.node.sql("ALTER SINK out RESYNC")
+            self.arrive()
