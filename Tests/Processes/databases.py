@@ -27,7 +27,7 @@ class Database:
         self.connector, self.port = connector, port
         self.user = "dataprism" if connector == "postgres" else "root"
         if connector == "postgres":
-            self.connection = psycopg.connect(host="127.0.0.1", port=port, user=self.user, dbname="dataprism", autocommit=True)
+            self.connection = psycopg.connect(host="127.0.0.1", port=port, user=self.user, dbname="dataprism", autocommit=True, prepare_threshold=None)
         else:
             self.connection = pymysql.connect(host="127.0.0.1", port=port, user=self.user, database="dataprism", autocommit=True,
                                               init_command="SET time_zone = '+00:00'")

@@ -55,7 +55,7 @@ class Sink:
         until("the rows", lambda: self.node.sql(f"SELECT 1 FROM t WHERE id = 100 + {self.turn}"))
         wanted = {row["id"]: row["note"] for row in self.node.sql("TABLE t")}
         try:
-            until("the target's rows", lambda: self.target.rows() == wanted and not status(self.node, "out")["delay"])
+            until("the target's rows", lambda: self.target.rows() == wanted and status(self.node, "out")["delay"] == "00:00:00")
         finally:
             print(status(self.node, "out"))
 

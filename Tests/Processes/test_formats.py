@@ -8,6 +8,7 @@ import subprocess
 import uuid
 from datetime import UTC, date, datetime, time
 from decimal import Decimal
+from pathlib import Path
 
 import avro.datafile
 import avro.io
@@ -29,7 +30,7 @@ from node import Refused, binary
 from postgres_client import connect
 from schema_registry import Registry
 from stand_ins import Server
-from support import succeed, until
+from support import Bare, succeed, until
 
 pytestmark = pytest.mark.seconds(10)
 
@@ -179,6 +180,19 @@ def test_a_sinks_changes_rebuild_the_table(form, bare, folder):
     bare.sql(f"""DELETE FROM t WHERE id = 3;
         CREATE SOURCE back ({columns}) WITH (connector = 'file', path = '{folder}/out/out-*', format = '{form}', follow = true{schema})""")
     until("the same rows", lambda: bare.sql("SELECT * FROM back ORDER BY id") == bare.sql("SELECT * FROM t ORDER BY id"))
+
+
+@pytest.mark.parametrize(("form", "kind", "value"), [("avro", "numeric(5,2)", "NaN"), ("parquet", "int[]", "{{1},{2}}"), ("protobuf", "int[]", "{NULL}")])
+def test_a_sink_changes_no_value_in_silence(form: str, kind: str, value: str, bare: Bare, folder: Path) -> None:
+    options = f"connector = 'file', path = '{folder}', format = '{form}', interval = '0 seconds'"
+    bare.start().sql(f"""CREATE TABLE t (id int PRIMARY KEY, v {kind}); INSERT INTO t VALUES (1, '{value}');
+                         CREATE SINK strict FROM t WITH ({options}); CREATE SINK loose FROM t WITH ({options}, exact = false)""")
+    until("the reason", lambda: bare.sql("SELECT 1 FROM dataprism.tasks WHERE name = 'strict' AND error LIKE '%cannot hold%'"))
+    until("the other's file", lambda: list(folder.glob("loose-*")))
+    assert not list(folder.glob("strict-*"))
+    bare.sql("UPDATE t SET v = NULL; TABLE t")
+    bare.sql("ALTER SINK strict RESUME")
+    until("its file", lambda: list(folder.glob("strict-*")))
 
 
 def test_large_and_growing_files_are_read_once_through_kills(bare, folder):

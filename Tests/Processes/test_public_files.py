@@ -36,6 +36,10 @@ def agrees(own: Any, theirs: Any) -> bool:
         return len(own) == len(theirs) and all(map(agrees, own, theirs))
     if isinstance(theirs, float):
         return float(own) == theirs or math.isnan(theirs) and math.isnan(float(own)) or struct.unpack("f", struct.pack("f", float(own)))[0] == theirs
+    if isinstance(own, datetime.datetime) and isinstance(theirs, int):
+        return own.replace(tzinfo=datetime.UTC).timestamp() == theirs / 1e9  # fastavro leaves nanoseconds as they are.
+    if isinstance(own, datetime.timedelta) and isinstance(theirs, datetime.timedelta):
+        return own == theirs + datetime.timedelta(days=own.days // 365 * 5)  # For psycopg, 12 months are 365 days. For fastavro, 360.
     if isinstance(theirs, datetime.datetime):
         own = datetime.datetime.fromisoformat(own) if isinstance(own, str) else own
         return own.replace(tzinfo=None) == theirs.replace(tzinfo=None)

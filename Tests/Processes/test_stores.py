@@ -48,14 +48,14 @@ def test_clickhouse(bare: Bare, folder: Path) -> None:
         bare.sql("ALTER TABLE t ADD COLUMN more int DEFAULT 7")
         bare.sql("ALTER TABLE t ALTER COLUMN small TYPE bigint")
         bare.sql("UPDATE t SET small = 1e10, part = 'NaN'")
-        until("the new columns", lambda: [(row[3], row[-1]) for row in ask("SELECT * FROM shop.t FINAL")] == [(10**10, 7)] * 2)
+        until("the new columns", lambda: [(row[3], row[-1]) for row in ask("SELECT * EXCEPT raw FROM shop.t FINAL")] == [(10**10, 7)] * 2)
         bare.sql("INSERT INTO t (k, id, day) VALUES ('b', 1, '1899-12-31'), ('b', 1e38, NULL), ('b', 1e-39, NULL), ('b', 'NaN', NULL), ('b', 2, '2299-12-31')")
         refuses(bare, "t_to_other", 4)
         bare.sql("DELETE FROM t WHERE k = 'b' AND id <> 2; TABLE t")
         is_equal(bare, "t_to_other")
 
         # The server has a batch, but not its mark.
-        until("the events", lambda: ask("SELECT count() FROM shop.events") == [[100]] and not status(bare, "events_to_other")["delay"])
+        until("the events", lambda: ask("SELECT count() FROM shop.events") == [[100]] and status(bare, "events_to_other")["delay"] == "00:00:00")
         ask("ALTER TABLE shop._dataprism_sinks ADD CONSTRAINT never CHECK step = 0")
         bare.sql("INSERT INTO events VALUES (1), (1)")
         says(bare, "events_to_other", "never")
@@ -85,7 +85,7 @@ def test_opensearch(bare: Bare, folder: Path) -> None:
     with stores.opensearch(folder) as ask:
         start(bare, ask, "index = '*'")
         is_equal(bare, "t_to_other")
-        [(key, row)] = ask.documents("t", {"range": {"zoned": {"gt": "2026-03-01T08:00:00Z", "lt": "2026-03-01T08:00:01Z"}}}).items()
+        [(key, row)] = ask.documents("t", {"range": {"zoned": {"gt": "2026-03-01T08:00:00.400Z", "lt": "2026-03-01T08:00:01Z"}}}).items()
         assert (key, row["big"], row["part"], row["doc"], row["tags"]) == ("a\\:\t'\\\\é:1.5", 2**63 - 1, 1e-300 / 3, {"a": [1, "\n"]}, ["x y", None])
         until("each event once", lambda: len(ask.documents("events")) == 100)
         bare.sql("ALTER TABLE t ADD COLUMN more int DEFAULT 7")

@@ -211,7 +211,7 @@ def test_all_nodes_read_a_first_copy(cluster: Cluster, connector: str, victim: s
         db("CREATE TABLE t (id int PRIMARY KEY, n int)", f"INSERT INTO t SELECT n, 0 FROM {db.series(1, 30_000)}")
         db.name_in(members[0])
         with writing(db, step, pause=0.05):
-            capture(members[0], "t", tasks="3", chunk_rows="50")
+            capture(members[0], "t", tasks="3", chunk_rows="100")
             says(members[0], "t", "other nodes")
             if victim:
                 stream = status(members[0], "t")["node"]

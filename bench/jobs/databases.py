@@ -138,6 +138,6 @@ def bench(session: Session) -> None:
           [[name, *(f"{figure:,.0f}" for figure in figures)] for name, figures in found.items()])
     table("From a commit in PostgreSQL to the view", ["transactions a second", "p50 ms", "p99 ms"], [[f"{reached:,.0f}", f"{median:.1f}", f"{tail:.1f}"]])
     session.judge("Databases", [
-        *(Goal(f"{name}: {what}, to its own client", figures[place + 1] / figures[place], 0.5, 0.8)
-          for name, figures in found.items() for what, place in (("the first copy", 0), ("changes", 2))),
+        *(Goal(f"{name}: {what}, to its own client", figures[place + 1] / figures[place], least, 0.8)
+          for name, figures in found.items() for what, place, least in (("the first copy", 0, 0.6), ("changes", 2, 0.5))),
         Goal("p99 from a commit to the view, in ms", tail, 50, 25, is_cost=True)])

@@ -64,7 +64,8 @@ package protocol ComparingConnector: ConnectorKind {
 }
 
 extension ComparingConnector {
-    package func counterpart(of table: FedTable, columns: Int, positions: [String: [UInt8]]) async throws(ConnectorError)
+    package func counterpart(of table: FedTable, columns: Int, positions: [String: [UInt8]])
+        async throws(ConnectorError)
         -> any Counterpart
     {
         throw ConnectorError("the connector \"\(description.name)\" has no sources", isFinal: true)
@@ -116,7 +117,9 @@ package struct RowComparison: Sendable {
     package func digests(of rows: [Delta]) -> [UInt64: UInt64] {
         var digests: [UInt64: UInt64] = [:]
         for delta in rows {
-            forEachHash(of: delta) { digests[$1, default: 0] &+= $2 &* UInt64(truncatingIfNeeded: delta.weight(at: $0)) }
+            forEachHash(of: delta) {
+                digests[$1, default: 0] &+= $2 &* UInt64(truncatingIfNeeded: delta.weight(at: $0))
+            }
         }
         return digests.filter { $0.value != 0 }
     }

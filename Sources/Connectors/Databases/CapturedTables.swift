@@ -341,7 +341,7 @@ final class CapturedTables {
         if old?.hasGap == true {
             copyAgain(table, because: "its changes could not be read for a while")
         } else if differs {
-            copyAgain(table, because: "columns or partitions have changed")
+            copyAgain(table, because: "its columns, key or partitions have changed")
         } else if old?.inclusion ?? inclusion != inclusion {
             copyAgain(table, because: "its publication has changed, or may have left out changes")
         } else if table.rows.hasKey, old?.narrow?.allSatisfy(narrow.contains) == false {
@@ -378,7 +378,7 @@ final class CapturedTables {
                         + "ALTER TABLE \(own.name) ADD COLUMN \"\(column.name)\" \(type)")
                 continue
             }
-            if let was, was.name != column.name {
+            if let was, was.name != column.name, column.name != field.own.name {
                 note("\"\(field.own.name)\" of \(own.name) is now called \"\(column.name)\" in \(new.fullName)")
             }
             if let was, was.declared != column.declared, field.own.type != column.type,

@@ -35,9 +35,11 @@ extension PostgresSession {
         var table: RemoteTable = RemoteTable(schema: head[1], name: head[2], id: id)
         table.excludesChildren = head[3] == "r"
         table.columns = try columns(of: id)
-        let key: (names: [String], isPrimary: Bool, isDeferred: Bool) = try key(of: id)
+        let key: Key = try key(of: id)
         table.key = key.names
         (table.uniques, table.versions) = (try uniqueIndexes(of: id), try labelVersions(of: id))
+        // While a key was away, rows may have shared it. With REPLICA IDENTITY FULL, the log does not tell.
+        table.versions?["key"] = key.id
         try addPartitions(to: &table, isPartitioned: head[3] == "p")
         // A later partition would have no identity, and the server would refuse to update it.
         if head[3] == "p", !key.isPrimary { table.identity = [] }
@@ -103,11 +105,14 @@ extension PostgresSession {
         }
     }
 
+    private typealias Key = (names: [String], isPrimary: Bool, isDeferred: Bool, id: String?)
+
     /// The replica identity's index, or the primary key, or a unique index without NULLs.
-    private func key(of id: UInt32) throws(ConnectorError) -> (names: [String], isPrimary: Bool, isDeferred: Bool) {
+    private func key(of id: UInt32) throws(ConnectorError) -> Key {
         let rows: [[String?]] = try query(
             """
-            SELECT attname, indisprimary, indimmediate FROM (
+            SELECT attname, indisprimary, indimmediate, coalesce((SELECT min(oid) FROM pg_constraint
+                WHERE conrelid = indrelid AND conindid = indexrelid AND contype <> 'f'), indexrelid) FROM (
                 SELECT * FROM pg_index i WHERE indrelid = \(id) AND indisunique AND indisvalid AND indpred IS NULL
                 AND indexprs IS NULL AND NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = indrelid
                     AND attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1]) AND NOT attnotnull)
@@ -115,7 +120,7 @@ extension PostgresSession {
                 unnest(indkey::int2[]) WITH ORDINALITY k (number, place), pg_attribute
             WHERE attrelid = indrelid AND attnum = number AND place <= indnkeyatts ORDER BY place
             """)
-        return (rows.compactMap { $0[0] }, rows.first?[1] == "t", rows.first?[2] == "f")
+        return (rows.compactMap { $0[0] }, rows.first?[1] == "t", rows.first?[2] == "f", rows.first?[3])
     }
 
     private func uniqueIndexes(of id: UInt32) throws(ConnectorError) -> [[String]] {

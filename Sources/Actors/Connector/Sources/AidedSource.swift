@@ -25,7 +25,9 @@ extension PositionLog {
         -> any LogWriter
     {
         let source: Substring = partition.topic.dropFirst(Self.topicPrefix.count)
-        do throws(LogError) { return try await log.openWriter(log.ownTopic("_dataprism.task.h\(name).\(source)")) } catch {
+        do throws(LogError) {
+            return try await log.openWriter(log.ownTopic("_dataprism.task.h\(name).\(source)"))
+        } catch {
             throw ConnectorError(error)
         }
     }

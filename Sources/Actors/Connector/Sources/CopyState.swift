@@ -60,6 +60,7 @@ extension TableSchema {
 
     /// Whether it has that key.
     package var isNumbered: Bool {
-        primaryKey.count == 1 && columns[primaryKey[0]].name == Self.numberColumn && columns[primaryKey[0]].type == .uuid
+        primaryKey.count == 1 && columns[primaryKey[0]].name == Self.numberColumn
+            && columns[primaryKey[0]].type == .uuid
     }
 }

@@ -14,7 +14,8 @@ package struct ListedTable: Sendable {
 package enum TableFamily {
     /// The option by which each member remembers that statement.
     package static let option: ConnectorOption = ConnectorOption(
-        "family", .text, "Set by [`CREATE SOURCES` and `CREATE SINKS`](databases.md#a-whole-schema), to follow new tables.")
+        "family", .text,
+        "Set by [`CREATE SOURCES` and `CREATE SINKS`](databases.md#a-whole-schema), to follow new tables.")
 
     /// The position that changes whenever the other side gets or loses a table.
     package static let listPosition: String = "tables"

@@ -122,9 +122,12 @@ package final class SourceTask: Sendable {
     }
 
     /// The next records of one of a table's partitions. nil if they were deleted.
-    package func read(_ table: FedTable, partition: Int, from offset: Int64) async throws(ConnectorError) -> [RecordBatch]? {
+    package func read(_ table: FedTable, partition: Int, from offset: Int64) async throws(ConnectorError)
+        -> [RecordBatch]?
+    {
         do throws(LogError) {
-            return try await host.log.read(TopicPartition(table.schema.topic, partition), from: offset, bytesMax: 1 << 20)
+            return try await host.log.read(
+                TopicPartition(table.schema.topic, partition), from: offset, bytesMax: 1 << 20)
         } catch {
             guard error.code == .offsetOutOfRange else { throw ConnectorError(error) }
             return nil

@@ -10,7 +10,7 @@ struct AvroFormat: SchemaFormat, SchemaWriting, PackedFormat {
         name: "avro", title: "Avro", help: "[Avro](formats.md#avro): files, and messages with or without a registry.",
         options: SchemaRegistry.options + [.schema], endings: [".avro"],
         output: .init(
-            mediaType: "application/avro", ending: ".avro", options: SchemaRegistry.options + [.subject],
+            mediaType: "application/avro", ending: ".avro", options: SchemaRegistry.options + [.subject, .exact],
             check: SchemaSink.check),
         isText: false, rules: ReadingRules.origins
     ) { (table, _) throws(OptionProblem) in try check(table) }

@@ -8,7 +8,7 @@ internal import Reading
 struct ParquetFormat: PackedFormat {
     let description: FormatDescription = FormatDescription(
         name: "parquet", title: "Parquet", help: "[Parquet](formats.md#parquet) files.", endings: [".parquet"],
-        output: .init(mediaType: "application/vnd.apache.parquet", ending: ".parquet") {
+        output: .init(mediaType: "application/vnd.apache.parquet", ending: ".parquet", options: [.exact]) {
             (connector, _) throws(OptionProblem) in try check(connector)
         },
         isText: false, rules: ReadingRules.origins

@@ -10,7 +10,8 @@ struct ProtobufFormat: SchemaFormat, SchemaWriting, PackedFormat {
         name: "protobuf", title: "Protobuf", help: "[Protobuf](formats.md#protobuf), with or without a registry.",
         options: options,
         output: .init(
-            mediaType: "application/x-protobuf; delimited=true", ending: ".binpb", options: options + [.subject],
+            mediaType: "application/x-protobuf; delimited=true", ending: ".binpb",
+            options: options + [.subject, .exact],
             check: SchemaSink.check),
         isText: false, rules: ReadingRules.origins
     ) { (table, _) throws(OptionProblem) in

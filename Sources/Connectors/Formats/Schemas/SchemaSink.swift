@@ -161,6 +161,7 @@ struct SchemaSink: SinkTarget {
 
     func prepare(_ batch: SinkBatch) async throws(ConnectorError) -> String? {
         try await register()
+        try refuseLosses(in: batch)
         return try await target.prepare(batch)
     }
 

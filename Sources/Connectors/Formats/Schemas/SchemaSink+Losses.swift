@@ -1,0 +1,48 @@
+internal import Actors
+internal import Dataflow
+internal import Reading
+
+extension ConnectorOption {
+    static let exact: ConnectorOption = ConnectorOption(
+        "exact", .boolean, "Whether the sink stops at a value that the format cannot hold. If not, it is changed.",
+        standard: "true")
+}
+
+extension SchemaSink {
+    /// Stops the sink before a batch with a value that would arrive as another one. The batch is not recorded yet, so the
+    /// next try has the corrections since.
+    func refuseLosses(in batch: SinkBatch) throws(ConnectorError) {
+        guard sink.options[ConnectorOption.exact.name] != "false",
+            format.description.output?.options.contains(where: { $0.name == ConnectorOption.exact.name }) == true
+        else { return }
+        let isProtobuf: Bool = format is ProtobufFormat
+        var scratch: [UInt8] = []
+        for (place, field) in sink.columns.map(SinkField.init).enumerated() {
+            let isDecimal: Bool = field.kind == .decimal && !isProtobuf
+            guard field.isList || isDecimal else { continue }
+            func loss(_ raw: UnsafeRawBufferPointer) -> String? {
+                guard field.isList else { return field.unscaled(raw, &scratch) == nil ? "NaN" : nil }
+                let array: ArrayBytes = ArrayBytes(raw, element: field.type)
+                if array.hasShape { return "an array with dimensions or bounds" }
+                for index in 0..<array.count where isDecimal || isProtobuf {
+                    let element: UnsafeRawBufferPointer? = array.raw(index)
+                    if element == nil, isProtobuf { return "NULL in an array" }
+                    if let element, isDecimal, field.unscaled(element, &scratch) == nil { return "NaN" }
+                }
+                return nil
+            }
+            for delta in batch.changes {
+                let column: Column = delta.columns[place]
+                for row in 0..<delta.count where !column.isNull(row) {
+                    guard let lost: String = column.withRaw(row, loss),
+                        delta.weights?.withValues(as: Int64.self, { $0[row] > 0 }) ?? true
+                    else { continue }
+                    throw ConnectorError(
+                        "column \"\(field.name)\" has \(lost), which \(format.description.title) cannot hold. Correct the "
+                            + "row and say ALTER SINK … RESUME, cast the column to text, or make the sink with exact = false",
+                        isFinal: true)
+                }
+            }
+        }
+    }
+}
