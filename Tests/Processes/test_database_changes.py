@@ -103,6 +103,19 @@ def test_keys_that_came_before_their_column_was_widened_replay_alike(bare: Bare,
     assert [row["result"] for row in bare.sql("VERIFY t")] == ["equal"]
 
 
+@pytest.mark.long
+def test_a_key_and_a_name_that_change_and_change_back(bare: Bare, pg: Database) -> None:
+    pg("CREATE TABLE t (id int PRIMARY KEY, n int NOT NULL)", "ALTER TABLE t REPLICA IDENTITY FULL", "INSERT INTO t SELECT generate_series(1, 400), 0")
+    capture(bare, "t", chunk_rows="2")
+    until("the first rows", lambda: bare.sql("TABLE t"))
+    pg("ALTER TABLE t RENAME n TO m; UPDATE t SET m = 1; ALTER TABLE t RENAME m TO n")
+    follows(bare, pg, "t")
+    copied(bare, "t")
+    pg("""ALTER TABLE t DROP CONSTRAINT t_pkey; INSERT INTO t VALUES (1, -1); DELETE FROM t WHERE n = -1 OR id > 5;
+          ALTER TABLE t ADD PRIMARY KEY (id)""")
+    follows(bare, pg, "t")
+
+
 def test_a_restored_server_is_told_from_one_that_has_crashed(bare: Bare, pg: Database) -> None:
     pg("CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (0)")
     capture(bare, "t")

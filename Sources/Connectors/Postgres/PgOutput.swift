@@ -125,7 +125,10 @@ final class PgOutput {
                 ?? -1
         }
         let lacks: Bool = table.rows.fields.indices.contains { !fields.contains($0) }
-        if lacks, table.state?.copy == nil, offset >= table.state?.since ?? 0 {
+        if lacks, let copy: CaptureState.Copy = table.state?.copy, copy.after == nil {
+            // These rows may be newer than the chunks that are being read.
+            table.copy = nil
+        } else if lacks, offset >= table.state?.since ?? 0 {
             tables.copyAgain(table, because: "its columns have changed while the source was behind")
         }
         table.state?.sent = sent
