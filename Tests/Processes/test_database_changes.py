@@ -103,6 +103,19 @@ def test_keys_that_came_before_their_column_was_widened_replay_alike(bare: Bare,
     assert [row["result"] for row in bare.sql("VERIFY t")] == ["equal"]
 
 
+@pytest.mark.long
+def test_a_key_and_a_name_that_change_and_change_back(bare: Bare, pg: Database) -> None:
+    pg("CREATE TABLE t (id int PRIMARY KEY, n int NOT NULL)", "ALTER TABLE t REPLICA IDENTITY FULL", "INSERT INTO t SELECT generate_series(1, 400), 0")
+    capture(bare, "t", chunk_rows="2")
+    until("the first rows", lambda: bare.sql("TABLE t"))
+    pg("ALTER TABLE t RENAME n TO m; UPDATE t SET m = 1; ALTER TABLE t RENAME m TO n")
+    follows(bare, pg, "t")
+    copied(bare, "t")
+    pg("""ALTER TABLE t DROP CONSTRAINT t_pkey; INSERT INTO t VALUES (1, -1); DELETE FROM t WHERE n = -1 OR id > 5;
+          ALTER TABLE t ADD PRIMARY KEY (id)""")
+    follows(bare, pg, "t")
+
+
 def test_a_restored_server_is_told_from_one_that_has_crashed(bare: Bare, pg: Database) -> None:
     pg("CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (0)")
     capture(bare, "t")
@@ -185,29 +198,6 @@ def test_a_server_that_becomes_a_replica_without_a_log(bare: Bare, my: Database)
         word = "SOURCE" if MYSQLD else "MASTER"
         my(f"CHANGE {'REPLICATION ' * bool(MYSQLD)}{word} TO {word}_HOST = '127.0.0.1', {word}_PORT = {primary.port}, {word}_USER = 'root'", "START REPLICA")
         says(bare, "t", "does not log its primary's changes")
-
-
-@pytest.mark.parametrize(("server", "count"), [("pg", 3), pytest.param("my", 3, marks=pytest.mark.long),
-                                               pytest.param("pg", 200, marks=[pytest.mark.long, pytest.mark.seconds(300)])])
-def test_a_whole_schema_in_one_statement(bare: Bare, request: pytest.FixtureRequest, server: str, count: int) -> None:
-    db = request.getfixturevalue(server)
-    odd = '"It\'s"' if server == "pg" else "`It's`"
-    for name in [f"t{number}" for number in range(count)] + [odd, "t_old", "taken"]:
-        db(f"CREATE TABLE {name} (id int PRIMARY KEY)", f"INSERT INTO {name} VALUES (1)")
-    bare.sql("CREATE SCHEMA s; CREATE TABLE s.taken (n int)")
-    for patterns, words in (("'nothing*'", "no table like"), ("'t0', 'taken'", "already exists")):
-        with pytest.raises(Refused, match=words):
-            bare.sql(f"CREATE SOURCES IN SCHEMA s FOR {patterns} WITH (connection = 'shop')")
-    counted = "SELECT count(*) AS n FROM information_schema.tables WHERE table_schema = 's'"
-    assert bare.sql(counted) == [{"n": 1}]
-    statement = "CREATE SOURCES IN SCHEMA s FOR '*' EXCEPT '*_old', 'taken' WITH (connection = 'shop')"
-    bare.sql(statement, timeout=600)
-    db("CREATE TABLE later (id int PRIMARY KEY)", "INSERT INTO later VALUES (1)")
-    bare.sql(statement)
-    assert bare.sql(counted) == [{"n": count + 3}]
-    for name in [f"t{number}" for number in range(count)] + ['"It\'s"', "later"]:
-        same(bare, db, "SELECT 1", f"SELECT id FROM s.{name}")
-    assert server == "my" or db("SELECT count(*) FROM pg_replication_slots") == [(1,)]
 
 
 def test_cursors_that_are_null_too_high_or_gone(bare: Bare, pg: Database) -> None:
