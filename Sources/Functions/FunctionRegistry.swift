@@ -10,6 +10,9 @@ package enum FunctionRegistry {
         + TimeCasts.all
         + TimeZoneFunctions.all + TextCasts.all + ModifierFunctions.all + RowCheckFunctions.all + RangeFunctions.all
 
+    /// Those for types that are held in texts. No name finds them, and earlier releases lack them.
+    package static let ofOwnTypes: [ScalarFunction] = EnumFunctions.all + SearchFunctions.all
+
     /// Functions with many signatures.
     package static let templates: [FunctionTemplate] =
         FormatFunctions.templates + ArrayFunctions.templates + JSONBAccess.templates + JSONBBuilding.templates
@@ -21,7 +24,7 @@ package enum FunctionRegistry {
     ]
 
     private static let byKey: [String: ScalarFunction] = {
-        Dictionary(all.map { ($0.key, $0) }) { first, _ in
+        Dictionary((all + ofOwnTypes).map { ($0.key, $0) }) { first, _ in
             preconditionFailure("two functions have the key \(first.key)")
         }
     }()

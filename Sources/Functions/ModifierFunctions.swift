@@ -81,11 +81,10 @@ enum ModifierFunctions {
     }
 
     /// Applies the function to each element of an array.
-    private static func array(_ function: ScalarFunction) -> ScalarFunction {
-        let element = function.result
-        let type = DataType.array(of: element)
+    static func array(_ function: ScalarFunction) -> ScalarFunction {
+        let (element, type) = (function.result, DataType.array(of: function.arguments[0]))
         return ScalarFunction(
-            function.name, [type] + function.arguments.dropFirst(), type, function.documentation
+            function.name, [type] + function.arguments.dropFirst(), .array(of: element), function.documentation
         ) { arguments, count, validity, errors in
             ArrayKernels.map(arguments[0], element, count, validity, &errors) { elements, rows, errors in
                 let others = rows.withUnsafeBufferPointer { rows in arguments.dropFirst().map { $0.gather(rows) } }

@@ -27,8 +27,8 @@ struct DeployedRelation: Sendable, Equatable, Codable {
         for relation in catalog.ordered {
             guard let owner: String = relation.owner else { continue }
             let subject: String =
-                relation.function != nil
-                ? "FUNCTION \(SQLText.typed(relation))"
+                relation.isDefinition
+                ? "\(relation.statementName) \(SQLText.typed(relation))"
                 : "\(relation.kind == .sink ? "SINK" : "TABLE") \(SQLText.identifier(relation.name))"
             rights[relation.id, default: []].append(
                 "ALTER \(subject) OWNER TO \(SQLText.identifier(owner))"

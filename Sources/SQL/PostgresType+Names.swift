@@ -109,7 +109,7 @@ extension Relation {
 
 extension ColumnSchema {
     /// Its default as SQL.
-    package var defaultText: String? {
+    package func defaultText(in catalog: Catalog) -> String? {
         guard var value: Expression = defaultValue ?? drawnDefault else { return nil }
         // The casts of the assignment were not written.
         while case .call(let key, let operands, _) = value, key.hasPrefix("cast_") || key.hasPrefix("numeric_scale(") {
@@ -118,6 +118,10 @@ extension ColumnSchema {
         guard case .literal(let datum, _) = value else { return ExpressionText.describe(value, []) }
         if datum.isNull { return nil }
         let text: String = TextFormat.string(datum)
+        if modifier?.isOwnType == true {
+            return
+                "\(SQLText.literal(text))::\(declaredType.trimmingPrefix(catalog.searchPath.isEmpty ? "" : "public."))"
+        }
         if type == .boolean || type.isNumeric && text.utf8.allSatisfy({ (0x2E...0x39).contains($0) }) {
             return ExpressionText.describe(value, [])
         }

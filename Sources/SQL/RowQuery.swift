@@ -103,7 +103,7 @@ package enum SQLText {
     package static func definition(_ statement: String, named name: String, in schema: String = "public") -> String {
         let text: [UInt8] = Array(statement.utf8)
         var rest: ArraySlice<Token> = Lexer.tokens(text).drop { token in
-            !["function", "table", "source", "view", "sink", "expectation", "alert"].contains {
+            !["function", "table", "source", "view", "sink", "expectation", "alert", "type"].contains {
                 token.isWord($0, in: text)
             }
         }.dropFirst()

@@ -50,7 +50,8 @@ extension [ColumnSchema] {
     /// Whether a client that was told these columns can read rows of the others.
     func describes(_ others: [ColumnSchema]) -> Bool {
         elementsEqual(others) {
-            $0.type == $1.type && $0.modifier == $1.modifier && $0.alias == $1.alias && $0.name == $1.name
+            $0.type == $1.type && $0.typmod == $1.typmod && $0.modifier?.enumType?.oid == $1.modifier?.enumType?.oid
+                && $0.alias == $1.alias && $0.name == $1.name
         }
     }
 }

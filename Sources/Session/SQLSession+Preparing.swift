@@ -97,8 +97,8 @@ extension SQLSession {
     // MARK: Describing
 
     private static func parameter(_ oid: UInt32, number: Int) throws(SessionError) -> ColumnSchema? {
-        // 705 is `unknown`.
-        guard oid != 0, oid != 705 else { return nil }
+        // 705 is `unknown`. An enum is known by its place, too.
+        guard oid != 0, oid != 705, oid < Relation.firstOID else { return nil }
         guard let type: DataType = DataType(oid: oid) else {
             throw SessionError(
                 .statement, .featureNotSupported,

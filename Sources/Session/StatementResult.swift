@@ -52,6 +52,7 @@ package struct StatementResult: Sendable {
 extension Relation {
     /// The same as that of its kind, but for expectations and alerts.
     package var statementName: String {
+        if isType == true { return "TYPE" }
         if isSequence { return "SEQUENCE" }
         return function != nil
             ? "FUNCTION" : expectation != nil ? "EXPECTATION" : alert != nil ? "ALERT" : kind.statementName

@@ -5,7 +5,6 @@ In the long tier the same tests run against PostgreSQL itself, which shows that 
 
 import asyncio
 import datetime
-import json
 import os
 import pty
 import re
@@ -19,10 +18,10 @@ from urllib.parse import urlsplit
 
 import psycopg
 import pytest
-import venvs
+import tools
 from postgres_client import address
 from real_postgres import PROGRAMS, real_postgres
-from support import PATIENCE_SECONDS, ROOT, succeed, until
+from support import PATIENCE_SECONDS, succeed, until
 
 PLACED = datetime.datetime(2026, 3, 29, 1, 30, 0, 123456, datetime.UTC)
 ORDERS = "CREATE TABLE orders (id bigint PRIMARY KEY, customer varchar(20) NOT NULL, amount numeric(10,2), placed timestamptz)"
@@ -290,32 +289,6 @@ def test_postgres_fdw(url):
         assert isinstance(cancelled(lambda: db.execute("SELECT * FROM slow"), db.cancel_safe), psycopg.errors.QueryCanceled)
 
 
-@pytest.mark.long
-@pytest.mark.seconds(60)
-def test_dbt(url, folder):
-    python = venvs.install(Path(ROOT, ".build-dbt"), "dbt-core==1.11.17", "dbt-postgres==1.11.0")
-    target = {"type": "postgres", "host": "127.0.0.1", "port": urlsplit(url).port, "user": "dataprism", "password": "", "dbname": "dataprism",
-              "schema": "weather", "threads": 3}
-    kinds = {"plain": "'view'", "copied": "'table'", "replaced": "'incremental', unique_key='city'",
-             "merged": "'incremental', unique_key='city', incremental_strategy='merge'"}
-    query = "select city, degrees from {{ ref('readings') }}"
-    files = {f"models/{name}.sql": f"{{{{ config(materialized={kind}) }}}} {query}" for name, kind in kinds.items()}
-    files["snapshots/past.sql"] = "{% snapshot past %}{{ config(unique_key='city', strategy='check', check_cols='all') }} " + query + "{% endsnapshot %}"
-    files["profiles.yml"] = json.dumps({"weather": {"target": "own", "outputs": {"own": target}}})
-    files["dbt_project.yml"] = json.dumps({"name": "weather", "profile": "weather", "flags": {"send_anonymous_usage_stats": False}})
-    for rows in ("Oslo,3\nRome,18", "Oslo,5\nRome,18\nLima,20"):
-        for name, text in {**files, "seeds/readings.csv": "city,degrees\n" + rows}.items():
-            Path(folder, name).parent.mkdir(exist_ok=True)
-            Path(folder, name).write_text(text)
-        done = subprocess.run([python.with_name("dbt"), "build", "--no-send-anonymous-usage-stats", "--profiles-dir", folder], cwd=folder,
-                              capture_output=True, text=True, check=False)
-        assert done.returncode == 0, done.stdout
-    with psycopg.connect(url) as db:
-        for name in kinds:
-            assert db.execute(f"SELECT count(*), sum(degrees) FROM weather.{name}").fetchone() == (3, 43), name
-        assert db.execute("SELECT city, degrees FROM weather.past WHERE dbt_valid_to IS NOT NULL").fetchall() == [("Oslo", 3)]
-
-
 DUCKDB = """
 import pathlib, sys, duckdb
 duck = duckdb.connect(config={"autoinstall_known_extensions": False})
@@ -329,7 +302,7 @@ duck.execute(f"CREATE TABLE seen AS SELECT count(*) AS n, sum(amount) AS total, 
 
 @pytest.mark.long
 def test_duckdb(url):
-    python = venvs.install(Path(ROOT, ".build-duckdb"), "duckdb==1.5.5", "duckdb-extension-postgres-scanner==1.5.5")
+    python = tools.python("duckdb")
     psql(url, ORDERS, "INSERT INTO orders SELECT i, 'c' || i % 2, i FROM generate_series(1, 250) AS i", REVENUE)
     subprocess.run([python, "-c", DUCKDB, url], check=True)
     with psycopg.connect(url) as db:

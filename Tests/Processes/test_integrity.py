@@ -315,3 +315,23 @@ def test_both_restore_a_dump(bare, db, postgres, dumped):
         run("psql", "-Xq", "-v", "ON_ERROR_STOP=1", target, text=dump.stdout)
     with beside(db, postgres) as both:
         both.run(RESTORED)
+
+
+@pytest.mark.parametrize("gate", ["true", "false"])
+def test_a_pipeline_file_checks_the_rows_for_its_new_constraints(db: psycopg.Connection, gate: str) -> None:
+    def release(constraint: str = "", more: str = "") -> None:
+        db.execute(f"""APPLY RELEASE $$CREATE TABLE p (id int PRIMARY KEY); CREATE TABLE t (id int PRIMARY KEY, n int {constraint}); {more}$$
+                       WITH (file = 'f', gate = {gate}, replace = true)""")
+
+    release()
+    db.execute("INSERT INTO p VALUES (1); INSERT INTO t VALUES (1, 1), (2, 0), (3, 0)")
+    for constraint, more, code in [("CHECK (n > 0)", "", "23514"), ("UNIQUE", "", "23505"), ("REFERENCES p", "", "23503"),
+                                   ("", "CREATE UNIQUE INDEX ON t (abs(n))", "23505")]:
+        with pytest.raises(psycopg.Error) as error:
+            release(constraint, more)
+        assert error.value.sqlstate == code, error.value
+        db.execute("UPDATE t SET n = 0 WHERE id = 2")
+    db.execute("DELETE FROM t WHERE n = 0")
+    release("CHECK (n > 0) UNIQUE REFERENCES p", "CREATE UNIQUE INDEX ON t (abs(n))")
+    with pytest.raises(psycopg.errors.CheckViolation):
+        db.execute("INSERT INTO t VALUES (2, 0)")

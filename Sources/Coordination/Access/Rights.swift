@@ -320,7 +320,9 @@ extension Catalog {
     /// The version that serves in the place of this one. If there is none, this one.
     package func serving(for id: RelationID) -> RelationID { self[id]?.standby?.serving.flatMap { self[$0]?.id } ?? id }
 
-    fileprivate func servesFunction(_ id: RelationID) -> Bool { self[id]?.function != nil && self[id]?.standby == nil }
+    fileprivate func servesFunction(_ id: RelationID) -> Bool {
+        self[id]?.isDefinition == true && self[id]?.standby == nil
+    }
 }
 
 extension Release {

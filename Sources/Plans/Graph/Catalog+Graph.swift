@@ -17,7 +17,7 @@ extension Relation: Listed {
         case amended
         /// It has a memory limit of its own.
         case memory
-        case sink, function, expectation, alert, plugins, standby
+        case sink, function, expectation, alert, plugins, standby, type
     }
 
     package var traits: [Trait] {
@@ -33,6 +33,7 @@ extension Relation: Listed {
         if indexes != nil || constraints != nil { traits.append(.indexes) }
         if memory != nil { traits.append(.memory) }
         if function != nil { traits.append(.function) }
+        if isType == true { traits.append(.type) }
         if expectation != nil { traits.append(.expectation) }
         if alert != nil { traits.append(.alert) }
         if plugins != nil { traits.append(.plugins) }

@@ -121,16 +121,16 @@ package struct Catalog: Sendable {
 
     package subscript(named name: String) -> Relation? { bindings[name].flatMap { self[$0] } }
 
-    /// The names that the client may see. Those of functions are left out.
+    /// The names that the client may see. Those of functions and types are left out.
     package var names: [String] {
-        bindings.filter { self[$0.value]?.function == nil && isShown($0.value) }.map(\.key)
+        bindings.filter { self[$0.value]?.isDefinition != true && isShown($0.value) }.map(\.key)
     }
 
     /// The ids of all that can be looked up, also under a former name.
     package var ids: Set<RelationID> { Set(relations.keys).union(former.keys) }
 
-    /// The relations that the client may see, in order of creation. Functions are left out.
-    package var shown: [Relation] { ordered.filter { $0.function == nil && isShown($0.id) } }
+    /// The relations that the client may see, in order of creation. Functions and types are left out.
+    package var shown: [Relation] { ordered.filter { !$0.isDefinition && isShown($0.id) } }
 
     private mutating func note(_ relation: Relation) {
         if let head: FunctionHead = relation.function { signatures[head.name, default: []].insert(head.signature) }
@@ -169,11 +169,13 @@ package struct Catalog: Sendable {
             guard let before: String = self[id]?.name else { return }
             (bindings[before], bindings[name]) = (nil, id)
             update(id) { $0.rename(to: name, statement: statement) }
+            spreadName(ofType: id)
         case .setDeadLetters(let id, let areDropped): update(id) { $0.dropsDeadLetters = areDropped ? true : nil }
         case .order(let id, let orders): update(id) { $0.orders = orders == SinkOrders() ? nil : orders }
         case .move(let id, let schema, let name, let statement):
             apply(.bind(id, name: Namespace.fullName(name, in: schema), statement: statement))
             update(id) { $0.schemaName = schema }
+            spreadName(ofType: id)
         case .setSchema(let namespace):
             namespaces[namespace.name] = namespace
             nextOperator = max(nextOperator, namespace.number + 1)
@@ -203,6 +205,19 @@ package struct Catalog: Sendable {
                 (table.kind, table.statement) = (.table(schema), statement)
             }
         case .standBy(let id, let standby): update(id) { $0.standby = standby }
+        }
+    }
+
+    /// Columns hold their enum, so they get its new name.
+    private mutating func spreadName(ofType id: RelationID) {
+        guard let own: Relation = relations[id], let type: EnumType = own.enumType else { return }
+        for user in dependents(of: [id]) {
+            update(user) { relation in
+                for (place, column) in relation.columns.enumerated() where column.modifier?.enumType == type {
+                    relation.columns[place].modifier = .enumeration(
+                        EnumType(oid: type.oid, schema: own.schemaName, name: own.localName, labels: type.labels))
+                }
+            }
         }
     }
 

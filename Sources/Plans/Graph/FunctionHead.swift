@@ -51,15 +51,15 @@ extension Catalog {
     /// The functions that serve, in order of creation.
     package var functions: [Relation] { relations(with: .function).filter { $0.standby == nil } }
 
-    /// What a relation reads itself or through functions, without these.
+    /// What a relation reads itself or through functions, without these and without types.
     package func inputs(of relation: Relation) -> [RelationID] {
-        guard !signatures.isEmpty else { return relation.dependencies }
+        guard !signatures.isEmpty else { return relation.dependencies.filter { self[$0]?.isType != true } }
         var (open, seen): ([RelationID], Set<RelationID>) = (relation.dependencies, [])
         while let id: RelationID = open.popLast() {
             if seen.insert(id).inserted, let function: Relation = self[id], function.function != nil {
                 open += function.dependencies
             }
         }
-        return seen.filter { self[$0]?.function == nil }.sorted()
+        return seen.filter { self[$0]?.isDefinition != true }.sorted()
     }
 }

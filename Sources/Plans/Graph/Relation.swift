@@ -91,6 +91,8 @@ package struct Relation: Hashable, Sendable, Codable {
 
     /// Set if the view is a function in SQL.
     package var function: FunctionHead?
+    /// Whether the view stands for an enum. nil for no.
+    package var isType: Bool?
     /// The keys of the plug-ins' items that its statement itself calls, sorted. nil if there are none.
     package var plugins: [String]?
 

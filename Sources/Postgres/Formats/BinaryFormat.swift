@@ -20,7 +20,7 @@ package struct WireType: Sendable {
             return
         }
         let oid: UInt32 = column.oid
-        scalarOID = PostgresType.all.first { $0.arrayOID == oid }?.oid ?? element.oid
+        scalarOID = column.modifier?.enumType?.oid ?? PostgresType.all.first { $0.arrayOID == oid }?.oid ?? element.oid
     }
 
     private init(_ type: DataType, isOID: Bool) { (self.type, scalarOID, self.isOID) = (type, 0, isOID) }

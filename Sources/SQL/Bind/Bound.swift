@@ -6,12 +6,17 @@ struct Bound {
     /// A quoted string or NULL without a type. It takes the type that is needed in its place.
     var isUnknown = false
     var location: Int
+    /// The enum or the type of full-text search that its texts stand for.
+    var ownType: TypeModifier?
 
     /// nil for an unknown literal.
     var type: DataType? { isUnknown ? nil : expression.type }
 
     /// The type's name for messages.
-    var typeName: String { isUnknown ? "unknown" : expression.type.name }
+    var typeName: String {
+        guard let own: PostgresType = ownType?.postgresType else { return isUnknown ? "unknown" : expression.type.name }
+        return SQLText.typed(own.name) + (expression.type.element == nil ? "" : "[]")
+    }
 
     static func unknown(_ text: String?, at location: Int) -> Bound {
         Bound(expression: .literal(text.map { .text($0) } ?? .null, type: .text), isUnknown: true, location: location)
@@ -50,6 +55,12 @@ enum Coercion {
             return parameters.deduce(index, at: bound.location, as: type, modifier)
         }
         guard case .literal(.text(let text), _) = bound.expression else { return .literal(.null, type: type) }
+        if let modifier, modifier.isOwnType {
+            let value: Datum = try parse(text, as: type, at: bound.location)
+            do { return .literal(try modifier.applied(to: value, isExplicit: false), type: type) } catch {
+                throw Failure(error.code, error.message, at: bound.location)
+            }
+        }
         if type == .text { return .literal(.text(text), type: .text) }
         let style: TextStyle = literalStyle ?? TextStyle.current ?? .standard
         return .literal(
@@ -86,6 +97,9 @@ enum Coercion {
                 .call(
                     "numeric_scale(\(type.name),integer,integer)",
                     [expression, integer(numeric.precision), integer(numeric.scale)], type: type)
+            case .enumeration(let own): own.checking(expression)
+            case .searchVector: .search("vector", [expression])
+            case .searchQuery: .search("query", [expression])
             case .length(let length):
                 .call("cast_length(\(type.name),integer,boolean)", [expression, integer(length), explicit], type: type)
             case .fraction(let digits):
@@ -122,14 +136,21 @@ enum Coercion {
         return found ?? .text
     }
 
+    /// The ``Bound/ownType`` that all operands with a type have.
+    static func ownType(of operands: [Bound]) -> TypeModifier? {
+        let first: TypeModifier? = operands.first { !$0.isUnknown }?.ownType
+        return first != nil && operands.allSatisfy { $0.isUnknown || $0.ownType == first } ? first : nil
+    }
+
     /// All operands, converted to their common type.
     static func unify(_ operands: [Bound], in construct: String) throws(Failure) -> (
         values: [Expression], type: DataType
     ) {
         let type = try commonType(operands, in: construct)
+        let own: TypeModifier? = ownType(of: operands)
         var values: [Expression] = []
         for operand in operands {
-            guard let value = try coerce(operand, to: type) else {
+            guard let value = try coerce(operand, to: type, modifier: own) else {
                 throw Failure(
                     .cannotCoerce, "\(construct) could not convert type \(operand.typeName) to \(type.name)",
                     at: operand.location)

@@ -59,10 +59,13 @@ package final class Parameters: Sendable {
                 state.open[location] = index
                 return Bound(expression: .parameter(index, type: .text), isUnknown: true, location: location)
             }
-            if areLiterals, let values {
-                return Bound(expression: .literal(values[index], type: type), location: location)
-            }
-            return Bound(expression: .parameter(index, type: type), location: location)
+            let own: TypeModifier? = TypeLabel(modifier: state.types[index]?.modifier).ownType
+            let value: Expression =
+                if areLiterals, let values { .literal(values[index], type: type) } else {
+                    .parameter(index, type: type)
+                }
+            return Bound(
+                expression: Coercion.applying(own, to: value, isExplicit: false), location: location, ownType: own)
         }
     }
 
@@ -73,7 +76,8 @@ package final class Parameters: Sendable {
             if state.types[index] == nil { state.types[index] = ColumnSchema(name: "", type: type, modifier: modifier) }
             if state.types[index]?.type != type { state.isExact = false }
         }
-        return .parameter(index, type: type)
+        return Coercion.applying(
+            TypeLabel(modifier: modifier).ownType, to: .parameter(index, type: type), isExplicit: false)
     }
 
     /// The same for a cast to a type of PostgreSQL's catalogue, such as `oid`.

@@ -14,8 +14,8 @@ enum TypeNames {
         "decimal": .numeric, "float4": .real, "real": .real, "float8": .double, "text": .text, "varchar": .text,
         "bpchar": .character, "bytea": .bytea, "uuid": .uuid, "date": .date, "time": .time, "timestamp": .timestamp,
         "timestamptz": .timestamptz, "interval": .interval, "jsonb": .jsonb, "json": .json,
-        // A path is a text here. The functions that take one read it.
-        "jsonpath": .text,
+        // These are texts here. The functions that take one read it.
+        "jsonpath": .text, "regconfig": .text,
     ].merging(DataType.ranges.map { ($0.name, $0) }) { first, _ in first }
 
     /// Known types of PostgreSQL that are not supported, with a replacement.
@@ -35,8 +35,12 @@ enum TypeNames {
         (1 << 2, .year), (1 << 1, .month), (1 << 3, .day), (1 << 10, .hour), (1 << 11, .minute), (1 << 12, .second),
     ]
 
-    static func resolve(_ syntax: TypeSyntax) throws(Failure) -> SQLType {
+    static func isBuiltIn(_ name: String) -> Bool { supported[name] != nil || PostgresType[named: name] != nil }
+
+    /// `enums` is nil where no enum can stand.
+    static func resolve(_ syntax: TypeSyntax, enums: ((NameSyntax) -> EnumType?)? = nil) throws(Failure) -> SQLType {
         guard let type = supported[syntax.name] else {
+            if let enums, let own: SQLType = try ownType(syntax, enums) { return own }
             if let instead = refused[syntax.name] {
                 throw .unsupported(
                     "type \(printed[syntax.name] ?? syntax.name)", at: syntax.location,
@@ -44,7 +48,9 @@ enum TypeNames {
             }
             throw Failure(
                 .undefinedObject, "type \"\(syntax.name)\" does not exist", at: syntax.location,
-                hint: Suggestion.hint(for: syntax.name, among: DataType.scalars.map(\.name)))
+                hint: Suggestion.hint(for: syntax.name, among: DataType.scalars.map(\.name))
+                    ?? (enums == nil ? "An enum, a tsvector or a tsquery cannot stand here. Use text and a cast." : nil)
+            )
         }
         var numbers: [Int32] = []
         for modifier in syntax.modifiers {
@@ -67,6 +73,18 @@ enum TypeNames {
         default: break
         }
         return result
+    }
+
+    private static func ownType(_ syntax: TypeSyntax, _ enums: (NameSyntax) -> EnumType?) throws(Failure) -> SQLType? {
+        let parts: [String] = syntax.name.split(separator: ".").map { String($0) }
+        let search: TypeModifier? = ["tsvector": .searchVector, "tsquery": .searchQuery][syntax.name]
+        let name: NameSyntax = try NameSyntax(parts: parts, location: syntax.location)
+        guard let own: TypeModifier = search ?? enums(name).map(TypeModifier.enumeration) else { return nil }
+        guard syntax.modifiers.isEmpty else {
+            throw Failure(.syntaxError, "type modifier is not allowed for type \"\(syntax.name)\"", at: syntax.location)
+        }
+        if search != nil, syntax.isArray { throw .unsupported("an array of \(syntax.name)", at: syntax.location) }
+        return SQLType(type: syntax.isArray ? .array(of: .text) : .text, modifier: own)
     }
 
     /// As in PostgreSQL, more than 6 digits mean 6. That is also the default.

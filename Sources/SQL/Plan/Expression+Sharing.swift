@@ -38,7 +38,9 @@ extension Expression {
             // A column with a cast stays in sight of indexes, however long the list is that it is compared with.
             guard value.exceeds(4), value.isCostly(usedTimes: uses) else { return operand }
             values.append(value)
-            return Bound(expression: .slot(.shared, values.count - 1, type: value.type), location: operand.location)
+            return Bound(
+                expression: .slot(.shared, values.count - 1, type: value.type), location: operand.location,
+                ownType: operand.ownType)
         }
         let body: Expression = try make(named)
         guard !values.isEmpty else { return body }

@@ -96,7 +96,7 @@ extension CatalogOperation {
 
 extension Constraint {
     /// The same constraint of another version. nil if that lacks a column.
-    fileprivate func moved(from old: Relation, to new: Relation) -> Constraint? {
+    func moved(from old: Relation, to new: Relation) -> Constraint? {
         let names: [String: String] = old.columnNames(in: new)
         func moved(_ places: [Int]) -> [Int]? {
             let found: [Int] = places.compactMap { place in

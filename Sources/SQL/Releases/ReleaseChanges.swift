@@ -51,7 +51,10 @@ struct ReleaseChanges {
             }
             let old: Relation? = statement.replaces.flatMap { catalog[$0] } ?? catalog[named: name.text]
             guard old?.standby == nil else { throw statement.error(.wrongObjectType, Standby.refusal(of: name.text)) }
-            guard old == nil || (old?.kind == .sink) == (text.kind == "SINK") else {
+            guard
+                old == nil
+                    || (old?.kind == .sink) == (text.kind == "SINK") && (old?.isType == true) == (text.kind == "TYPE")
+            else {
                 throw statement.error(
                     .duplicateTable, "relation \"\(name.name)\" already exists, and is of another kind")
             }

@@ -22,7 +22,7 @@ extension ReleaseDraft {
                 throw SQLError(
                     code: .featureNotSupported,
                     message:
-                        "a pipeline file may hold only CREATE statements of tables, views, sinks, functions, expectations, alerts, indexes, schemas and connections, comments, and GATE rules",
+                        "a pipeline file may hold only CREATE statements of tables, views, sinks, functions, enums, expectations, alerts, indexes, schemas and connections, comments, and GATE rules",
                     position: parsed.position, hint: "Run other statements with: dataprism sql")
             }
         }

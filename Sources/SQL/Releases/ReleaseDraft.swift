@@ -29,8 +29,8 @@ package struct ReleaseDraft: StatementAction {
 
     /// They run before anything changes.
     package var checks: [Check] = []
-    /// A table that would misread the rows that its transaction has written so far.
-    package var rereads: RelationID?
+    /// Tables that would misread the rows that their transaction has written so far.
+    package var rereads: [RelationID] = []
     /// What `SHOW RELEASES` says that it is, and what the audit log has. Put no values of rows into it.
     package var source: String
     /// The answer of its statement, such as `ALTER TABLE`.

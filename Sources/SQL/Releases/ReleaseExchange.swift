@@ -385,7 +385,7 @@ extension ReleaseDraft.Statement {
 }
 
 extension RelationIndex {
-    fileprivate func isLike(_ other: RelationIndex) -> Bool {
+    func isLike(_ other: RelationIndex) -> Bool {
         definition == other.definition && isUnique == other.isUnique
     }
 }

@@ -175,6 +175,10 @@ package struct ReleasePlan: Sendable {
         } else if let old {
             new.succeeds = old.id
             notes += new.relation.inherit(from: old, isSame: isSame)
+            if let name: String = new.relation.brokenIndex(after: old) {
+                throw statement.error(
+                    .dependentObjectsStillExist, "\(subject): unique index \"\(name)\" no longer fits; drop it first")
+            }
             if statement.position != nil { notes += new.relation.fates(ofColumnsOf: old) }
         }
         if new.relation.kind != .sink { try draft.adjust?(&new, old, after) }
@@ -268,6 +272,13 @@ extension Relation {
         (constraints ?? []).compactMap(\.target).contains { $0 != id && tables.contains($0) }
     }
 
+    /// A unique index whose expressions can no longer be computed, such as for want of an enum's label.
+    fileprivate func brokenIndex(after old: Relation) -> String? {
+        guard schema != nil, let indexes else { return nil }
+        let lost: Set<String> = Set(old.uniqueKeys.map(\.name)).subtracting(uniqueKeys.map(\.name))
+        return indexes.map(\.name).first(where: lost.contains)
+    }
+
     /// A file does not say what has become of the columns that a table no longer has.
     fileprivate func fates(ofColumnsOf old: Relation) -> [String] {
         guard let lineage: Lineage = schema?.lineage else { return [] }
@@ -288,7 +299,11 @@ extension Relation {
             memory = isSame ? old.memory : memory ?? old.memory
         }
         keepPromise(of: old)
-        if isSame, schema != nil { (dropsDeadLetters, statement) = (old.dropsDeadLetters, old.statement) }
+        if isSame, schema != nil {
+            dropsDeadLetters = old.dropsDeadLetters
+            // Its enums may have other names by now.
+            if bindings?.mapValues(\.label) == old.bindings?.mapValues(\.label) { statement = old.statement }
+        }
         var lost: [String] = []
         for index in old.indexes ?? [] {
             guard let moved: RelationIndex = index.moved(from: old, to: self) else {

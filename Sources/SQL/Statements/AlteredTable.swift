@@ -66,6 +66,11 @@ struct AlteredTable {
         throw Failure(.undefinedColumn, "\(subject(name)) does not exist")
     }
 
+    /// For a text that begins with a type. The new version is compiled with another search path.
+    private func qualified(_ text: String) -> String {
+        String(binder.catalog.withQualifiedTypes("::" + text).unicodeScalars.dropFirst(2))
+    }
+
     private func subject(_ name: String) -> String { "column \"\(name)\" of relation \"\(table.localName)\"" }
 
     private func namesColumn(_ option: String) -> Bool {
@@ -79,7 +84,7 @@ struct AlteredTable {
                 guard ifNotExists else { throw Failure(.duplicateColumn, "\(subject(name)) already exists") }
                 return skipped.append("\(subject(name)) already exists, skipping")
             }
-            columns.append(Column(name, definition: definition, origin: nil))
+            columns.append(Column(name, definition: qualified(definition), origin: nil))
             if columns[columns.count - 1].clauses.contains(where: { $0.word == "primary" }) {
                 throw .unsupported(
                     "adding a column as a primary key", at: nil, hint: "Add the column, and then the key.")
@@ -102,14 +107,16 @@ struct AlteredTable {
             let serials: [String: String] = [
                 "bigint": "bigserial", "int8": "bigserial", "integer": "serial", "int": "serial",
             ]
-            (columns[place].type, columns[place].using) = (isSerial ? serials[type.lowercased()] ?? type : type, using)
+            (columns[place].type, columns[place].using) = (
+                isSerial ? serials[type.lowercased()] ?? type : qualified(type), using
+            )
         case .clause(let name, let word, let text):
             let place: Int = try place(of: name)
             if word == "not", text == nil, columns[place].origin.map(table.key.contains) == true {
                 throw Failure(.invalidTableDefinition, "column \"\(name)\" is in a primary key")
             }
             columns[place].clauses.removeAll { $0.word == word }
-            if let text { columns[place].clauses.append((word, text)) }
+            if let text { columns[place].clauses.append((word, binder.catalog.withQualifiedTypes(text))) }
         case .constraint(let text): constraints.append(text)
         case .set(let given):
             try reset(given.map(\.name))
@@ -204,7 +211,7 @@ struct AlteredTable {
         }
         if columns.contains(where: { $0.using != nil }) { draft.rebuilt = [id] }
         draft.dropped = dropped
-        if changesValues { draft.rereads = id }
+        if changesValues { draft.rereads = [id] }
         return .action(draft)
     }
 
@@ -219,9 +226,9 @@ struct AlteredTable {
         for (place, (column, new)) in zip(columns, version.columns).enumerated() {
             let standard: Substring? = column.clauses.first { $0.word == "default" }?.text.dropFirst("DEFAULT".count)
             var value: String = source(of: column) ?? standard.map { String($0) } ?? "NULL"
-            if column.using != nil || column.origin.map({ table.columns[$0].typeName }) != new.typeName {
+            if column.using != nil || column.origin.map({ table.columns[$0].declaredType }) != new.declaredType {
                 changed.insert(place)
-                value = "CAST(\(value) AS \(new.typeName))"
+                value = "CAST(\(value) AS \(new.declaredType))"
             }
             list.append("\(value) AS \(SQLText.typed(new.name))")
         }
@@ -287,34 +294,38 @@ struct AlteredTable {
             let item = select.items.first
         else { throw Failure(.syntaxError, "USING needs an expression") }
         let scope: Scope = Scope(columns: table.scopeColumns(as: table.localName))
-        let bound = try ExpressionBinder(scope: scope, clause: "transform expressions").bind(
-            item.expression, for: new.type)
+        let transform: ExpressionBinder = ExpressionBinder(scope: scope, clause: "transform expressions")
+        transform.assignedType = new.modifier
+        let bound = try transform.bind(item.expression, for: new.type)
         guard let assigned: Expression = try Coercion.coerce(bound, to: new.type, .assignment, modifier: new.modifier)
         else {
             throw Failure(
-                .datatypeMismatch, "column \"\(new.name)\" cannot be cast automatically to type \(new.typeName)",
-                hint: "You might need to specify \"USING \(SQLText.typed(old.name))::\(new.typeName)\".")
+                .datatypeMismatch, "column \"\(new.name)\" cannot be cast automatically to type \(new.declaredType)",
+                hint: "You might need to specify \"USING \(SQLText.typed(old.name))::\(new.declaredType)\".")
         }
         let value: Expression = Coercion.applying(new.modifier, to: assigned, isExplicit: false)
         let integers: [DataType] = [.smallint, .integer, .bigint]
         let plain: Expression? = try Coercion.coerce(
             Bound(expression: .column(origin, type: old.type), location: 0), to: new.type, .explicit, modifier: nil)
         let keepsKey: Bool =
-            old.type == new.type && columns[place].using == nil
+            old.type == new.type
+            && (columns[place].using == nil
+                || new.modifier?.enumType != nil
+                    && assigned == plain.map { Coercion.applying(new.modifier, to: $0, isExplicit: false) })
             || value == plain && integers.contains(old.type) && (integers + [.text]).contains(new.type)
         guard keepsKey || !table.key.contains(origin), !value.isVolatile else {
             throw .unsupported(
                 "this conversion of column \"\(new.name)\"", at: nil, hint: "Copy the rows to another table.")
         }
         // The query fails as the conversion would.
-        let cast: String = "CAST(\(source) AS \(new.typeName))"
+        let cast: String = "CAST(\(source) AS \(new.declaredType))"
         checks.append(.init("SELECT 1 \(from) HAVING count(\(cast)) < 0", .internalError, ""))
         if case .length(let most)? = new.modifier, new.type.element == nil {
             let test: String = "length(rtrim(CAST(\(source) AS text))) > \(most)"
             checks.append(
                 .init(
                     "SELECT 1 \(from) WHERE \(test) LIMIT 1", .stringDataRightTruncation,
-                    "value too long for type \(new.typeName)"))
+                    "value too long for type \(new.declaredType)"))
         }
         return columns[place].using == nil ? nil : value
     }

@@ -85,7 +85,8 @@ extension StatementParser {
     /// Reads `TABLE`, `SOURCE`, `VIEW`, `MATERIALIZED VIEW` or `SINK`, and returns it as messages name it.
     package mutating func relationKind() -> String? {
         take("SOURCE")
-            ? "table" : ["table", "view", "materialized view", "sink", "expectation", "alert"].first { take($0) }
+            ? "table"
+            : ["table", "view", "materialized view", "sink", "expectation", "alert", "type"].first { take($0) }
     }
 }
 

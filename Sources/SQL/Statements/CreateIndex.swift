@@ -87,7 +87,8 @@ struct CreateIndex: OwnStatement {
             name: chosen, keys: keys, isUnique: isUnique,
             coversKey: !target.key.isEmpty && Set(keys.map(\.column)).isSuperset(of: target.key),
             isKept: target.hasShards && !keys.isEmpty,
-            definition: "USING \(method) (\(list))" + (tail.isEmpty ? "" : " " + tail))
+            definition: binder.catalog.withQualifiedTypes(
+                "USING \(method) (\(list))" + (tail.isEmpty ? "" : " " + tail)))
         if isUnique, target.schema != nil {
             do { _ = try TableKey(index, of: target) } catch {
                 throw Failure(error.code, error.message, hint: error.hint)

@@ -7,7 +7,8 @@ struct Definition {
     private let text: [UInt8]
     private let tokens: [Token]
 
-    init(_ relation: Relation, _ catalog: Catalog) {
+    init(_ given: Relation, _ catalog: Catalog) {
+        let relation: Relation = given.withPresentTypes(in: catalog)
         (self.relation, self.catalog, text) = (relation, catalog, Array(relation.statement.utf8))
         tokens = Lexer.tokens(text)
     }
@@ -15,6 +16,7 @@ struct Definition {
     /// The CREATE statement.
     func create() throws(Failure) -> String {
         let name: String = SQLText.typed(relation)
+        if let type: EnumType = relation.enumType { return type.statement }
         if relation.isSequence { return relation.sequenceStatement }
         if relation.function != nil {
             return SQLText.definition(relation.statement, named: relation.localName, in: relation.schemaName)
@@ -167,7 +169,7 @@ struct Definition {
     /// A view's query. It names its inputs by their present names, and their former ones become aliases.
     func query() throws(Failure) -> String {
         if let check: String = relation.expectation?.check,
-            let on: Relation = relation.dependencies.first.flatMap({ catalog[$0] })
+            let on: Relation = catalog.inputs(of: relation).first.flatMap({ catalog[$0] })
         {
             return "SELECT * FROM \(SQLText.typed(on)) WHERE (\(check)) IS FALSE"
         }

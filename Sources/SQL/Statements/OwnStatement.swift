@@ -27,5 +27,6 @@ extension SQLCompiler {
         CreateSchema.self, DropSchema.self, AlterSchema.self, CommentOn.self, GateRule.self, ReplaceView.self,
         CreateExpectation.self, ReplaceExpectation.self, DropExpectation.self, CreateAlert.self, ReplaceAlert.self,
         DropAlert.self, CreateFunction.self, ReplaceFunction.self, DropFunction.self, AlterFunction.self,
+        CreateType.self, AlterType.self, DropType.self,
     ]
 }

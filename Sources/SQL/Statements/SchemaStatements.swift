@@ -73,6 +73,7 @@ struct DropSchema: OwnStatement {
             }
             members += own.map(\.id)
         }
+        try catalog.checkColumns(outlasting: members)
         let ids: [RelationID] = DropBinder.withDependents(members, catalog)
         if let id: RelationID = catalog.usedExclusion(among: ids) {
             throw Failure(

@@ -164,7 +164,7 @@ extension ExpressionSyntax {
             return inner.flatMap { $0.isStrong ? $0 : nil } ?? ("case", false)
         case .cast(let operand, let type):
             let inner = operand.columnName(subqueryNames)
-            return inner.isStrong ? inner : (type.name, false)
+            return inner.isStrong ? inner : (String(type.name.split(separator: ".").last ?? ""), false)
         case .element(let base, _): return base.columnName(subqueryNames)
         case .array, .arrayOf: return ("array", true)
         case .collated(let operand): return operand.columnName(subqueryNames)

@@ -74,7 +74,7 @@ struct CreateViewSyntax: Sendable {
 struct DropSyntax: Sendable {
     /// The kind of relation that the statement names.
     enum Kind: String {
-        case table, source, sink, view, expectation, alert, sequence, materializedView = "materialized view"
+        case table, source, sink, view, expectation, alert, sequence, type, materializedView = "materialized view"
     }
 
     var kind: Kind

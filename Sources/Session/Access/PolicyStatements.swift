@@ -168,7 +168,7 @@ extension StatementBinder {
         _ name: NameSyntax, tag: String,
         _ make: @escaping @Sendable (Relation, [RowPolicy]) throws(Failure) -> [AccessOperation]
     ) throws(Failure) -> BoundStatement {
-        let relation: Relation = try self.relation(name, "table or view") { $0.kind != .sink && $0.function == nil }
+        let relation: Relation = try self.relation(name, "table or view") { $0.kind != .sink && !$0.isDefinition }
         return .access(tag) { context in
             try await context.caller.require([.own(relation.id)], context.rights, for: "\(tag): \(relation.name)")
             await context.coordinator.readAccessNews()

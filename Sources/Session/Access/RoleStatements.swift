@@ -213,10 +213,11 @@ struct ReassignOwned: OwnStatement {
     }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
-        var operations: [CatalogOperation] = (binder.catalog.shown + binder.catalog.functions).filter {
-            former.contains($0.owner ?? Access.admin)
-        }
-        .map { .own($0.id, owner: owner == Access.admin ? nil : owner) }
+        var operations: [CatalogOperation] =
+            (binder.catalog.shown + binder.catalog.functions + binder.catalog.relations(with: .type)).filter {
+                former.contains($0.owner ?? Access.admin)
+            }
+            .map { .own($0.id, owner: owner == Access.admin ? nil : owner) }
         for var schema in binder.catalog.namespaces.values where former.contains(schema.owner ?? Access.admin) {
             schema.owner = owner
             operations.append(.setSchema(schema))

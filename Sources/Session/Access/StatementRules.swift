@@ -127,7 +127,10 @@ extension Caller {
     /// As in PostgreSQL, CASCADE also takes what others have built on a relation.
     private static func drop(_ ids: [RelationID], _ catalog: Catalog) -> [Demand] {
         let all: Set<RelationID> = Set(ids)
-        return ids.filter { all.isDisjoint(with: catalog[$0]?.dependencies ?? []) }.map(Demand.own)
+        return ids.filter {
+            catalog[$0].map { $0.schema != nil && $0.standby == nil } == true
+                || all.isDisjoint(with: catalog[$0]?.dependencies ?? [])
+        }.map(Demand.own)
     }
 
     private func create(

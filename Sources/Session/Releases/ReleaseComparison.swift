@@ -47,7 +47,9 @@ struct ReleaseComparison {
                     let isExact: Bool = Set([was.type, column.type]).isDisjoint(with: [.real, .double])
                     column.type = isExact ? .numeric : .double
                     text += "::\(column.type.name)"
-                } else if was.type != column.type || (column.type.element ?? column.type) == .json {
+                } else if was.type != column.type || (column.type.element ?? column.type) == .json
+                    || column.modifier?.isOwnType == true || was.modifier?.isOwnType == true
+                {
                     (column.type, text) = (.text, text + "::text")
                 }
                 columns.append((column, text))
@@ -103,7 +105,7 @@ struct ReleaseComparison {
         }
         for member in release.members where member.old?.id != nil && member.change != .renamed {
             let pair: Pair = Pair(member, catalog)
-            guard (pair.new ?? pair.old)?.function == nil else { continue }
+            guard (pair.new ?? pair.old)?.isDefinition != true else { continue }
             // A plain view has no rows of its own, and may take long.
             let isPlain: Bool = (pair.new ?? pair.old)?.kind == .view && member.change != .changed
             let rules: [Int] = release.rules.indices.filter { place in

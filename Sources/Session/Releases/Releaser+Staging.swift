@@ -21,6 +21,7 @@ extension Releaser {
             // Its client has lost the connection, and asks again.
             if let same: Release = catalog.releases.open.last(where: {
                 $0.digest == draft.digest && $0.staged.user == user && $0.isAutomatic == isAutomatic
+                    && $0.file?.name == draft.file
             }), !draft.statements.isEmpty, draft.rebuilt.isEmpty, draft.operations.isEmpty, !replacing {
                 return (same, [])
             }
@@ -55,7 +56,9 @@ extension Releaser {
                 return nil
             }
             if plan.isDirect {
-                try await add(plan, prelude, after: version)
+                try await checkingRows(of: plan.release, plan.additions, catalog) { () async throws(SessionError) in
+                    try await add(plan, prelude, after: version)
+                }
                 return (await platform.catalog().0.releases[plan.release.number] ?? plan.release, plan.notes)
             }
             guard await coordinator.takesReleases else {

@@ -29,7 +29,11 @@ extension Releaser {
                 try await makeWay(for: release, toNew: toNew, catalog, version)
                 return nil
             }
-            try await change(try await checked(release, toNew: toNew, note: note, catalog).operations, after: version)
+            let operations: [CatalogOperation] = try await checked(release, toNew: toNew, note: note, catalog)
+                .operations
+            try await checkingRows(of: release, toNew ? operations : [], catalog) { () async throws(SessionError) in
+                try await change(operations, after: version)
+            }
             return await platform.catalog().0.releases[number] ?? release
         }
         if platform.caller.client.identity != .node || !release.isAutomatic {

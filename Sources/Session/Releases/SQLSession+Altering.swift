@@ -7,9 +7,8 @@ extension SQLSession {
     func checkRows(for draft: ReleaseDraft, _ catalog: Catalog) async throws(SessionError) {
         // COMMIT may bind the statement again, when later ones have changed the rows.
         guard transaction?.isCommitting != true else { return }
-        if let table: TableSchema = draft.rereads.flatMap({ catalog[$0]?.schema }),
-            transaction?.work.topics[table.topic] != nil
-        {
+        for table in draft.rereads.compactMap({ catalog[$0]?.schema })
+        where transaction?.work.topics[table.topic] != nil {
             throw SessionError(
                 .statement, .objectNotInPrerequisiteState,
                 "cannot alter table \"\(catalog.name(of: table.id))\" so, because this transaction has written rows to it",

@@ -5,7 +5,7 @@ internal import SQL
 struct Rename: OwnStatement {
     static let form: String = "ALTER {TABLE | VIEW | MATERIALIZED VIEW | SINK} name RENAME TO new_name"
     static let kinds: [String] = [
-        "TABLE", "SOURCE", "VIEW", "MATERIALIZED VIEW", "SINK", "EXPECTATION", "ALERT", "SEQUENCE",
+        "TABLE", "SOURCE", "VIEW", "MATERIALIZED VIEW", "SINK", "EXPECTATION", "ALERT", "SEQUENCE", "TYPE",
     ]
     private let kind: String
     private let ifExists: Bool
@@ -27,7 +27,7 @@ struct Rename: OwnStatement {
     /// As in PostgreSQL, ALTER TABLE also takes views.
     static func fits(_ kind: String, _ relation: Relation) -> Bool {
         let own: String = relation.statementName
-        return own == kind || kind == "TABLE" && own != "SINK" || kind == "SOURCE" && own == "TABLE"
+        return own == kind || kind == "TABLE" && own != "SINK" && own != "TYPE" || kind == "SOURCE" && own == "TABLE"
     }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
@@ -38,6 +38,7 @@ struct Rename: OwnStatement {
         var newName: NameSyntax = newName
         newName.qualifier = relation.schemaName
         try StatementBinder.checkName(newName)
+        if relation.isType == true { try binder.catalog.check(renaming: relation, to: newName) }
         guard binder.catalog[named: newName.text] == nil,
             binder.catalog.index(newName.name, in: relation.schemaName) == nil
         else {

@@ -124,7 +124,7 @@ enum OwnState {
         Of.names + [
             .count("position") { $0.part + 1 },
             .text("column_name") { $0.relation.columns[$0.part].name },
-            .text("type") { $0.relation.columns[$0.part].typeName },
+            .text("type") { $0.relation.columns[$0.part].declaredType },
             .flag("nullable") { $0.relation.columns[$0.part].isNullable },
             .flag("in_key") { $0.relation.key.contains($0.part) },
             .text("comment") { $0.relation.columnComments?[$0.relation.columns[$0.part].name] },

@@ -7,7 +7,7 @@ internal import SQL
 extension SQLSession {
     func checkRows(of ended: Transaction, _ catalog: Catalog) throws(SessionError) {
         for (id, known) in ended.work.rules {
-            var added: Set<String> = catalog.rules(of: id).subtracting(known)
+            var added: Set<String> = catalog.rules(of: catalog.serving(for: id)).subtracting(known)
             for operation in ended.work.operations {
                 switch operation {
                 case .dropConstraint(_, let name), .index(_, let name, _): added.remove(name)

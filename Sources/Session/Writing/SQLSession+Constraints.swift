@@ -98,7 +98,7 @@ extension SQLSession {
     }
 
     /// Only pushed tables are written by statements.
-    private func takeTurn(toCheck table: Relation, in open: Transaction) async throws(SessionError) {
+    func takeTurn(toCheck table: Relation, in open: Transaction) async throws(SessionError) {
         if let schema: TableSchema = table.schema, isPushed(schema) { try await takeTurn(on: schema, in: open) }
     }
 

@@ -8,13 +8,27 @@ package enum TypeModifier: Hashable, Sendable, Codable {
     case fraction(Int)
     /// The fields of an interval: `interval day to minute`.
     case fields(IntervalFields)
+    /// The labels that a text may be.
+    indirect case enumeration(EnumType)
+    /// A text in the form of a `tsvector` or a `tsquery`.
+    case searchVector, searchQuery
 
-    /// The type as SQL writes it.
+    package var enumType: EnumType? { if case .enumeration(let type) = self { type } else { nil } }
+
+    /// Whether SQL takes its texts for another type.
+    package var isOwnType: Bool {
+        switch self {
+        case .enumeration, .searchVector, .searchQuery: true
+        case .numeric, .length, .fraction, .fields: false
+        }
+    }
+
+    /// The type as SQL writes it. Other systems lack our enums, so a type that is held in a text is `text` here.
     package static func describe(_ type: DataType, _ modifier: TypeModifier?) -> String {
         let element = type.element ?? type
         let suffix = type.element == nil ? "" : "[]"
         switch modifier {
-        case nil: return type.name
+        case nil, .enumeration, .searchVector, .searchQuery: return type.name
         case .numeric(let numeric): return "\(element.name)(\(numeric.precision),\(numeric.scale))\(suffix)"
         case .length(let length):
             return "\(element == .text ? "character varying" : element.name)(\(length))\(suffix)"
@@ -56,6 +70,12 @@ package enum TypeModifier: Hashable, Sendable, Codable {
             return .interval(value)
         case (.fields(let fields), .interval(let value)):
             return .interval(value.cut(to: fields.last, digits: fields.digits))
+        case (.enumeration(let type), .text(let text)) where type.place(of: text) == nil:
+            throw EnumType.refusal(of: text, by: type.name)
+        case (.searchVector, .text(let text)):
+            return .text(String(decoding: try SearchVector(parsing: text.utf8).text, as: UTF8.self))
+        case (.searchQuery, .text(let text)):
+            return .text(String(decoding: try SearchQuery(parsing: text.utf8).text, as: UTF8.self))
         default: return datum
         }
     }

@@ -14,6 +14,8 @@ extension ExpressionBinder {
         var type: DataType
         /// The type of the final result. For example, a sum of reals is computed as a double.
         var shownAs: DataType?
+        /// The enum whose ranks it takes and gives.
+        var ranked: EnumType?
         /// That of a plug-in's aggregate.
         var key: String?
 
@@ -74,7 +76,7 @@ extension ExpressionBinder {
     func sortUses(_ items: [SortSyntax]) throws(Failure) -> [SortUse] {
         var keys: [SortUse] = []
         for item in items {
-            let key = try value(item.expression)
+            let key = try bind(item.expression).sortKey
             try Resolution.checkOrder(of: key.type, at: item.expression.location)
             keys.append(
                 SortUse(
@@ -139,6 +141,7 @@ extension ExpressionBinder {
     }
 
     static func shown(_ result: Expression, _ use: AggregateUse) -> Expression {
+        if let own: EnumType = use.ranked { return own.label(of: result) }
         guard let type = use.shownAs, let cast = FunctionRegistry.cast(from: use.type, to: type) else { return result }
         return .call(cast.functionKey, [result], type: type)
     }
@@ -185,8 +188,12 @@ extension ExpressionBinder {
                 .wrongObjectType, "\(call.name)(*) must be used to call a parameterless aggregate function",
                 at: location)
         }
+        let ranked: EnumType? =
+            function == .min || function == .max ? try arguments.first?.chosenEnum(in: call.name) : nil
+        if ranked != nil { arguments[0] = Bound(expression: arguments[0].sortKey, location: location) }
         let (values, type) = try typed(function, call, arguments, location)
         var use = AggregateUse(function: function, arguments: values, filter: filter, type: type)
+        use.ranked = ranked
         use.isDistinct = call.isDistinct && function != .min && function != .max || call.name == "approx_count_distinct"
         if use.isDistinct, values.count > 1, !function.isOrdered {
             throw .unsupported("DISTINCT in \(call.name)", at: location)
@@ -196,8 +203,12 @@ extension ExpressionBinder {
         }
         // json_agg writes each row on its own line.
         if call.isOfRows, function == .jsonAgg { use.arguments.append(.literal(.boolean(true), type: .boolean)) }
-        let order = try sortUses(call.orderBy)
-        if use.isDistinct, let other = order.firstIndex(where: { !values.contains($0.expression) }) {
+        var order = try sortUses(call.orderBy)
+        if use.isDistinct, order.isEmpty, arguments[0].enumType != nil {
+            order = [SortUse(expression: arguments[0].sortKey, descending: false, nullsFirst: false)]
+        }
+        let keys: [Expression] = values + arguments.filter { $0.enumType != nil }.map(\.sortKey)
+        if use.isDistinct, let other = order.firstIndex(where: { !keys.contains($0.expression) }) {
             throw Failure(
                 .invalidColumnReference,
                 "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list",
@@ -308,9 +319,10 @@ extension ExpressionBinder {
             }
             argument.expression = value
         }
-        let value = argument.expression
+        let value = argument.sortKey
         try Resolution.checkOrder(of: value.type, at: item.expression.location)
         var use = AggregateUse(function: function, arguments: [value], filter: filter, type: value.type)
+        use.ranked = try argument.chosenEnum(in: call.name)
         use.orderBy = [
             SortUse(
                 expression: value, descending: item.descending, nullsFirst: item.nullsFirst ?? item.descending)
@@ -319,8 +331,9 @@ extension ExpressionBinder {
             let (fractions, isArray) = try self.fractions(call.arguments[0])
             use.fractions = fractions
             if isArray {
-                if AggregateTypes.isArray(value.type) {
-                    throw .unsupported("an array of percentiles of arrays", at: location)
+                if AggregateTypes.isArray(value.type) || use.ranked != nil {
+                    throw .unsupported(
+                        "an array of percentiles of \(use.ranked == nil ? "arrays" : "an enum")", at: location)
                 }
                 use.type = .array(of: value.type)
             }

@@ -121,17 +121,22 @@ extension ExpressionBinder {
         var list = try bind(right)
         if list.isUnknown {
             let type = DataType.array(of: operand.type ?? .text)
-            list = Bound(expression: try Coercion.literal(list, as: type), location: list.location)
+            list = Bound(
+                expression: try Coercion.literal(list, as: type, operand.enumType.map(TypeModifier.enumeration)),
+                location: list.location)
         }
         guard let element = list.expression.type.element else {
             throw Failure(.wrongObjectType, "op ANY/ALL (array) requires array on right side", at: location)
         }
-        let sample = Bound(expression: .literal(.null, type: element), location: list.location)
+        let sample = Bound(expression: .literal(.null, type: element), location: list.location, ownType: list.ownType)
         let plain = try operation(symbol, [operand, sample], location)
         guard case .call(_, let operands, let type) = plain, type == .boolean else {
             throw Failure(.wrongObjectType, "op ANY/ALL (array) requires operator to yield boolean", at: location)
         }
         let arrayType = DataType.array(of: operands[1].type)
+        if let own: EnumType = operand.enumType ?? list.enumType, element == .text, operands[1].type == .integer {
+            list.expression = own.rank(of: list.expression)
+        }
         guard let value = try Coercion.coerce(list, to: arrayType) else {
             throw Failure(.cannotCoerce, "cannot cast type \(list.typeName) to \(arrayType.name)", at: list.location)
         }

@@ -136,6 +136,11 @@ extension ExpressionBinder {
             operands.insert(Bound(expression: midnight, location: location), at: 0)
         }
         if name == "tumble_start" || name == "tumble_end" { try checkWindowSize(operands, name) }
+        if let own: Expression = try Coercion.ownType(of: operands)?.enumType?.function(name, operands) { return own }
+        if let found: Bound = try Self.search(name, operands, location) {
+            searchTypes[name] = found.ownType
+            return found.expression
+        }
         return try apply(name, operands, location)
     }
 

@@ -10,17 +10,20 @@ struct TypeLabel: Hashable {
     /// Whether the value is a row of `_pg_expandarray`, held as an array of the element and its number.
     var isNumbered: Bool = false
 
+    var ownType: TypeModifier? { modifier?.isOwnType == true ? modifier : nil }
+
     /// Whether the value prints otherwise than its ``DataType``.
     var printsOtherwise: Bool { alias.map { $0.isReference || $0.isVector || $0.name == "tid" } ?? false }
 
     /// The label of an array's elements.
     fileprivate var ofElements: TypeLabel {
-        guard let alias, alias.isVector else { return TypeLabel(alias: alias) }
+        guard let alias, alias.isVector else { return TypeLabel(alias: alias, modifier: ownType) }
         return TypeLabel(alias: alias.name == "oidvector" ? PostgresType[named: "oid"] : nil)
     }
 
     /// Itself, if a value of this type can have it.
     func fitted(to type: DataType) -> TypeLabel {
+        if ownType != nil, type != .text, type.element != .text || ownType?.enumType == nil { return TypeLabel() }
         guard let alias, alias.type != type, alias.type != type.element else { return self }
         return TypeLabel()
     }
@@ -29,7 +32,10 @@ struct TypeLabel: Hashable {
     static func common(_ first: BoundQuery.Column, _ second: BoundQuery.Column) -> TypeLabel {
         let own: TypeLabel = TypeLabel(alias: first.label.alias, modifier: first.label.modifier)
         if own == TypeLabel(alias: second.label.alias, modifier: second.label.modifier) { return own }
-        if first.isOpen || second.isOpen { return TypeLabel(alias: first.label.alias ?? second.label.alias) }
+        if first.isOpen || second.isOpen {
+            return TypeLabel(
+                alias: first.label.alias ?? second.label.alias, modifier: first.label.ownType ?? second.label.ownType)
+        }
         // Any other text makes it a text, but whole numbers become OIDs.
         return first.label.alias?.type == .bigint ? own : TypeLabel()
     }
@@ -46,7 +52,7 @@ extension ExpressionBinder {
     /// Functions whose value is one of their first argument's values, or is made of these.
     private static let passing: Set<String> = [
         "min", "max", "unnest", "array_agg", "first_value", "last_value", "nth_value", "lag", "lead", "array_remove",
-        "array_append", "array_cat",
+        "array_append", "array_cat", "array_replace", "enum_first", "enum_last",
     ]
 
     func label(of syntax: ExpressionSyntax) -> TypeLabel {
@@ -58,11 +64,13 @@ extension ExpressionBinder {
 
     private func label(ofComputed syntax: ExpressionSyntax) -> TypeLabel {
         switch syntax.kind {
-        case .cast(_, let type): return Self.label(of: type)
+        case .cast(_, let type): return label(of: type)
+        case .unary, .binary: return TypeLabel(modifier: operatorTypes[syntax.location])
+        case .ofOneRow(let value, _): return TypeLabel(modifier: label(of: value).ownType)
         case .input(let index): return scope.columns[index].label
         case .collated(let operand), .nullIf(let operand, _): return label(of: operand)
         case .element(let base, _): return label(of: base).ofElements
-        case .subquery, .arrayOf: return subqueryLabels[syntax.location] ?? TypeLabel()
+        case .subquery, .subqueryColumn, .arrayOf: return subqueryLabels[syntax.location] ?? TypeLabel()
         case .coalesce(let operands), .array(let operands), .extreme(_, let operands): return label(ofAll: operands)
         case .branches(_, let branches, let otherwise):
             return label(ofAll: branches.map(\.value) + [otherwise].compactMap { $0 })
@@ -76,6 +84,11 @@ extension ExpressionBinder {
         if call.name == RecordCalls.expandArray { return TypeLabel(isNumbered: true) }
         if let function: SystemSignature = queries?.catalog.system.functions[call.name] {
             return TypeLabel(function.result)
+        }
+        if let own: TypeModifier = searchTypes[call.name] { return TypeLabel(modifier: own) }
+        if ["mode", "percentile_disc", "enum_range", "array_prepend"].contains(call.name) {
+            let values: [ExpressionSyntax] = call.isWithinGroup ? call.orderBy.map(\.expression) : call.arguments
+            return TypeLabel(modifier: label(ofAll: values).ownType)
         }
         guard Self.passing.contains(call.name), let first: ExpressionSyntax = call.arguments.first else {
             return TypeLabel()
@@ -92,23 +105,28 @@ extension ExpressionBinder {
             ofColumn: name, in: qualifier) ?? TypeLabel()
     }
 
-    private func label(ofAll operands: [ExpressionSyntax]) -> TypeLabel {
-        var aliases: Set<PostgresType?> = []
+    func label(ofAll operands: [ExpressionSyntax]) -> TypeLabel {
+        var (aliases, types): (Set<PostgresType?>, Set<TypeModifier?>) = ([], [])
         for operand in operands {
             switch operand.kind {
             case .null, .string, .integer: continue
-            default: aliases.insert(label(of: operand).alias)
+            case .parameter: aliases.insert(nil)
+            default:
+                let own: TypeLabel = label(of: operand)
+                aliases.insert(own.alias)
+                types.insert(own.ownType)
             }
         }
-        return TypeLabel(alias: aliases.count == 1 ? aliases.first ?? nil : nil)
+        return TypeLabel(
+            alias: aliases.count == 1 ? aliases.first ?? nil : nil,
+            modifier: types.count == 1 ? types.first ?? nil : nil)
     }
 
-    private static func label(of type: TypeSyntax) -> TypeLabel {
+    private func label(of type: TypeSyntax) -> TypeLabel {
         if let alias: PostgresType = PostgresType.ofCatalogue(type.name) { return TypeLabel(alias: alias) }
         let alias: PostgresType? = type.name == "varchar" ? PostgresType[named: "varchar"] : nil
-        if type.modifiers.isEmpty { return TypeLabel(alias: alias) }
         do throws(Failure) {
-            return TypeLabel(alias: alias, modifier: try TypeNames.resolve(type).modifier)
+            return TypeLabel(alias: alias, modifier: try resolve(type).modifier)
         } catch {
             return TypeLabel()
         }

@@ -26,6 +26,11 @@ final class ExpressionBinder {
     /// The column names of scalar sub-queries, by their place.
     var subqueryNames: [Int: String] = [:]
     var subqueryLabels: [Int: TypeLabel] = [:]
+    /// The ``Bound/ownType`` that operators have given, by their places, and functions of full-text search, by their names.
+    var operatorTypes: [Int: TypeModifier] = [:]
+    var searchTypes: [String: TypeModifier] = [:]
+    /// That of the column whose default or new value is being bound.
+    var assignedType: TypeModifier?
     var isInAggregate = false
     /// The reason in PostgreSQL's words if functions that return sets are not allowed here.
     var setRefusal: String?
@@ -82,6 +87,14 @@ final class ExpressionBinder {
     }
 
     func bind(_ syntax: ExpressionSyntax) throws(Failure) -> Bound {
+        var bound: Bound = try plain(syntax)
+        if let type: DataType = bound.type, (type.element ?? type) == .text, bound.ownType == nil {
+            bound.ownType = label(of: syntax).fitted(to: type).ownType
+        }
+        return bound
+    }
+
+    private func plain(_ syntax: ExpressionSyntax) throws(Failure) -> Bound {
         try DeepStack.checkWanted()
         try Repeats.current?.count(at: syntax.location)
         let location = syntax.location
@@ -386,7 +399,11 @@ final class ExpressionBinder {
     private func extreme(_ isGreatest: Bool, _ operands: [ExpressionSyntax], _ location: Int) throws(Failure)
         -> Expression
     {
-        let (values, type) = try Coercion.unify(try bindAll(operands), in: isGreatest ? "GREATEST" : "LEAST")
+        let (given, word): ([Bound], String) = (try bindAll(operands), isGreatest ? "GREATEST" : "LEAST")
+        let (unified, common) = try Coercion.unify(given, in: word)
+        let own: EnumType? = try Bound(expression: unified[0], location: location, ownType: Coercion.ownType(of: given))
+            .chosenEnum(in: word)
+        let (values, type): ([Expression], DataType) = own.map { (unified.map($0.rank), .integer) } ?? (unified, common)
         try Resolution.checkOrder(of: type, at: nil)
         let isLong: Bool = values.count > Self.rivalsMax
         /// Each operand is compared with all others, so a long list goes by halves, and copies none.
@@ -401,7 +418,8 @@ final class ExpressionBinder {
                 Self.first(isGreatest, among: $0.map(\.expression), type)
             }
         }
-        return try best(values[...])
+        let winner: Expression = try best(values[...])
+        return own?.label(of: winner) ?? winner
     }
 
     private static let rivalsMax: Int = 16
@@ -453,7 +471,7 @@ final class ExpressionBinder {
 
     private func cast(_ operand: ExpressionSyntax, _ syntax: TypeSyntax, _ location: Int) throws(Failure) -> Bound {
         if let own: Bound = try systemCast(operand, syntax, location) { return own }
-        let target = try TypeNames.resolve(syntax)
+        let target = try resolve(syntax)
         var bound: Bound
         if case .array(let elements) = operand.kind, let element = target.type.element {
             bound = Bound(
@@ -477,7 +495,14 @@ final class ExpressionBinder {
     }
 
     func operation(_ symbol: String, _ operands: [Bound], _ location: Int) throws(Failure) -> Expression {
-        var operands = operands
+        if let found: Bound = try Self.search(symbol, operands, location) {
+            operatorTypes[location] = found.ownType
+            return found.expression
+        }
+        if symbol == "||", operands.contains(where: { $0.type?.element != nil }) {
+            operatorTypes[location] = Coercion.ownType(of: operands)
+        }
+        var operands = try compared(operands, by: symbol, at: location)
         if symbol == "+", operands.count == 1, let type = operands[0].type, type.isNumeric {
             return operands[0].expression
         }

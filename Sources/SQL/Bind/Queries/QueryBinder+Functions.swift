@@ -46,7 +46,8 @@ extension QueryBinder {
     /// Whether a call returns one value. Unknown functions are reported elsewhere.
     private func isScalar(_ call: CallSyntax) -> Bool {
         TableFunctionRegistry.candidates(named: call.name).isEmpty
-            && (ExpressionBinder.isClock(call) || catalog.system.functions[call.name] != nil
+            && (ExpressionBinder.isClock(call) || ExpressionBinder.isSearch(call.name)
+                || catalog.system.functions[call.name] != nil
                 || FunctionRegistry.functionNames.contains(call.name) || !functions(for: call).isEmpty
                 || !PluginRegistry.candidates(named: call.name, kind: .scalar).isEmpty)
             && PluginRegistry.candidates(named: call.name, kind: .table).isEmpty

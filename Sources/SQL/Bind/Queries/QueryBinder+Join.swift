@@ -227,7 +227,14 @@ extension QueryBinder {
             } else {
                 let isNullable = value.columnsUsed.contains { columns[$0].isNullable }
                 first.append(
-                    (value, Scope.Column(table: nil, name: columns[left].name, type: type, isNullable: isNullable)))
+                    (
+                        value,
+                        Scope.Column(
+                            table: nil, name: columns[left].name, type: type, isNullable: isNullable,
+                            label: TypeLabel(
+                                modifier: columns[left].label.ownType == columns[right].label.ownType
+                                    ? columns[left].label.ownType : nil))
+                    ))
             }
         }
         let rest = columns.indices.filter { !moved.contains($0) }

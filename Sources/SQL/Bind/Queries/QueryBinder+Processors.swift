@@ -24,7 +24,10 @@ extension QueryBinder {
             let value: Expression = try binder.value(argument)
             let own: Scope.Column? = value.columnIndex.map { columns[$0] }
             let name: String = own?.name ?? (values.count == keyCount ? "event_time" : "key\(values.count + 1)")
-            shown.append(Scope.Column(name: name, type: value.type, isNullable: own?.isNullable ?? true))
+            shown.append(
+                Scope.Column(
+                    name: name, type: value.type, isNullable: own?.isNullable ?? true,
+                    label: TypeLabel(modifier: own?.label.ownType)))
             values.append(value)
         }
         guard ClockTypes.all.contains(values[keyCount].type) else {

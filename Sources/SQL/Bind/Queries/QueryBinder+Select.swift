@@ -114,7 +114,7 @@ extension QueryBinder {
                 selection.plan, partitionBy: distinctOn, orderBy: sort, limit: 1, emitsRowNumber: false)
         } else if select.isDistinct {
             for column in columns { try Resolution.checkEquality(of: column.type, at: column.location) }
-            selection.plan = .aggregate(selection.plan, groupBy: Array(columns.indices), calls: [])
+            selection.plan = .aggregate(selection.plan, groupBy: Array(items.indices), calls: [])
         }
         return BoundQuery(plan: selection.plan, columns: columns, orderBy: sort, scope: scope)
     }
@@ -513,7 +513,8 @@ extension QueryBinder {
         binder.clause = clause
         var keys: [SortKey] = []
         for syntax in syntaxes {
-            let column: Int
+            var column: Int
+            var own: TypeLabel?
             let location = syntax.expression.location
             if let index = try Self.ordinal(syntax.expression, columns.count, clause) {
                 column = index
@@ -526,6 +527,7 @@ extension QueryBinder {
                 column = index
             } else {
                 let expression = try binder.value(syntax.expression)
+                own = binder.label(of: syntax.expression).fitted(to: expression.type)
                 if let index = items.firstIndex(of: expression) {
                     column = index
                 } else {
@@ -538,6 +540,10 @@ extension QueryBinder {
                     column = items.count
                     items.append(expression)
                 }
+            }
+            if let rank: Expression = (own ?? columns[column].label).modifier?.enumType?.rank(of: items[column]) {
+                column = items.firstIndex(of: rank) ?? items.count
+                if column == items.count { items.append(rank) }
             }
             try Resolution.checkOrder(of: items[column].type, at: location)
             keys.append(

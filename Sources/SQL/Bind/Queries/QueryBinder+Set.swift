@@ -121,6 +121,6 @@ extension QueryBinder {
         {
             return Bound(expression: expressions[index], isUnknown: true, location: location)
         }
-        return Bound(expression: column, location: location)
+        return Bound(expression: column, location: location, ownType: query.columns[index].label.ownType)
     }
 }

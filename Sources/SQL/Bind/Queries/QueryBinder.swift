@@ -128,12 +128,14 @@ final class QueryBinder {
         case .values(let rows):
             result = try values(rows)
             result.orderBy = try outputOrder(query.orderBy, result.columns)
+            result.orderEnumsByRank()
         case .set(let operation, let isAll, let queries):
             result = try bind(queries[0], isTop: false)
             for query in queries.dropFirst() {
                 result = try set(operation, isAll: isAll, result, try bind(query, isTop: false))
             }
             result.orderBy = try outputOrder(query.orderBy, result.columns)
+            result.orderEnumsByRank()
             result.scope = Scope()
         }
         if result.columns.count > Limits.columnsMax {
@@ -179,7 +181,9 @@ final class QueryBinder {
             columns.append(
                 BoundQuery.Column(
                     name: "column\(index + 1)", type: type, isNullable: isNullable, location: rows[0][index].location,
-                    label: TypeLabel(alias: binder.label(of: rows[0][index]).fitted(to: type).alias)))
+                    label: TypeLabel(
+                        alias: binder.label(of: rows[0][index]).fitted(to: type).alias,
+                        modifier: Coercion.ownType(of: bound.map { $0[index] }))))
         }
         return BoundQuery(plan: try plan(ofValues: items, columns.map(\.type), binder), columns: columns)
     }
@@ -296,7 +300,7 @@ final class QueryBinder {
         }
         try count(1, at: name.location)
         if let sequence = try sequenceRow(name) { return sequence }
-        if let relation = relation(named: name) {
+        if let relation = relation(named: name), relation.isType != true {
             // An inlined view reads with its owner's rights, which the check of the view itself has covered.
             // A function reads with those of its caller.
             let isOwn: Bool = views.allSatisfy { $0.function != nil }
@@ -341,11 +345,14 @@ final class QueryBinder {
     /// In an inlined view, a name stands for what it did when the view was created.
     private func relation(named name: NameSyntax) -> Relation? {
         guard let view: Relation = views.last else { return inputOfFollower(named: name) ?? catalog[name] }
-        let whole: RelationID? = name.qualifier.flatMap { view.bindings?["\($0).\(name.name)"] }
-        let id: RelationID = whole ?? view.bindings?[name.text] ?? RelationID(name.text)
-        if view.dependencies.contains(id) { return catalog[id] }
-        // A materialized view has no bindings if its inputs had their first names.
-        return view.dependencies.first { view.kind != .view && $0.label == name.text }.flatMap { catalog[$0] }
+        return view.input(named: name, in: catalog)
+    }
+
+    /// The statement then depends on it.
+    func enumType(named name: NameSyntax) -> EnumType? {
+        guard let found: Relation = relation(named: name), let type: EnumType = found.enumType else { return nil }
+        note(found.id, as: bindingKey(name, found))
+        return type
     }
 
     /// `public.t` is kept as `t`, unless that stands for another relation.
@@ -386,6 +393,8 @@ final class QueryBinder {
         switch relation.kind {
         case .sink:
             throw Failure(.wrongObjectType, "\"\(relation.name)\" is a sink: it has no rows to read", at: location)
+        case .view where relation.isType == true:
+            throw Failure(.wrongObjectType, "\"\(relation.name)\" is a type: it has no rows to read", at: location)
         case .view: return try inlined(relation, at: location)
         case .materializedView:
             scans.insert(relation.id)
@@ -496,5 +505,16 @@ extension BoundQuery {
     /// The columns of a SELECT that are quoted literals without a type.
     var openColumns: Set<Int> {
         Set(columns.indices.filter { columns[$0].isOpen })
+    }
+}
+
+extension Relation {
+    /// What a name in its statement stood for.
+    func input(named name: NameSyntax, in catalog: Catalog) -> Relation? {
+        let whole: RelationID? = name.qualifier.flatMap { bindings?["\($0).\(name.name)"] }
+        let id: RelationID = whole ?? bindings?[name.text] ?? RelationID(name.text)
+        if dependencies.contains(id) { return catalog[id] }
+        // A materialized view has no bindings if its inputs had their first names.
+        return dependencies.first { kind != .view && $0.label == name.text }.flatMap { catalog[$0] }
     }
 }

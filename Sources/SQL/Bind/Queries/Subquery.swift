@@ -227,7 +227,8 @@ extension ExpressionBinder {
         var key = ""
         for (index, own) in operands.enumerated() {
             let column = bound.columns[index]
-            let other = Bound(expression: .column(index, type: column.type), location: location)
+            let other = Bound(
+                expression: .column(index, type: column.type), location: location, ownType: column.label.ownType)
             guard case .call(let name, let pair, _) = try operation(used, [own, other], location) else {
                 throw Failure(.internalError, "a comparison is not a call", at: location)
             }

@@ -50,7 +50,7 @@ struct ConstraintBinder {
         }
         if let check: ExpressionSyntax = syntax.check {
             new.columns = try columns(of: check)
-            new.check = condition(at: syntax.location)
+            new.check = catalog.withQualifiedTypes(condition(at: syntax.location))
         } else {
             new.columns = try Self.places(syntax.columns, in: table, syntax)
         }
@@ -92,7 +92,7 @@ struct ConstraintBinder {
 
     private func columns(of check: ExpressionSyntax) throws(Failure) -> [Int] {
         let columns: [Scope.Column] = table.columns.map {
-            Scope.Column(table: table.localName, name: $0.name, type: $0.type, isNullable: true)
+            Scope.Column(table: table.localName, name: $0.name, type: $0.type, isNullable: true, label: TypeLabel($0))
         }
         let binder: ExpressionBinder = ExpressionBinder(scope: Scope(columns: columns), clause: "check constraints")
         return try binder.condition(check, "CHECK").columns.sorted()

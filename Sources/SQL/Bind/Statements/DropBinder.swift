@@ -74,6 +74,7 @@ enum DropBinder {
         case .table where relation.alert != nil: "alert"
         case .materializedView where relation.expectation != nil: "expectation"
         case .view where relation.function != nil: "function"
+        case .view where relation.isType == true: "type"
         case .view where relation.isSequence: "sequence"
         case .table: "table"
         case .view: "view"

@@ -61,7 +61,7 @@ enum ShowBinder {
             ],
             rows: relation.columns.enumerated().map { index, column in
                 [
-                    .text(column.name), .text(column.typeName), .boolean(column.isNullable),
+                    .text(column.name), .text(column.declaredType), .boolean(column.isNullable),
                     .boolean(relation.key.contains(index)),
                 ]
             })

@@ -65,7 +65,7 @@ extension StatementBinder {
             let isOpen: Bool = (column.type.element ?? column.type) == .character && column.modifier == nil
             let type: String =
                 varchars.contains(column.name) && column.modifier == nil
-                ? "varchar" + brackets : isOpen ? "bpchar" + brackets : column.typeName
+                ? "varchar" + brackets : isOpen ? "bpchar" + brackets : column.declaredType
             return "\(SQLText.typed(column.name)) \(type)\(rule)"
         }
     }

@@ -12,7 +12,7 @@ extension StatementBinder {
         guard let old: Relation = catalog[named: name.text] else {
             return try StatementBinder(catalog: catalog, connectors: connectors, text: plain).create(view)
         }
-        guard old.kind == .view, !old.isSequence else {
+        guard old.kind == .view, !old.isSequence, old.isType != true else {
             throw Failure(.wrongObjectType, "\"\(name.name)\" is not a view", at: name.location)
         }
         try catalog.check(.see, old.id, at: name.location)
@@ -85,12 +85,15 @@ extension StatementBinder {
     /// Columns can only be added at the end.
     private static func check(_ new: [ColumnSchema], follow old: [ColumnSchema]) throws(Failure) {
         guard new.count >= old.count else { throw Failure(.invalidTableDefinition, "cannot drop columns from view") }
-        for (was, now) in zip(old, new) where was.name != now.name || was.type != now.type {
+        for (was, now) in zip(old, new)
+        where was.name != now.name || was.type != now.type
+            || was.modifier?.postgresType?.oid != now.modifier?.postgresType?.oid
+        {
             throw Failure(
                 .invalidTableDefinition,
                 was.name != now.name
                     ? "cannot change name of view column \"\(was.name)\" to \"\(now.name)\""
-                    : "cannot change data type of view column \"\(was.name)\" from \(was.typeName) to \(now.typeName)",
+                    : "cannot change data type of view column \"\(was.name)\" from \(was.declaredType) to \(now.declaredType)",
                 hint: "Drop the view first.")
         }
     }

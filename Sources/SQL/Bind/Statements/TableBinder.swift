@@ -9,7 +9,8 @@ enum TableBinder {
         let options = try TableOptions(
             try catalog.connected(create.options.filter { !StorageParameters.has($0) }, connectors),
             table: create.name.name, connectors)
-        var columns = try self.columns(create, catalog)
+        let types: QueryBinder = QueryBinder(catalog: catalog, mode: .maintained)
+        var columns = try self.columns(create, types)
         if let fixed = options.source.columns?(options.options) { columns = try check(columns, fixed, create) }
         guard !columns.isEmpty else {
             throw Failure(.invalidTableDefinition, "table \"\(name)\" has no columns", at: create.name.location)
@@ -55,6 +56,9 @@ enum TableBinder {
         var (deployment, lowering): (Deployment, Lowering) = lower(
             schema, newestBy: try newestBy(schema, create), statement, catalog)
         deployment.relation.dropsDeadLetters = try dropsDeadLetters(schema, create, catalog) ? true : nil
+        if !types.bindings.isEmpty {
+            (deployment.relation.dependencies, deployment.relation.bindings) = (types.dependencies, types.bindings)
+        }
         version?.inherit(&deployment.relation)
         if version == nil,
             let other: Relation = catalog.relations(with: .topic(topic)).first(where: {
@@ -118,7 +122,7 @@ enum TableBinder {
         }
         let type: DataType = schema.columns[index].type
         guard type.isNumeric || ClockTypes.all.contains(type) || [.date, .text, .uuid].contains(type),
-            !schema.primaryKey.contains(index)
+            !schema.primaryKey.contains(index), schema.columns[index].modifier?.isOwnType != true
         else {
             throw Failure(
                 .datatypeMismatch, "the column \"\(option.value)\" cannot tell which row of a key is the newest",
@@ -151,7 +155,7 @@ enum TableBinder {
 
     // MARK: Columns
 
-    private static func columns(_ create: CreateTableSyntax, _ catalog: Catalog) throws(Failure) -> [ColumnSchema] {
+    private static func columns(_ create: CreateTableSyntax, _ types: QueryBinder) throws(Failure) -> [ColumnSchema] {
         guard create.columns.count <= Limits.columnsMax else {
             throw Failure(
                 .tooManyColumns, "tables can have at most \(Limits.columnsMax) columns", at: create.name.location)
@@ -167,13 +171,15 @@ enum TableBinder {
                     .duplicateColumn, "column name \"\(column.name)\" conflicts with a column that every source has",
                     at: column.location)
             }
-            let (type, identity): (SQLType, ColumnSchema.Identity?) = try numbering(column, of: create.name)
+            let (type, identity): (SQLType, ColumnSchema.Identity?) = try numbering(column, of: create.name, types)
             columns.append(
                 ColumnSchema(
                     name: column.name, type: type.type, modifier: type.modifier,
                     isNullable: !column.isNotNull && identity == nil,
                     defaultValue: try column.defaultValue.flatMap { (syntax) throws(Failure) in
-                        if let drawn: Expression = try catalog.sequenceDefault(syntax, of: type.type) { return drawn }
+                        if let drawn: Expression = try types.catalog.sequenceDefault(syntax, of: type.type) {
+                            return drawn
+                        }
                         return try defaultValue(syntax, of: column.name, type)
                     }))
             columns[columns.count - 1].identity = identity
@@ -191,10 +197,11 @@ enum TableBinder {
 
     /// A column's type, and how it is numbered.
     private static func numbering(
-        _ column: ColumnSyntax, of table: NameSyntax
+        _ column: ColumnSyntax, of table: NameSyntax, _ types: QueryBinder
     ) throws(Failure) -> (SQLType, ColumnSchema.Identity?) {
         let serial: DataType? = column.type.isArray ? nil : serialTypes[column.type.name]
-        let type: SQLType = if let serial { SQLType(type: serial) } else { try TypeNames.resolve(column.type) }
+        let type: SQLType =
+            if let serial { SQLType(type: serial) } else { try TypeNames.resolve(column.type, enums: types.enumType) }
         guard serial != nil || column.identity != nil else { return (type, nil) }
         guard [.smallint, .integer, .bigint].contains(type.type) else {
             throw Failure(.invalidParameterValue, "identity column type must be smallint, integer, or bigint")
@@ -212,7 +219,9 @@ enum TableBinder {
     private static func defaultValue(_ syntax: ExpressionSyntax, of column: String, _ type: SQLType) throws(Failure)
         -> Expression?
     {
-        let bound = try ExpressionBinder(scope: Scope(), clause: "DEFAULT expressions").bind(syntax, for: type.type)
+        let binder: ExpressionBinder = ExpressionBinder(scope: Scope(), clause: "DEFAULT expressions")
+        binder.assignedType = type.modifier
+        let bound = try binder.bind(syntax, for: type.type)
         guard let assigned = try Coercion.coerce(bound, to: type.type, .assignment, modifier: type.modifier) else {
             throw Failure(
                 .datatypeMismatch,

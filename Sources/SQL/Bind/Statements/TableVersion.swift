@@ -28,7 +28,7 @@ struct TableVersion {
             let widens: Bool =
                 [.smallint, .integer, .bigint].contains(former.type) && [.bigint, .numeric].contains(column.type)
                 && column.modifier == nil || former.type == .text && column.type == .text && column.modifier == nil
-            let isSame: Bool = former.type == column.type && former.modifier == column.modifier
+            let isSame: Bool = column.takesValues(of: former)
             if changes?.values[place] == nil, !isAltered || widens || isSame { rereads.insert(place) }
             converts = converts && (changes?.values[place] ?? cast) != nil
             values.append(changes?.values[place] ?? cast ?? .literal(.null, type: column.type))
@@ -48,7 +48,7 @@ struct TableVersion {
     private static func assign(_ value: Expression, to column: ColumnSchema, from: ColumnSchema) throws(Failure)
         -> Expression?
     {
-        if from.type == column.type, from.modifier == column.modifier { return value }
+        if column.takesValues(of: from) { return value }
         return try Coercion.coerce(
             Bound(expression: value, location: 0), to: column.type, .explicit, modifier: column.modifier
         ).map {
@@ -184,6 +184,16 @@ struct TableVersion {
         (table.inheritance, table.cut) = (heir, old.cut)
         let losesRows: Bool = heir.rows == nil && !(was.primaryKey.isEmpty && new.primaryKey.isEmpty)
         table.since = losesRows ? old.cut?.time ?? old.since : old.since
+    }
+}
+
+extension ColumnSchema {
+    /// Whether it has the same type, or an enum with more labels.
+    fileprivate func takesValues(of other: ColumnSchema) -> Bool {
+        guard let own: EnumType = modifier?.enumType, let former: EnumType = other.modifier?.enumType else {
+            return type == other.type && modifier == other.modifier
+        }
+        return type == other.type && former.labels.allSatisfy { own.place(of: $0) != nil }
     }
 }
 

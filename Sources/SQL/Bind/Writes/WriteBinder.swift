@@ -278,7 +278,7 @@ struct WriteBinder {
         // The table is kept as if it had been created by itself, so that its statement shows its columns.
         let columns: [String] = source.plan.columns.enumerated().map { place, column in
             let isOpen: Bool = (column.type.element ?? column.type) == .character && column.modifier == nil
-            let type: String = isOpen ? "bpchar" + (column.type.element == nil ? "" : "[]") : column.typeName
+            let type: String = isOpen ? "bpchar" + (column.type.element == nil ? "" : "[]") : column.declaredType
             return "\(SQLText.typed(place < names.count ? names[place] : column.name)) \(type)"
         }
         let options: [String] = table.options.map {

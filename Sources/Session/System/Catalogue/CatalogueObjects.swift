@@ -87,6 +87,8 @@ final class CatalogueObjects: Sendable {
     let byOID: [Int: Class]
     let byID: [RelationID: Class]
     let rulesByOID: [Int: Rule]
+    /// By OID.
+    let enums: [Int: Relation]
     /// By schema, then by name.
     let byName: [String: [String: Class]]
 
@@ -113,10 +115,13 @@ final class CatalogueObjects: Sendable {
             maker.schemas[namespace.name] = Schema(
                 oid: oid, name: namespace.name, owner: namespace.owner, comment: namespace.comment)
         }
-        for relation in catalog.ordered where relation.kind != .sink && relation.function == nil {
+        for relation in catalog.ordered where relation.kind != .sink && !relation.isDefinition {
             maker.add(relation, catalog)
         }
         self.catalog = catalog
+        enums = Dictionary(catalog.relations(with: .type).map { (Int($0.enumType?.oid ?? 0), $0) }) {
+            $0.standby == nil ? $0 : $1
+        }
         schemas = maker.schemas.values.sorted { $0.oid < $1.oid }
         (classes, rules, byID, byName) = (maker.classes, maker.rules, maker.byID, maker.byName)
         byOID = Dictionary(maker.classes.map { ($0.oid, $0) }) { first, _ in first }
@@ -181,7 +186,7 @@ extension CatalogueObjects {
             for (place, var column) in relation.columns.enumerated() {
                 if varchars.contains(column.name) { column.alias = PostgresType[named: "varchar"]?.oid }
                 columns.append(Attribute(column))
-                var text: String? = column.defaultText
+                var text: String? = column.defaultText(in: catalog)
                 if let sequence: Relation = column.sequence.flatMap({ catalog[$0] }) {
                     text = "nextval(\(SQLText.literal(catalog.typed(sequence)))::regclass)"
                 }

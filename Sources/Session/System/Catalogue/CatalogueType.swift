@@ -8,9 +8,13 @@ final class CatalogueType: Sendable {
     /// Itself, or the type of its elements.
     let scalar: PostgresType
     let isArray: Bool
+    /// Itself, or that of its elements.
+    let enumType: EnumType?
 
-    private init(_ scalar: PostgresType, isArray: Bool) {
-        (self.scalar, self.isArray) = (scalar, isArray)
+    convenience init(_ own: EnumType, isArray: Bool) { self.init(PostgresType(own), isArray: isArray, own) }
+
+    private init(_ scalar: PostgresType, isArray: Bool, _ enumType: EnumType? = nil) {
+        (self.scalar, self.isArray, self.enumType) = (scalar, isArray, enumType)
         (oid, name) = isArray ? (Int(scalar.arrayOID), "_" + scalar.name) : (Int(scalar.oid), scalar.name)
     }
 
@@ -20,13 +24,20 @@ final class CatalogueType: Sendable {
 
     static let byOID: [Int: CatalogueType] = Dictionary(uniqueKeysWithValues: all.map { ($0.oid, $0) })
 
-    static func of(_ column: ColumnSchema) -> CatalogueType { byOID[Int(column.oid)] ?? all[0] }
+    static func of(_ column: ColumnSchema) -> CatalogueType {
+        column.modifier?.enumType.map { CatalogueType($0, isArray: column.type.element != nil) }
+            ?? byOID[Int(column.modifier?.postgresType?.oid ?? column.oid)] ?? all[0]
+    }
+
+    var isEnum: Bool { enumType != nil && !isArray }
 
     var title: String { scalar.title + (isArray ? "[]" : "") }
     var length: Int { isArray ? -1 : Int(scalar.length) }
     var isByValue: Bool { [1, 2, 4, 8].contains(length) }
     var isRange: Bool { !isArray && scalar.type.bound != nil }
-    var storage: String { length > 0 || !isArray && scalar.isVector ? "p" : name == "numeric" ? "m" : "x" }
+    var storage: String {
+        length > 0 || !isArray && scalar.isVector || name == "tsquery" ? "p" : name == "numeric" ? "m" : "x"
+    }
 
     var alignment: String {
         if name == "tid" { return "s" }
@@ -52,7 +63,8 @@ final class CatalogueType: Sendable {
 
     var category: String {
         if isArray || scalar.isVector { return "A" }
-        if name == "tid" || name == "xid" { return "U" }
+        if isEnum { return "E" }
+        if ["tid", "xid", "tsvector", "tsquery"].contains(name) { return "U" }
         if name == "void" || name == "char" { return name == "void" ? "P" : "Z" }
         switch scalar.type {
         case .boolean: return "B"
@@ -67,8 +79,10 @@ final class CatalogueType: Sendable {
     /// The name of one of its functions `in`, `out`, `recv` and `send`. Drivers recognise arrays and ranges by them.
     func function(_ ending: String) -> String {
         if isArray || isRange { return (isArray ? "array_" : "range_") + ending }
+        if isEnum { return "enum_" + ending }
         let isJoined: Bool =
-            ["B", "N", "S", "Z", "A"].contains(category) && name != "numeric" || ["bytea", "tid", "xid"].contains(name)
+            ["B", "N", "S", "Z", "A"].contains(category) && name != "numeric"
+            || ["bytea", "tid", "xid", "tsvector", "tsquery"].contains(name)
         return name + (isJoined ? "" : "_") + ending
     }
 
@@ -127,7 +141,8 @@ struct CatalogueRoutine: Sendable {
     private static func type(_ type: DataType?) -> CatalogueType? { type.flatMap { CatalogueType.byOID[Int($0.oid)] } }
 
     private static var ofTypes: [CatalogueRoutine] {
-        Set(CatalogueType.all.flatMap { ["in", "out", "recv", "send"].map($0.function) }).sorted().map {
+        let endings: [String] = ["in", "out", "recv", "send"]
+        return Set(CatalogueType.all.flatMap { endings.map($0.function) } + endings.map { "enum_" + $0 }).sorted().map {
             CatalogueRoutine(name: $0, arguments: [nil], result: nil, comment: "I/O")
         }
     }

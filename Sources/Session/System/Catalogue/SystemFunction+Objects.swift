@@ -40,7 +40,7 @@ extension SystemFunction {
             reading("to_\(kind)(text) \(kind)") { seen, given in seen.find(given[0].string, as: kind) }
         } + [
             reading("pg_table_is_visible(oid) bool") { seen, given in seen[oid: given[0].whole].map(seen.isVisible) },
-            plain("pg_type_is_visible(oid) bool") { _, given in CatalogueType.byOID[given[0].whole].map { _ in true } },
+            reading("pg_type_is_visible(oid) bool") { seen, given in seen.type(given[0].whole).map(seen.isVisible) },
             plain("parse_ident(text, bool?) text[]") { (_, given) throws(RowFailure) in
                 guard let parts: [String] = SQLText.parts(of: given[0].string) else {
                     throw RowFailure(.invalidParameterValue, "string is not a valid identifier: \"\(given[0].string)\"")
@@ -50,10 +50,11 @@ extension SystemFunction {
         ]
 
     private static let describing: [SystemFunction] = [
-        plain("format_type(oid, int4) text", isStrict: false) { _, given in
+        reading("format_type(oid, int4) text", isStrict: false) { seen, given in
             let oid: UInt32 = UInt32(clamping: given[0].whole)
             let known: String? = PostgresType.title(oid: oid, typmod: given[1].isNull ? nil : given[1].whole)
-            return known ?? (oid == 0 ? "-" : oid == CatalogueRoutine.anyOID ? "\"any\"" : "???")
+            return known ?? seen.type(given[0].whole).map(seen.name(ofType:))
+                ?? (oid == 0 ? "-" : oid == CatalogueRoutine.anyOID ? "\"any\"" : "???")
         },
         reading("pg_my_temp_schema() oid") { seen, _ in seen.find(Temporary.schema, as: "regnamespace") ?? 0 },
         plain("pg_get_expr(text, oid, bool?) text") { _, given in given[0] },
@@ -227,6 +228,7 @@ extension Catalogue {
 
     fileprivate func find(_ text: String, as kind: String) -> Int? {
         if kind == "regtype", let oid: UInt32 = PostgresType.oid(written: text) { return Int(oid) }
+        if kind == "regtype", let oid: Int = oid(ofEnum: text) { return oid }
         let head: Substring = kind == "regprocedure" ? text.prefix { $0 != "(" } : text[...]
         guard var parts: [String] = SQLText.parts(of: String(head)) else { return nil }
         if parts.count == 3, parts[0] == Self.database { parts.removeFirst() }
@@ -254,7 +256,7 @@ extension Catalogue {
     fileprivate func name(of oid: Int, as kind: String) -> String? {
         switch kind {
         case "regclass": self[oid: oid].map { name(of: $0) }
-        case "regtype": CatalogueType.byOID[oid]?.title ?? Self.pseudoTypes.first { $0.value == oid }?.key
+        case "regtype": type(oid).map(name(ofType:)) ?? Self.pseudoTypes.first { $0.value == oid }?.key
         case "regnamespace": objects.schemas.first { $0.oid == oid }.map { SQLText.typed($0.name) }
         case "regrole": roles[oid].map { SQLText.typed(title(ofRole: $0)) }
         case "regproc": routine(oid)?.name
@@ -269,8 +271,10 @@ extension Catalogue {
         case "pg_namespace": objects.schemas.first { $0.oid == oid }?.comment
         case "pg_constraint": objects.rulesByOID[oid].flatMap { shows($0) ? $0.constraint.comment : nil }
         case "pg_proc": routine(oid)?.comment
+        case "pg_type": objects.enums[oid]?.comment
         case nil:
-            ["pg_class", "pg_namespace", "pg_constraint", "pg_proc"].compactMap { comment(on: oid, in: $0) }.first
+            ["pg_class", "pg_namespace", "pg_constraint", "pg_proc", "pg_type"].compactMap { comment(on: oid, in: $0) }
+                .first
         default: nil
         }
     }

@@ -41,7 +41,6 @@ extension SystemTable {
         catalogued(
             "pg_default_acl", oid: 826,
             "oid oid, defaclrole oid, defaclnamespace oid, defaclobjtype char, defaclacl text[]"),
-        catalogued("pg_enum", oid: 3501, "oid oid, enumtypid oid, enumsortorder float4, enumlabel"),
         catalogued(
             "pg_event_trigger", oid: 3466,
             "oid oid, evtname, evtevent, evtowner oid, evtfoid oid, evtenabled char, evttags text[]"),

@@ -246,6 +246,9 @@ extension SystemTable {
 
     private static func descriptions(_ seen: Catalogue) -> [[any Cell]] {
         var rows: [[any Cell]] = []
+        for (oid, type) in seen.objects.enums {
+            if let text: String = type.comment { rows.append([oid, Catalogue.typeOID, 0, text]) }
+        }
         for schema in seen.objects.schemas {
             if let text: String = schema.comment { rows.append([schema.oid, 2615, 0, text]) }
         }

@@ -13,14 +13,20 @@ extension SystemTable {
         catalogued(
             "pg_type", oid: 1247,
             """
-            oid oid, typname, typnamespace oid=11, typowner oid=10, typlen int2, typbyval bool, typtype char,
+            oid oid, typname, typnamespace oid, typowner oid, typlen int2, typbyval bool, typtype char,
             typcategory char, typispreferred bool, typisdefined bool=t, typdelim char, typrelid oid=0,
             typsubscript regproc=0, typelem oid, typarray oid, typinput regproc, typoutput regproc, typreceive regproc,
             typsend regproc, typmodin regproc=0, typmodout regproc=0, typanalyze regproc=0, typalign char, typstorage char,
             typnotnull bool=f, typbasetype oid=0, typtypmod int4=-1, typndims int4=0, typcollation oid,
             typdefaultbin text=, typdefault text=, typacl text[]=
             """
-        ) { _ in types },
+        ) { seen in
+            types
+                + seen.ownTypes.map { type, own in
+                    row(of: type, in: seen.objects.schemas.first { $0.name == own.schemaName }?.oid, owner: own.owner)
+                }
+        },
+        catalogued("pg_enum", oid: 3501, "oid oid, enumtypid oid, enumsortorder float4, enumlabel") { $0.labels },
         catalogued(
             "pg_range", oid: 3541, key: [0],
             """
@@ -166,14 +172,16 @@ extension SystemTable {
         catalogued("pg_timezone_names", "name text, abbrev text, utc_offset interval, is_dst bool", rows: zones),
     ]
 
-    private static let types: [[any Cell]] = CatalogueType.all.map { type in
-        let kind: String = type.isRange ? "r" : type.name == "void" ? "p" : "b"
+    private static let types: [[any Cell]] = CatalogueType.all.map { row(of: $0, in: 11, owner: nil) }
+
+    private static func row(of type: CatalogueType, in schema: Int?, owner: String?) -> [any Cell] {
+        let kind: String = type.isEnum ? "e" : type.isRange ? "r" : type.name == "void" ? "p" : "b"
         let isPreferred: Bool = ["bool", "text", "oid", "float8", "timestamptz", "interval"].contains(type.name)
         let array: Int = type.isArray ? 0 : Int(type.scalar.arrayOID)
         let functions: [Int?] = ["in", "out", "recv", "send"].map { CatalogueRoutine.byName[type.function($0)]?[0].oid }
         return [
-            type.oid, type.name, type.length, type.isByValue, kind, type.category, isPreferred, ",", type.element,
-            array,
+            type.oid, type.name, schema, Catalogue.oid(ofRole: owner), type.length, type.isByValue, kind, type.category,
+            isPreferred, ",", type.element, array,
             functions[0], functions[1], functions[2], functions[3], type.alignment, type.storage, type.collation,
         ]
     }

@@ -32,7 +32,7 @@ extension SystemTable {
             numeric_precision_radix int4, numeric_scale int4, datetime_precision int4, interval_type varchar,
             interval_precision int4=, character_set_catalog=, character_set_schema=, character_set_name=,
             collation_catalog=, collation_schema=, collation_name=, domain_catalog=, domain_schema=, domain_name=,
-            udt_catalog=dataprism, udt_schema=pg_catalog, udt_name, scope_catalog=, scope_schema=, scope_name=,
+            udt_catalog=dataprism, udt_schema, udt_name, scope_catalog=, scope_schema=, scope_name=,
             maximum_cardinality int4=, dtd_identifier, is_self_referencing varchar=NO, is_identity varchar,
             identity_generation varchar, identity_start varchar, identity_increment varchar, identity_maximum varchar,
             identity_minimum varchar, identity_cycle varchar=NO, is_generated varchar=NEVER,
@@ -148,15 +148,19 @@ extension SystemTable {
         for own in seen.classes where own.hasRows {
             for (number, attribute) in zip(1..., own.columns) {
                 let (column, type): (ColumnSchema, CatalogueType) = (attribute.column, attribute.type)
-                let measures: Measures = Measures(column, type)
+                let (measures, home): (Measures, String) = (
+                    Measures(column, type), type.enumType?.schema ?? "pg_catalog"
+                )
                 let identity: ColumnSchema.Identity? = column.identity?.kind == .serial ? nil : column.identity
                 let generation: String? = identity.map { $0.kind == .always ? "ALWAYS" : "BY DEFAULT" }
                 let (most, least): (Int?, Int?) = identity == nil ? (nil, nil) : (column.type.wholeMax, 1)
-                let (title, isIdentity): (String, Bool) = (type.category == "A" ? "ARRAY" : type.title, identity != nil)
+                let (title, isIdentity): (String, Bool) = (
+                    type.category == "A" ? "ARRAY" : type.isEnum ? "USER-DEFINED" : type.title, identity != nil
+                )
                 rows.append([
                     own.schema.name, own.name, column.name, number, attribute.standard?.text, column.isNullable, title,
                     measures.characters, measures.bytes, measures.precision, measures.radix, measures.scale,
-                    measures.digits, measures.fields, type.name, number, isIdentity, generation, identity?.start,
+                    measures.digits, measures.fields, home, type.name, number, isIdentity, generation, identity?.start,
                     identity?.step, most, least, own.isWritable,
                 ])
             }
@@ -187,7 +191,7 @@ extension SystemTable {
             case .length(let length): (characters, bytes) = (length, length * 4)
             case .fraction(let count): digits = count
             case .fields(let own): (digits, fields) = (own.digits, "\(own)".uppercased())
-            case .numeric, nil: break
+            default: break
             }
         }
     }

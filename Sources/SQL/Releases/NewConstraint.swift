@@ -1,0 +1,51 @@
+package import Dataflow
+
+/// A constraint or a unique index that a pipeline file gives to a table that has rows already.
+package struct NewConstraint: Sendable {
+    /// The versions that serve, of the tables that the check reads.
+    package let tables: [Relation]
+    package let check: ReleaseDraft.Check
+
+    /// Those that come with the operations of a release. Their queries are for the catalog before these.
+    package static func all(of release: Release, _ operations: [CatalogOperation], _ before: Catalog) -> [NewConstraint]
+    {
+        // That statement has checked its rows.
+        guard !operations.isEmpty, release.file != nil || !release.source.hasPrefix("ALTER ") else { return [] }
+        var ids: Set<RelationID> = Set(release.members.filter { $0.change == .changed }.compactMap(\.new?.id))
+        for case .index(let id, _, _) in operations { ids.insert(id) }
+        let tables: [Relation] = before.relations(among: ids).filter { $0.schema != nil }
+        guard !tables.isEmpty else { return [] }
+        let after: Catalog = operations.reduce(into: before) { $0.apply($1) }
+        func serving(_ id: RelationID?) -> Relation? { id.flatMap { before[before[$0]?.standby?.serving ?? $0] } }
+        return tables.flatMap { staged -> [NewConstraint] in
+            guard let old: Relation = serving(staged.id), old.standby == nil, let new: Relation = after[staged.id]
+            else {
+                return []
+            }
+            let known: [Constraint] = old.allConstraints.compactMap { $0.moved(from: old, to: new) }
+            let constraints: [Constraint] = new.allConstraints.filter { own in
+                !known.contains { $0.demandsTheSame(as: own) && serving($0.target)?.id == serving(own.target)?.id }
+            }
+            let kept: [RelationIndex] = (old.indexes ?? []).compactMap { $0.moved(from: old, to: new) }
+            let indexes: [RelationIndex] = (new.indexes ?? []).filter { !kept.contains(where: $0.isLike) }
+            let added: [(String, RelationID?)] =
+                constraints.map { ($0.name, $0.target) } + indexes.map { ($0.name, nil) }
+            return added.compactMap { name, target in
+                new.check(of: name, before, rows: SQLText.qualified(staged)).map {
+                    NewConstraint(tables: [serving(target), old].compactMap { $0 }, check: $0)
+                }
+            }
+        }
+    }
+}
+
+extension Constraint {
+    private var words: [String]? {
+        check.map { Array($0.utf8) }.map { CreateText.words(Lexer.tokens($0)[...], in: $0) }
+    }
+
+    fileprivate func demandsTheSame(as other: Constraint) -> Bool {
+        kind == other.kind && words == other.words && (kind == .check || columns == other.columns)
+            && targetColumns == other.targetColumns && isEnforced == other.isEnforced
+    }
+}

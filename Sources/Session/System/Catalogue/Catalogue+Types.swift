@@ -1,0 +1,54 @@
+internal import Dataflow
+internal import SQL
+
+/// Enums, beside the built-in types.
+extension Catalogue {
+    static let typeOID: Int = 1247
+
+    /// Each with the type of its arrays.
+    var ownTypes: [(type: CatalogueType, relation: Relation)] {
+        objects.enums.values.sorted { $0.sequence < $1.sequence }.flatMap { relation in
+            [false, true].compactMap { isArray in
+                relation.enumType.map { (CatalogueType($0, isArray: isArray), relation) }
+            }
+        }
+    }
+
+    func type(_ oid: Int) -> CatalogueType? {
+        let element: Int = oid & ~Int(PostgresType.enumArrayBit)
+        return CatalogueType.byOID[oid]
+            ?? objects.enums[element]?.enumType.map { CatalogueType($0, isArray: element != oid) }
+    }
+
+    private func enumType(_ name: String, in schema: String?) -> EnumType? {
+        objects.catalog.relation(name, in: schema, path: path)?.enumType
+    }
+
+    func isVisible(type: CatalogueType) -> Bool {
+        type.enumType.map { enumType($0.name, in: nil)?.oid == $0.oid } ?? true
+    }
+
+    /// As a statement of this session would name it.
+    func name(ofType type: CatalogueType) -> String {
+        guard let own: EnumType = type.enumType else { return type.title }
+        return (isVisible(type: type) ? SQLText.typed(own.name) : own.qualified) + (type.isArray ? "[]" : "")
+    }
+
+    /// For a name such as `sales.state[]`.
+    func oid(ofEnum text: String) -> Int? {
+        let isArray: Bool = text.hasSuffix("[]")
+        guard var parts: [String] = SQLText.parts(of: String(text.dropLast(isArray ? 2 : 0))), parts.count <= 2,
+            let name: String = parts.popLast()
+        else { return nil }
+        return enumType(name, in: parts.first).map { CatalogueType($0, isArray: isArray).oid }
+    }
+
+    /// The rows of `pg_enum`.
+    var labels: [[any Cell]] {
+        objects.enums.sorted { $0.key < $1.key }.flatMap { oid, relation in
+            zip(relation.enumType?.labels ?? [], 1...).map { label, rank -> [any Cell] in
+                [CatalogueObjects.hashed("\(oid) label \(label)"), oid, rank, label]
+            }
+        }
+    }
+}

@@ -1,0 +1,31 @@
+"""Our own dbt adapter. Its tests are in adapters/dbt/tests, and need dbt's environment."""
+
+import json
+from pathlib import Path
+
+import pytest
+import tools
+from postgres_client import address, connect
+from support import ROOT, Bare
+
+TESTS = Path(ROOT, "adapters/dbt/tests")
+pytestmark = pytest.mark.long
+
+
+@pytest.mark.seconds(600)
+@pytest.mark.parametrize("file", ["test_release.py", "test_upstream.py"])
+def test_the_adapter(bare: Bare, folder: Path, file: str) -> None:
+    port = connect(bare.start()).info.port
+    print(tools.output(tools.python("dbt"), "-m", "pytest", "-q", "-rfEs", "-p", "no:cacheprovider", "--disable-warnings", "--rootdir", folder,
+                       TESTS / file, home=folder, DBT_TEST_PORT=str(port)))
+
+
+@pytest.mark.alone
+@pytest.mark.seconds(600)
+def test_a_hundred_models_run_fifty_times_under_readers(bare: Bare, folder: Path) -> None:
+    printed = tools.output(tools.python("dbt"), TESTS / "many_runs.py", address(bare.start()), bare.data, home=folder / "project")
+    print(printed)
+    found = json.loads(printed.splitlines()[-1])
+    assert found["reads"] > 100 and found["failed reads"] == []
+    assert found["bytes at the end"] <= found["bytes after 10 runs"] * 1.05
+    assert found["seconds for a leaf"] <= found["seconds at first"] / 5

@@ -1,0 +1,3 @@
+name: dbt_dataprism
+config-version: 2
+macro-paths: [macros]

@@ -1,0 +1,14 @@
+"""These tests need an empty node, whose port for PostgreSQL's clients is $DBT_TEST_PORT. Tests/Processes/test_dbt.py starts one."""
+
+import os
+
+import pytest
+
+pytest_plugins = ["dbt.tests.fixtures.project"]
+os.environ |= {"DO_NOT_TRACK": "1", "DBT_SEND_ANONYMOUS_USAGE_STATS": "false"}
+
+
+@pytest.fixture(scope="class")
+def dbt_profile_target() -> dict:
+    return {"type": "dataprism", "host": "127.0.0.1", "port": int(os.environ["DBT_TEST_PORT"]), "user": "dataprism", "pass": "",
+            "dbname": "dataprism", "threads": 4}
