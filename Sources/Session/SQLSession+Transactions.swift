@@ -74,7 +74,13 @@ extension SQLSession {
                 throw TemporaryRelations.refusal("\(own.name) of a temporary relation is not supported")
             }
             try await (action as? Action)?.onSession?(self)
-            return try await platform.run(action, version, isInTransaction: !open.isImplicit || !open.work.isEmpty)
+            let isInTransaction: Bool = !open.isImplicit || !open.work.isEmpty
+            if isInTransaction, statement.own is GrantStatement || statement.own is RevokeStatement,
+                let own = action as? Action
+            {
+                return try await hold(grant: own, in: open, catalog)
+            }
+            return try await platform.run(action, version, isInTransaction: isInTransaction)
         default: return try await execute(bound, catalog)
         }
     }

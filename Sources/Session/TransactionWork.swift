@@ -41,6 +41,8 @@ struct TransactionWork {
 
     /// The session's temporary relations. nil if it has not changed which there are.
     var temporary: TemporaryRelations?
+    /// What its GRANT and REVOKE do.
+    var grants: [AccessOperation] = []
     /// What COMMIT must check.
     var deferred: [KeyCheck] = []
     var deferredBytes: Int = 0
@@ -54,7 +56,7 @@ struct TransactionWork {
     /// The version that a table had before the transaction altered it.
     func firstVersion(of id: RelationID) -> RelationID { created[id]?.relation.inheritance?.from ?? id }
 
-    var isEmpty: Bool { operations.isEmpty && topics.isEmpty && amendments.isEmpty }
+    var isEmpty: Bool { operations.isEmpty && topics.isEmpty && amendments.isEmpty && grants.isEmpty }
 
     mutating func add(
         _ all: [CatalogOperation], of statement: ParsedStatement, _ settings: SessionSettings, _ before: Catalog,

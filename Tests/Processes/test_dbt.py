@@ -16,7 +16,7 @@ pytestmark = pytest.mark.long
 @pytest.mark.parametrize("file", ["test_release.py", "test_upstream.py"])
 def test_the_adapter(bare: Bare, folder: Path, file: str) -> None:
     port = connect(bare.start()).info.port
-    print(tools.output(tools.python("dbt"), "-m", "pytest", "-q", "-rfEs", "-p", "no:cacheprovider", "--disable-warnings", "--rootdir", folder,
+    print(tools.output(tools.python("dbt"), "-m", "pytest", "-q", "-rfEs", "-p", "no:cacheprovider", "--disable-warnings", "--rootdir", folder, "--basetemp", folder / "projects",
                        TESTS / file, home=folder, DBT_TEST_PORT=str(port)))
 
 

@@ -40,8 +40,9 @@ def test_enums_are_ordered_by_their_labels_places(db: psycopg.Connection, postgr
             SELECT l FROM tasks a FULL JOIN tasks b USING (l) ORDER BY l
             SELECT x FROM unnest(enum_range(NULL::level)) AS x ORDER BY x DESC
             SELECT enum_first(NULL::level), enum_last(NULL::level), enum_range('mid'::level, NULL), to_json('low'::level)
+            CREATE FUNCTION all_tasks() RETURNS SETOF tasks LANGUAGE sql AS 'TABLE tasks'; SELECT max(l) FROM all_tasks()
             CREATE VIEW plain AS SELECT id, l, CAST('high' AS level) AS top FROM tasks
-            CREATE MATERIALIZED VIEW kept AS SELECT id % 2 AS odd, max(l) AS l FROM plain WHERE l <= top GROUP BY 1
+            CREATE MATERIALIZED VIEW kept AS SELECT id % 2 AS odd, max(l) AS l FROM plain WHERE l <= top GROUP BY 1; SELECT
             CREATE TEMP TABLE copied AS SELECT * FROM kept; CREATE TABLE alike (LIKE tasks)
             SELECT * FROM kept UNION ALL SELECT * FROM copied ORDER BY l
             UPDATE tasks SET l = 'high' WHERE id = 5 RETURNING l > 'mid'
@@ -52,6 +53,7 @@ def test_enums_are_ordered_by_their_labels_places(db: psycopg.Connection, postgr
             INSERT INTO tasks VALUES (9, 'low', '{nope}')
             SELECT * FROM tasks WHERE l = 'nope'
             SELECT coalesce(l, 'nope') FROM tasks
+            SELECT * FROM tasks WHERE l < 3
             SELECT id::text::level FROM tasks
             CREATE TYPE other AS ENUM ('low'); SELECT * FROM tasks WHERE l = 'low'::other
             CREATE TYPE level AS ENUM ()
@@ -61,7 +63,7 @@ def test_enums_are_ordered_by_their_labels_places(db: psycopg.Connection, postgr
             COMMENT ON TYPE level IS 'How urgent'
             SELECT typname, typtype, typcategory, typinput, format_type(oid, NULL), obj_description(oid, 'pg_type') FROM pg_type WHERE typname ~ 'level' ORDER BY 1
             SELECT enumlabel, enumsortorder FROM pg_enum WHERE enumtypid = 'level'::regtype ORDER BY 2
-            SELECT data_type, udt_schema, udt_name, column_default FROM information_schema.columns WHERE table_name = 'tasks' ORDER BY ordinal_position
+            SELECT data_type, udt_schema, udt_name, column_default FROM information_schema.columns WHERE table_name = 'tasks' AND table_schema = 'public' ORDER BY ordinal_position
         """)
 
 
@@ -83,7 +85,9 @@ def test_migrations_change_enums(bare: Bare, db: psycopg.Connection, postgres: s
             SELECT *, pg_typeof(l) FROM tasks, worst, least_one ORDER BY l, id
             SELECT * FROM notes ORDER BY l
             DROP MATERIALIZED VIEW worst; DROP TABLE tasks; ALTER TABLE notes DROP COLUMN second
-            BEGIN; ALTER TYPE urgency RENAME TO old; CREATE TYPE urgency AS ENUM ('big', 'low'); ALTER TABLE notes ALTER l TYPE urgency USING l::text::urgency; DROP TYPE old CASCADE; COMMIT
+            BEGIN; ALTER TYPE urgency RENAME TO old; CREATE TYPE urgency AS ENUM ('big', 'low'); ALTER TABLE notes ALTER l TYPE urgency USING l::text::urgency; DROP TYPE old CASCADE
+            SELECT l FROM notes ORDER BY l
+            COMMIT
             SELECT l, to_regtype('old'), to_regclass('least_one') FROM notes ORDER BY l
             ALTER TABLE notes ALTER l TYPE public.level USING l::text::public.level
             CREATE TYPE newer AS ENUM ('low', 'big')
@@ -93,6 +97,11 @@ def test_migrations_change_enums(bare: Bare, db: psycopg.Connection, postgres: s
             ALTER TYPE public.newer ADD VALUE 'all'
             INSERT INTO notes VALUES ('all')
         """)
+    db.execute("""CREATE TYPE size AS ENUM ('s'); CREATE TABLE boxes (s size); CREATE EXPECTATION small ON boxes CHECK (s <= 's'::size);
+                  CREATE SINK away FROM boxes WITH (connector = 'blackhole')""")
+    db.execute("ALTER TYPE size ADD VALUE 'm'")
+    db.execute("INSERT INTO boxes VALUES ('s'), ('m')")
+    assert db.execute("TABLE small").fetchall() == [("m",)]
     with pytest.raises(psycopg.errors.DependentObjectsStillExist, match="notes"):
         db.execute("DROP TYPE public.newer CASCADE")
     bare.kill()

@@ -10,7 +10,7 @@ from node import Refused
 from postgres_client import address, connect
 from psycopg import errors
 from real_postgres import PROGRAMS
-from support import PATIENCE_SECONDS
+from support import PATIENCE_SECONDS, Bare
 
 ANSWERS = """
 CREATE TABLE a (n int, k int, v varchar(7), at timestamptz(2)); CREATE TABLE b (m int, k int)
@@ -335,3 +335,24 @@ def test_a_pipeline_file_checks_the_rows_for_its_new_constraints(db: psycopg.Con
     release("CHECK (n > 0) UNIQUE REFERENCES p", "CREATE UNIQUE INDEX ON t (abs(n))")
     with pytest.raises(psycopg.errors.CheckViolation):
         db.execute("INSERT INTO t VALUES (2, 0)")
+
+
+def test_grants_in_a_transaction(bare: Bare, db: psycopg.Connection, postgres: str) -> None:
+    with beside(db, postgres) as both:
+        both.run("""
+            CREATE ROLE readers
+            BEGIN; CREATE TABLE a (n int); CREATE TABLE gone (n int); GRANT SELECT ON a, gone TO readers; DROP TABLE gone
+            SAVEPOINT s; GRANT INSERT ON a TO readers; GRANT SELECT ON a TO nobody
+            ROLLBACK TO s; ALTER TABLE a RENAME TO b; CREATE TABLE a (n int); INSERT INTO b VALUES (1)
+        """)
+        # COMMIT must bind the transaction again.
+        connect(bare).execute("CREATE TABLE other (n int)")
+        rights = "SELECT table_name, privilege_type FROM information_schema.role_table_grants WHERE grantee = 'readers'"
+        both.run(f"""
+            COMMIT; {rights}
+            BEGIN; REVOKE ALL ON b FROM readers; ROLLBACK; {rights}
+            BEGIN; REVOKE ALL ON b FROM readers; GRANT DELETE ON a TO readers; TRUNCATE a; ALTER TABLE b ADD m int; COMMIT; {rights}
+        """)
+    db.execute("CREATE USER eve PASSWORD 'a long password'")
+    with pytest.raises(psycopg.errors.InsufficientPrivilege):
+        connect(bare, user="eve", password="a long password").execute("BEGIN; GRANT SELECT ON b TO eve")

@@ -35,7 +35,7 @@ def test_documents_and_queries(db: psycopg.Connection, postgres: str) -> None:
             INSERT INTO pages VALUES (1, 'Cats', 'They chase mice', 'z y'), (2, 'Mice', 'Chased by cats', NULL), (3, 'Dogs', NULL, NULL)
             SELECT words, title @@ 'cat', body @@ to_tsquery('chasing') FROM pages ORDER BY id
             UPDATE pages SET words = setweight(to_tsvector(title), 'A') || to_tsvector(coalesce(body, ''))
-            CREATE MATERIALIZED VIEW cats AS SELECT id, words, ts_rank(words, q) FROM pages, to_tsquery('cats') AS q WHERE q @@ words
+            CREATE MATERIALIZED VIEW cats AS SELECT id, words, ts_rank(words, q) FROM pages, to_tsquery('cats') AS q WHERE q @@ words; SELECT
             SELECT *, ts_rank('{1,0.5,0.5,0.1}', words, 'cat', 32), words @@ 'cat:A' FROM cats ORDER BY ts_rank
             SELECT data_type FROM information_schema.columns WHERE table_name = 'pages' AND column_name = 'words'
         """)

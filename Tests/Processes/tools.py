@@ -10,7 +10,7 @@ from support import ROOT
 PACKAGES = {
     "dbt": ["dbt-core==1.11.17", "dbt-postgres==1.11.0", "dbt-tests-adapter==1.20.0", "pytest==9.2.0", f"--editable={ROOT}/adapters/dbt"],
     "duckdb": ["duckdb==1.5.5", "duckdb-extension-postgres-scanner==1.5.5"],
-    "superset": ["apache-superset==6.1.0", "psycopg2-binary==2.9.13"],
+    "superset": ["apache-superset==6.1.0", "flask-caching==2.3.1", "cachetools==8.0.5", "rich==15.0.0", "psycopg2-binary==2.9.13"],
     "tools": ["Django==5.2.20", "alembic==1.20.1", "SQLAlchemy==2.1.10", "yoyo-migrations==9.0.0", "polars==2.1.0", "connectorx==0.4.6", "pyarrow==27.0.0",
               "adbc-driver-postgresql==1.13.0", "pg8000==1.31.6", "pgcli==4.7.1", "psycopg[binary]==3.3.11", "psycopg2-binary==2.9.13", "dlt==1.31.0"],
 }

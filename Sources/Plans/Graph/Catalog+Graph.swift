@@ -21,7 +21,8 @@ extension Relation: Listed {
     }
 
     package var traits: [Trait] {
-        var traits: [Trait] = dependencies.map(Trait.reads)
+        // A table's former version holds its enums' labels itself, and must not go with them: its heir may still need its rows.
+        var traits: [Trait] = schema != nil && standby?.role == .previous ? [] : dependencies.map(Trait.reads)
         traits += (constraints ?? []).compactMap(\.target).map(Trait.refers)
         traits += (indexes ?? []).map { Trait.index($0.name) }
         if case .table(let table) = kind {

@@ -204,7 +204,9 @@ package struct Catalog: Sendable {
                 schema.options = options
                 (table.kind, table.statement) = (.table(schema), statement)
             }
-        case .standBy(let id, let standby): update(id) { $0.standby = standby }
+        case .standBy(let id, let standby):
+            update(id) { $0.standby = standby }
+            for input in standby == nil ? relations[id]?.dependencies ?? [] : [] { spreadName(ofType: input) }
         }
     }
 

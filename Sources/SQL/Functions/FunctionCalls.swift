@@ -186,7 +186,7 @@ extension QueryBinder {
                 among: all, call, try binder.bindAll(call.arguments), location)
             let isWhole: Bool = function.columns.count == 1 && !syntax.hasOrdinality
             var columns: [Scope.Column] = function.columns.map {
-                Scope.Column(name: $0.name, type: $0.type, isNullable: true)
+                Scope.Column(name: $0.name, type: $0.type, isNullable: true, label: TypeLabel($0))
             }
             if function.function?.returnsRow == false { columns[0].name = alias?.name ?? columns[0].name }
             if syntax.hasOrdinality {

@@ -103,13 +103,13 @@ struct CreateFunction: OwnStatement {
             let name: NameSyntax = try NameSyntax(
                 parts: type.name.split(separator: ".").map(String.init), location: type.location)
             guard error.code == .undefinedObject, !type.isArray,
-                let rows: Relation = binder.inputOfFollower(named: name) ?? binder.catalog[name]
+                let rows: Relation = binder.inputOfFollower(named: name) ?? binder.catalog[name], rows.isType != true
             else {
                 throw error
             }
             _ = try binder.relation(name)
             head.returnsRow = true
-            return rows.columns.map { ColumnSchema(name: $0.name, type: $0.type) }
+            return rows.columns.map { ColumnSchema(name: $0.name, type: $0.type, modifier: TypeLabel($0).ownType) }
         }
     }
 }

@@ -74,7 +74,10 @@ extension Relation {
     fileprivate func namesItsInputs(in catalog: Catalog) -> Bool {
         dependencies.allSatisfy { id in
             guard let input: Relation = catalog[id] else { return true }
-            return writtenName(of: id) == input.name && (kind != .sink || isWritten(from: input.localName))
+            return writtenName(of: id) == input.name
+                && (kind != .sink
+                    || isWritten(from: input.localName)
+                        && (input.schemaName == Namespace.standard || isWritten(from: input.schemaName)))
         }
     }
 

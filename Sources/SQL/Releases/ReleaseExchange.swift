@@ -190,6 +190,10 @@ package struct ReleaseExchange: Sendable {
             if let id: RelationID = to.id, catalog[id] == nil, !created.contains(id) {
                 throw refusal("its version of \"\(to.name)\" was dropped meanwhile")
             }
+            if let type: RelationID = to.id.flatMap({ catalog[$0] })?.dependencies.first(where: { catalog[$0] == nil })
+            {
+                throw refusal("\"\(to.name)\" needs \"\(type.label)\", which was dropped or changed meanwhile")
+            }
             guard catalog[named: to.name] != nil, !freed.contains(to.name) else { continue }
             throw refusal("another \"\(to.name)\" was created meanwhile", hint: "Drop or rename that first.")
         }

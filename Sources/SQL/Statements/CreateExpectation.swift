@@ -97,7 +97,7 @@ struct CreateExpectation: OwnStatement {
                 action: action,
                 targets: try targets(
                     among: made.0.relation.dependencies.filter { binder.catalog[$0]?.isType != true }, binder),
-                check: check)
+                check: check.map(binder.catalog.withQualifiedTypes))
             return made
         }
         guard case .create(let new, _) = bound, action == .exclude,

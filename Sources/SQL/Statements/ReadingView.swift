@@ -50,7 +50,8 @@ struct ReadingView {
         for (place, token) in tokens.enumerated().reversed() {
             guard let old: String = token.identifier(in: original), let new: String = names[old], new != old,
                 !tokens[(place + 1)...].prefix(1).contains(where: { $0.isSymbol("(") || $0.isSymbol(".") }),
-                place == 0 || !original[tokens[place - 1].range].elementsEqual("::".utf8)
+                case let first = place > 1 && tokens[place - 1].isSymbol(".") ? place - 2 : place,
+                first == 0 || !original[..<tokens[first - 1].range.upperBound].suffix(2).elementsEqual("::".utf8)
             else { continue }
             bytes.replaceSubrange(token.range, with: SQLText.typed(new).utf8)
         }

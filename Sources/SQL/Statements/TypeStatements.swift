@@ -174,7 +174,8 @@ extension Catalog {
         try checkNew(type: name)
         for table in relations(with: .reads(type.id)) where !isFormerVersion(table.id) {
             let texts: [String] =
-                table.allConstraints.compactMap(\.check) + (table.indexes ?? []).map(\.definition)
+                (table.allConstraints.map(\.check) + [table.expectation?.check]).compactMap { $0 }
+                + (table.indexes ?? []).map(\.definition)
             guard texts.contains(where: { SQLText.retyped($0) { $0.name == type.localName ? "" : nil } != $0 }) else {
                 continue
             }

@@ -2,6 +2,7 @@ internal import Coordination
 internal import Dataflow
 internal import Log
 internal import SQL
+internal import Synchronization
 
 /// What the statements about roles and rights share.
 extension Action.Context {
@@ -21,6 +22,10 @@ extension Action.Context {
 
     /// Makes the change if the client has what it `needs`. The notice says if log-ins are needed from now on, or no more.
     func change(_ operations: [AccessOperation], needs: [Demand], tag: String) async throws -> StatementResult {
+        if let held {
+            held.change.withLock { $0 = (operations, needs) }
+            return StatementResult(.session(tag))
+        }
         await coordinator.readAccessNews()
         let before: Policy = try coordinator.lastPolicy ?? policy
         let text: String = operations.map { $0.text(before.catalog) }.joined(separator: ", ")

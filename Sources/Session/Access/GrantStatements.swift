@@ -207,7 +207,9 @@ private struct Granting: Sendable {
         }
         var result: StatementResult = try await context.change(
             operations + (cascades && hasOptions ? [.cascade] : []), needs: needs, tag: tag)
-        if !isGranted { result.notice = result.notice ?? remark(context, namesOption ? [] : named, before) }
+        if !isGranted, context.held == nil {
+            result.notice = result.notice ?? remark(context, namesOption ? [] : named, before)
+        }
         return result
     }
 

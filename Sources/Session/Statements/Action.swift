@@ -16,6 +16,8 @@ struct Action: StatementAction {
         let version: Int64
         /// nil if the client has none of its own.
         let connection: OpenSession?
+        /// Set if a change of rights must wait for COMMIT.
+        var held: HeldGrant?
     }
 
     /// The statement, as errors name it.

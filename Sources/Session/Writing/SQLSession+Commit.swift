@@ -32,6 +32,10 @@ extension SQLSession {
         defer { holder?.releasePushes() }
         try await checkUpdates(of: ended, newest, holder: &holder)
         let context: Action.Context = try await platform.context()
+        if !ended.work.grants.isEmpty {
+            let own: Catalog = ended.work.catalog ?? newest
+            try await context.check(ended.work.grants(asIn: own, own), own)
+        }
         // It may have dropped the table since.
         let pending: [PendingAmendment] = ended.work.amendments.filter {
             !$0.void.isEmpty && (ended.work.catalog ?? newest)[$0.table.id] != nil || newest[$0.table.id] == nil
@@ -44,13 +48,16 @@ extension SQLSession {
         } else if !amended.isEmpty {
             notices.append(try await context.amend(amended, acceptsLoss: settings.acceptsLoss))
         }
+        let lostGrants: SessionError? = await makeGrants(of: ended.work, done: work, context)
         if !work.topics.isEmpty {
             do throws(SessionError) {
                 let (frontier, late): (Frontier, Verdict.Lateness) = try await append(work, commit, in: ended.turn)
                 (result.frontier, ended.lateCount) = (frontier, late.count)
                 notices.append(late.warning)
             } catch var error {
-                guard commit != nil || !work.operations.isEmpty || !amended.isEmpty else { throw error }
+                guard commit != nil || !work.operations.isEmpty || !amended.isEmpty || !work.grants.isEmpty else {
+                    throw error
+                }
                 error.code = .transactionResolutionUnknown
                 error.detail =
                     commit == nil
@@ -76,6 +83,7 @@ extension SQLSession {
             seen = seen.merging(point)
             result.point = point
         }
+        if let lostGrants { throw lostGrants }
         let told: [String] = notices.compactMap { $0 }
         result.notice = told.isEmpty ? nil : told.joined(separator: " ")
         return result

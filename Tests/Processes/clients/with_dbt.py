@@ -16,7 +16,7 @@ KINDS = {"plain": "'view'", "copied": "'table', indexes=[{'columns': ['id'], 'un
 QUERY = "select id, amount * rate as amount, state, placed from {{ ref('inlined') }}, {{ ref('rates') }}"
 FILES = {f"models/{name}.sql": f"{{{{ config(materialized={kind}) }}}} {QUERY}" for name, kind in KINDS.items()} | {
     "profiles.yml": json.dumps({"shop": {"target": "own", "outputs": {"own": TARGET}}}),
-    "dbt_project.yml": "{name: shop, profile: shop, models: {+persist_docs: {relation: true, columns: true}}}",
+    "dbt_project.yml": "{name: shop, profile: shop, models: {+grants: {select: [analysts]}, +persist_docs: {relation: true, columns: true}}}",
     "models/inlined.sql": "{{ config(materialized='ephemeral') }} select * from {{ source('shop', 'orders') }}",
     "models/total.sql": "select sum(amount) as amount from {{ ref('copied') }}",
     "snapshots/past.yml": """snapshots:
@@ -36,6 +36,7 @@ def dbt(*words: str) -> None:
 
 
 with psycopg.connect(sys.argv[1], autocommit=True) as db:
+    db.execute("CREATE ROLE analysts")
     for rate, flags in [(1, []), (2, []), (3, ["--full-refresh"])]:
         for name, text in (FILES | {"seeds/rates.csv": f"rate\n{rate}\n"}).items():
             Path(name).parent.mkdir(exist_ok=True)
@@ -43,6 +44,7 @@ with psycopg.connect(sys.argv[1], autocommit=True) as db:
         dbt("build", *flags)
         for name in [*KINDS, "total", "checked WHERE dbt_valid_to IS NULL", "timed"]:
             print(name, db.execute(f"SELECT count(*), sum(amount) FROM marts.{name}").fetchone())
+        print([db.execute("SELECT has_table_privilege('analysts', %s, 'select')", [f"marts.{name}"]).fetchone() for name in KINDS])
         db.execute(f"UPDATE orders SET amount = amount + 1, placed = placed + '1 day' WHERE id = 3; DELETE FROM orders WHERE id = {rate}")
 dbt("docs", "generate", "--no-compile")
 for name, node in sorted(json.loads(Path("target/catalog.json").read_text())["nodes"].items()):

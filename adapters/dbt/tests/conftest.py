@@ -1,11 +1,14 @@
 """These tests need an empty node, whose port for PostgreSQL's clients is $DBT_TEST_PORT. Tests/Processes/test_dbt.py starts one."""
 
+import gc
 import os
 
 import pytest
 
 pytest_plugins = ["dbt.tests.fixtures.project"]
 os.environ |= {"DO_NOT_TRACK": "1", "DBT_SEND_ANONYMOUS_USAGE_STATS": "false"}
+# dbt makes many objects that live long.
+gc.set_threshold(100_000)
 
 
 @pytest.fixture(scope="class")

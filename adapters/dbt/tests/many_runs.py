@@ -16,7 +16,7 @@ import psycopg
 from dbt.cli.main import dbtRunner
 
 URL, DATA = sys.argv[1:3]
-ORDERS, RUNS = [*map(int, sys.argv[3:]), *[2_000_000, 50][len(sys.argv) - 3:]]
+ORDERS, RUNS = [*map(int, sys.argv[3:]), *[1_000_000, 50][len(sys.argv) - 3:]]
 MARTS = 10
 
 

@@ -84,7 +84,7 @@ class TestGate(Shop):
 class TestBuild(Shop):
     def test_macros_and_tests_see_the_new_columns(self, rows: Any) -> None:
         edit(totals=TOTALS.replace("as total", "+ 1 as earned"), counted=SHOP["counted.sql"].replace("{'columns': ['n']}", ""),
-             top="select max({{ adapter.get_columns_in_relation(ref('totals')) | map(attribute='name') | last }}) as most from {{ ref('totals') }}")
+             top="select max({{ adapter.get_columns_in_relation(ref('totals')) | map(attribute='name') | list | last }}) as most from {{ ref('totals') }}")
         assert len(rows("select * from pg_indexes where schemaname = '{schema}' and tablename = 'counted'")) == 1
         assert dbt("build")["small"] == "pass"
         assert rows("select earned, most from {schema}.totals, {schema}.top") == [(13, 13)]

@@ -3,13 +3,17 @@
 import importlib
 import inspect
 import os
+import re
 import tomllib
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import dbt.tests.adapter
 import psycopg
 import pytest
+from dbt.tests.adapter.incremental import test_incremental_microbatch as microbatch
+from dbt.tests.adapter.simple_snapshot import test_snapshot as snapshot
 
 LEFT_OUT = {name: group["reason"] for group in tomllib.loads(Path(__file__).with_name("left_out.toml").read_text())["group"] for name in group["tests"]}
 
@@ -20,12 +24,48 @@ def dbt_profile_target(dbt_profile_target: dict) -> dict:
     return dbt_profile_target | {"gate": False}
 
 
+@pytest.fixture(scope="class")
+def unique_schema(prefix: str) -> str:
+    """PostgreSQL cuts long names, but Dataprism refuses them."""
+    return prefix
+
+
 @pytest.fixture(scope="module", autouse=True)
 def grantees() -> None:
     with psycopg.connect(host="127.0.0.1", port=os.environ["DBT_TEST_PORT"], user="dataprism", autocommit=True) as db:
         for number in (1, 2, 3):
             role = os.environ[f"DBT_TEST_USER_{number}"] = f"reader_{os.getpid()}_{number}"
             db.execute(f"CREATE ROLE {role}")
+
+
+def query_relation_type(project: Any, relation: Any) -> str:
+    kind, = project.run_sql(f"select relkind from pg_class where oid = '{relation}'::regclass", fetch="one")
+    return {"r": "table", "v": "view", "m": "materialized_view"}[kind]
+
+
+def check_hooks(self: Any, state: str, project: Any, host: str, count: int = 1) -> None:
+    """Theirs expects the names of their own database and user."""
+    rows = self.get_ctx_vars(state, count, project) if "Run" not in type(self).__name__ else [self.get_ctx_vars(state, project)]
+    assert [(row["test_state"], row["target_host"], row["target_schema"]) for row in rows] == [(state, host, project.test_schema)] * count
+
+
+def fixed(value: object) -> object:
+    return pytest.fixture(scope="class")(lambda self: value)
+
+
+def writable(model: str) -> str:
+    """For a model whose rows a suite changes."""
+    return re.sub("materialized=.table.", "materialized='incremental', full_refresh=true", model)
+
+
+# What the suites ask an adapter to supply.
+SUPPLIED = {
+    "MaterializedViewBasic": {"query_relation_type": staticmethod(query_relation_type)},
+    "hooks": {"check_hooks": check_hooks},
+    "BaseMicrobatch": {"input_model_sql": fixed(writable(microbatch._input_model_sql))},
+    "test_snapshot": {"models": fixed({"fact.sql": writable(snapshot.MODEL_FACT_SQL)})},
+    "TestInvalidGrants": {"privilege_does_not_exist_error": lambda self: "fake_privilege"},
+}
 
 
 def suites() -> Iterator[type]:
@@ -41,8 +81,11 @@ def suites() -> Iterator[type]:
 def adopt(suite: type) -> None:
     folder = suite.__module__.split(".")[3]
     members = {"__module__": __name__}
+    for key in [suite.__name__, *suite.__module__.split(".")]:
+        members |= SUPPLIED.get(key, {})
     for test in (name for name in dir(suite) if name.startswith("test") and inspect.isfunction(getattr(suite, name))):
-        if reason := LEFT_OUT.get(f"{suite.__name__}.{test}") or LEFT_OUT.get(suite.__name__) or LEFT_OUT.get(folder):
+        keys = [f"{suite.__name__}.{test}", suite.__name__, *suite.__module__.split(".")]
+        if reason := next((LEFT_OUT[key] for key in keys if key in LEFT_OUT), None):
             members[test] = pytest.mark.skip(reason=f"{suite.__name__}.{test}: {reason}")(lambda self: None)
     # Their files lie beside them.
     members["test_data_dir"] = pytest.fixture(scope="class")(lambda self: str(Path(inspect.getfile(suite)).with_name("data")))

@@ -59,7 +59,8 @@ extension ExpressionBinder {
     /// The operands of a comparison of enums. Others stay as they are.
     func compared(_ operands: [Bound], by symbol: String, at location: Int) throws(Failure) -> [Bound] {
         guard let own: Bound = operands.first(where: { $0.ownType != nil }),
-            ["=", "<>", "<", "<=", ">", ">="].contains(symbol)
+            ["=", "<>", "<", "<=", ">", ">="].contains(symbol),
+            operands.allSatisfy({ Coercion.isPossible(from: $0.type, to: own.expression.type) })
         else { return operands }
         guard operands.allSatisfy({ $0.ownType == nil || $0.enumType?.oid == own.enumType?.oid }) else {
             throw Failure(

@@ -6,7 +6,7 @@ from typing import Any
 
 import psycopg
 from dbt.adapters.base import BaseRelation, available
-from dbt.adapters.postgres import PostgresAdapter, PostgresConnectionManager, PostgresCredentials
+from dbt.adapters.postgres import PostgresAdapter, PostgresConnectionManager, PostgresCredentials, PostgresRelation
 
 from .model import Model, stored_name
 from .release import Release
@@ -39,20 +39,30 @@ class DataprismConnections(PostgresConnectionManager):
             return super().add_query(staged.redirect(sql), *arguments, **options)
 
 
+class DataprismRelation(PostgresRelation):
+    @property
+    def is_view(self) -> bool:
+        """So an incremental model takes the place of a `table`, and does not write to it."""
+        return self.type in ("view", "materialized_view")
+
+
 class DataprismAdapter(PostgresAdapter):
+    Relation = DataprismRelation
     ConnectionManager = DataprismConnections
 
     def __init__(self, config: Any, context: Any) -> None:
         super().__init__(config, context)
-        target = config.credentials
-        self.release = self.connections.pending = Release(target.connect, f"dbt {config.project_name} in {target.schema}", target.keep)
+        # For `dbt debug`, there is only a profile.
+        target, project = config.credentials, getattr(config, "project_name", "")
+        self.release = self.connections.pending = Release(target.connect, f"dbt {project} in {target.schema}", target.keep)
 
     @available
     def declare(self, node: str, relation: BaseRelation, kind: str, body: str, config: Any, caller: Callable[[], str]) -> str:
-        """Adds a model to the release. `caller` is the body of Jinja's call block, which runs after the switch."""
+        """Adds a model to the release, and returns its statements. `caller` is the body of Jinja's call block, which runs after the switch."""
         indexes = [self.parse_index(index) for index in config.get("indexes") or []]
-        self.release.add(Model(node, relation, kind, body, config.get("options") or {}, indexes, config.get("gate"), caller))
-        return ""
+        model = Model(node, relation, kind, body, config.get("options") or {}, indexes, config.get("gate"), caller)
+        self.release.add(model)
+        return model.text
 
     @available
     def commit_if_open(self) -> None:
@@ -65,6 +75,10 @@ class DataprismAdapter(PostgresAdapter):
             if place := staged.places.get(stored_name(relation)):
                 relation = self.Relation.create(relation.database, *place)
             return super().get_columns_in_relation(relation)
+
+    def rename_relation(self, from_relation: BaseRelation, to_relation: BaseRelation) -> None:
+        self.release.forget(stored_name(from_relation))
+        super().rename_relation(from_relation, to_relation)
 
     def cancel_open_connections(self) -> list[str]:
         self.release.cancel()

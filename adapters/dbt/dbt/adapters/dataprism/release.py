@@ -106,6 +106,14 @@ class Release:
                 self.discard(other)
         return staged
 
+    def forget(self, name: str) -> None:
+        """dbt is about to replace this relation itself, so a staged version of it is of no use."""
+        with self.lock:
+            if name in (staged := self.stagings[-1]).places:
+                self.stagings.append(Staged())
+                if not staged.readers:
+                    self.discard(staged)
+
     def discard(self, staged: Staged) -> None:
         self.stagings.remove(staged)
         if staged.number and all(other.number != staged.number for other in self.stagings):

@@ -1,10 +1,13 @@
 """When all models are declared: stages them, runs their tests, and switches. Only this file uses dbt-core's tasks."""
 
 import contextvars
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from functools import partialmethod
 from typing import Any
 
 from dbt.artifacts.schemas.results import RunStatus
+from dbt.task.clone import CloneTask
 from dbt.task.run import RunTask
 from dbt.task.test import TestRunner
 from dbt_common.exceptions import DbtRuntimeError
@@ -19,17 +22,17 @@ FAILURES = ("error", "fail", "partial success")
 
 def install() -> None:
     """dbt tells an adapter neither that a run ends, nor how it went. The switch comes before the project's on-run-end hooks."""
-    hooks = RunTask.after_run
+    for kind in (RunTask, CloneTask):
+        kind.after_run = partialmethod(after_run, hooks=kind.after_run)
 
-    def after_run(task: RunTask, adapter: Any, results: list[Any]) -> None:
-        if isinstance(adapter, DataprismAdapter) and adapter.release.models:
-            try:
-                RunEnd(task, adapter).run()
-            finally:
-                adapter.release.close()
-        hooks(task, adapter, results)
 
-    RunTask.after_run = after_run
+def after_run(task: RunTask, adapter: Any, results: list[Any], hooks: Callable) -> None:
+    if isinstance(adapter, DataprismAdapter) and adapter.release.models:
+        try:
+            RunEnd(task, adapter).run()
+        finally:
+            adapter.release.close()
+    hooks(task, adapter, results)
 
 
 class RunEnd:
@@ -45,7 +48,7 @@ class RunEnd:
         try:
             self.refuse_after_failures()
             staged = self.stage()
-            if self.task.config.credentials.gate:
+            if self.task.config.credentials.gate and isinstance(self.task, RunTask):
                 self.test(staged)
                 self.refuse_after_failures()
             self.release.switch()
@@ -64,7 +67,7 @@ class RunEnd:
 
     def stage(self) -> Staged:
         is_whole = all(name in self.models for key, name in self.names.items() if self.nodes[key].get_materialization() in MATERIALIZATIONS)
-        staged = self.release.stage(drops=is_whole)
+        staged = self.release.stage(drops=is_whole and isinstance(self.task, RunTask))
         # A model may have become an incremental one, a seed, or a source of dbt.
         sources = [stored_name(self.adapter.Relation.create_from(self.task.config, source)) for source in self.task.manifest.sources.values()]
         if kept := [name for name in [*self.names.values(), *sources] if staged.changes.get(name) == "dropped"]:

@@ -14,7 +14,7 @@ NAME = re.compile(rf"""'[^']*'|{COMMENT}|(?:"dataprism"|dataprism)\.({PART})\.({
 FOLLOWER = re.compile(rf"(?:\s|{COMMENT})*({PART}|\.|)", re.DOTALL)
 NO_ALIASES = {"", "asof", "cross", "except", "fetch", "for", "full", "group", "having", "inner", "intersect", "join", "left", "limit", "natural",
               "offset", "on", "order", "returning", "right", "tablesample", "union", "using", "where", "window", "with"}
-WINDOW_CALL = re.compile(r"\b(?:(?:tumble|hop|session)\s*\(|table)\s*$", re.IGNORECASE)
+TAKES_NO_ALIAS = re.compile(r"\b(?:(?:tumble|hop|session)\s*\(|table|references)\s*$", re.IGNORECASE)
 
 
 def name_of(match: re.Match) -> str | None:
@@ -47,7 +47,7 @@ class Staged:
             follower = FOLLOWER.match(sql, match.end())[1].lower()
             if follower == ".":
                 return match[2]
-            needs_alias = follower in NO_ALIASES and not WINDOW_CALL.search(sql, max(match.start() - 100, 0), match.start())
+            needs_alias = follower in NO_ALIASES and not TAKES_NO_ALIAS.search(sql, max(match.start() - 100, 0), match.start())
             return Identifier(*place).as_string() + (f" AS {match[2]}" if needs_alias else "")
 
         return NAME.sub(replace, sql) if self.places else sql

@@ -36,7 +36,7 @@
     {% endif %}
   {% endif %}
 
-  {% call adapter.declare(model.unique_id, relation, kind, sql, config) %}
+  {% set statements %}{% call adapter.declare(model.unique_id, relation, kind, sql, config) %}
     {% if type and config.get('grants') %}
       {% do apply_grants(relation, config.get('grants'), should_revoke=true) %}
     {% endif %}
@@ -49,9 +49,9 @@
       {{ run_hooks(post_hooks, inside_transaction=false) }}
     {% endif %}
     {% do adapter.commit_if_open() %}
-  {% endcall %}
+  {% endcall %}{% endset %}
 
-  {% do write(sql) %}
+  {% do write(statements) %}
   {% do store_raw_result('main', message='DECLARED', code='DECLARED', rows_affected=-1) %}
   {{ return({'relations': [relation] if type else []}) }}
 {% endmacro %}

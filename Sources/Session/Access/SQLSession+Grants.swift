@@ -1,0 +1,95 @@
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import SQL
+internal import Synchronization
+
+/// Takes what a GRANT or a REVOKE would do, for its transaction.
+final class HeldGrant: Sendable {
+    let change: Mutex<(operations: [AccessOperation], needs: [Demand])> = Mutex(([], []))
+}
+
+/// In a transaction, GRANT and REVOKE are checked at once. COMMIT makes them behind its change of the catalog, and before its rows.
+extension SQLSession {
+    func hold(grant action: Action, in open: Transaction, _ catalog: Catalog) async throws(SessionError)
+        -> StatementResult
+    {
+        try refuseIfReadOnly(action.name, in: open)
+        var context: Action.Context = try await platform.context()
+        let held: HeldGrant = HeldGrant()
+        context.held = held
+        let result: StatementResult = try await Action.run(action, context, catalog, isInTransaction: false)
+        let (operations, needs): ([AccessOperation], [Demand]) = held.change.withLock { $0 }
+        try await platform.caller.require(needs, context.rights, in: catalog, for: action.name.lowercased())
+        guard open.work.grants.count + operations.count <= Self.grantsMax else {
+            throw SessionError(
+                .statement, .programLimitExceeded, "a transaction can hold \(Self.grantsMax) grants at most",
+                hint: "COMMIT first.")
+        }
+        try await context.check(operations, temporary.removed(from: catalog))
+        open.needed.append((needs, catalog))
+        open.work.grants += operations
+        return result
+    }
+
+    private static let grantsMax: Int = 10_000
+
+    /// Returns its error, because the rest of the commit must go on. `done` is the work as it was committed.
+    func makeGrants(of work: TransactionWork, done: TransactionWork, _ context: Action.Context) async -> SessionError? {
+        guard !work.grants.isEmpty else { return nil }
+        do {
+            try await platform.coordinator.readControlLog()
+            let newest: Catalog = await platform.catalog().0
+            _ = try await context.change(
+                work.grants(asIn: done.catalog, newest), needs: [.logIn], tag: "GRANT")
+            return nil
+        } catch {
+            var failure: SessionError = SessionError(any: error)
+            failure.code = .transactionResolutionUnknown
+            failure.detail = "The transaction is committed, but perhaps without its GRANT and REVOKE. Run those again."
+            return failure
+        }
+    }
+}
+
+extension Action.Context {
+    /// Fails if the operations would.
+    func check(_ operations: [AccessOperation], _ catalog: Catalog) async throws(SessionError) {
+        guard !operations.isEmpty else { return }
+        await coordinator.readAccessNews()
+        var access: Access = try policy.access
+        if let last: Policy = coordinator.lastPolicy { access = last.access }
+        do throws(AccessError) { try access.apply(operations, catalog, time: WallClock.microseconds) } catch {
+            throw SessionError(error)
+        }
+    }
+}
+
+extension TransactionWork {
+    /// Its grants on what it has not dropped. What it has created gets other ids if COMMIT binds it again.
+    func grants(asIn committed: Catalog?, _ newest: Catalog) -> [AccessOperation] {
+        let dropped: Set<RelationID> = Set(operations.dropped)
+        let heirs: [RelationID: RelationID] = Dictionary(
+            operations.deployments.compactMap { new in new.succeeds.map { ($0, new.relation.id) } }
+        ) { $1 }
+        func present(_ object: String) -> String? {
+            if let schema: Namespace = catalog?.namespaces.values.first(where: { $0.id == object }) {
+                return committed?.namespaces[schema.name]?.id
+            }
+            var id: RelationID = RelationID(object)
+            while let heir: RelationID = heirs[id], heir != id { id = heir }
+            if dropped.contains(id) { return nil }
+            if created[id] != nil, let name: String = catalog?[id]?.name { id = committed?[named: name]?.id ?? id }
+            return newest.serving(for: id).rawValue
+        }
+        return grants.map { operation in
+            guard case .grant(let given, let role, let isGranted) = operation else { return operation }
+            let own: [Grant] = given.compactMap { grant in
+                var moved: Grant = grant
+                moved.object = grant.object.flatMap(present)
+                return (moved.object == nil) == (grant.object == nil) ? moved : nil
+            }
+            return .grant(own, to: role, isGranted: isGranted)
+        }
+    }
+}
