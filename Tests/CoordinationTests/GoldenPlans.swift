@@ -168,6 +168,8 @@ enum GoldenPlans {
     private static let modifiers: [TypeModifier] = [
         .numeric(NumericModifier(precision: 5, scale: -2)), .length(5), .fraction(3),
         .fields(IntervalFields(first: .day, last: .second, digits: 4)),
+        .enumeration(EnumType(oid: 16_390, schema: "s", name: "level", labels: ["low", "high"])), .searchVector,
+        .searchQuery,
     ]
 
     private static func relation(_ modifier: TypeModifier) -> Relation {
@@ -184,7 +186,7 @@ enum GoldenPlans {
         case source, scan, values, filter, project, unionAll, upsert, join, aggregate, topN, expand, session, over,
             temporal, asOf, records, versions, watermark, gate, process, exchange, broadcast, repeated, view, sink
         case table, materializedView, inlinedView, sinkRelation
-        case numericModifier, length, fraction, fields
+        case numericModifier, length, fraction, fields, enumeration, searchVector, searchQuery
         case column, literal, call, and, or, not, isNull, branches, coalesce
         case null, boolean, smallint, integer, bigint, numeric, real, double, text, character, bytea, uuid, date, time,
             timestamp, timestamptz, interval, jsonb, array
@@ -239,6 +241,9 @@ enum GoldenPlans {
                 case .length: .length
                 case .fraction: .fraction
                 case .fields: .fields
+                case .enumeration: .enumeration
+                case .searchVector: .searchVector
+                case .searchQuery: .searchQuery
                 }
         }
 

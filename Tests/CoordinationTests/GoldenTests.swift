@@ -53,7 +53,8 @@ import Testing
     @Test func theFunctionsOfVersion1AreKnownForEver() throws {
         let path = String(Self.path.dropLast("version1.txt".count)) + "functions1.txt"
         let keys = Set(
-            FunctionRegistry.all.map(\.key) + FunctionRegistry.templates.map { "\($0.name)(…)" }
+            (FunctionRegistry.all + FunctionRegistry.ofOwnTypes).map(\.key)
+                + FunctionRegistry.templates.map { "\($0.name)(…)" }
                 + TableFunctionRegistry.all.map(\.key))
         var known: Set<String> = []
         if FileManager.default.fileExists(atPath: path) {

@@ -149,6 +149,8 @@ STATEMENTS = {
     "ALTER SINK out PAUSE": "operator", "ALTER SINK out RESUME": "operator", "ALTER SINK out SKIP": "operator",
     "ALTER SINK out SET FROM teams": "", "ALTER SINK out RESYNC": "", "ALTER SINK out RENAME TO gone": "", "DROP SINK gone": "",
     "DROP VIEW sales": "", "DROP SOURCE clicks CASCADE": "", "BEGIN; DROP TABLE staff CASCADE; ROLLBACK": "",
+    "CREATE TYPE {n} AS ENUM ()": "deployer", "SELECT 'low'::level": EVERYBODY, "ALTER TYPE level ADD VALUE '{n}'": "",
+    "DROP TYPE IF EXISTS nothing": EVERYBODY, "BEGIN; DROP TYPE level; ROLLBACK": "", "BEGIN; GRANT SELECT ON teams TO bob; ROLLBACK": "",
     "CREATE ROLE {n}": "", "ALTER USER bob PASSWORD 'x'": "", "ALTER ROLE bob SET (queries = 9)": "", "DROP ROLE IF EXISTS x": "",
     "GRANT SELECT ON teams TO bob": "", "REVOKE ALL ON teams FROM bob": "", "GRANT admin TO bob": "", "GRANT USAGE ON FILES TO bob": "",
     "GRANT CREATE ON SCHEMA public TO bob": "", "REASSIGN OWNED BY a_admin TO admin": "nobody writer monitor deployer",
@@ -164,7 +166,7 @@ def test_every_statement_has_a_rule(admin, users, folder):
     admin.sql(f"CREATE SINK out FROM teams WITH (connector = 'file', path = '{folder}')")
     admin.sql("CREATE CONNECTION bus WITH (connector = 'kafka', brokers = '127.0.0.1:1')")
     admin.sql(f"CREATE CONNECTION shop WITH (connector = 'postgres', host = '127.0.0.1', port = {admin.node.port}, database = 'd', user = 'u')")
-    admin.sql("CREATE FUNCTION own() RETURNS text RETURN ''")
+    admin.sql("CREATE FUNCTION own() RETURNS text RETURN ''; CREATE TYPE level AS ENUM ('low')")
     # Whoever adds a statement must add it above.
     sources = "".join(path.read_text() for path in Path(ROOT, "Sources").glob("S*/**/*.swift"))
     forms = re.findall(r'static let form(?:: String)? =\s+"([A-Z]+ ?[A-Z]*)', sources)

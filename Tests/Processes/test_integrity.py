@@ -347,12 +347,30 @@ def test_grants_in_a_transaction(bare: Bare, db: psycopg.Connection, postgres: s
         """)
         # COMMIT must bind the transaction again.
         connect(bare).execute("CREATE TABLE other (n int)")
-        rights = "SELECT table_name, privilege_type FROM information_schema.role_table_grants WHERE grantee = 'readers'"
+        rights = "SELECT table_name, privilege_type FROM information_schema.role_table_grants WHERE grantee = 'readers' AND table_schema = 'public'"
         both.run(f"""
             COMMIT; {rights}
-            BEGIN; REVOKE ALL ON b FROM readers; ROLLBACK; {rights}
+            BEGIN; TRUNCATE b; {rights}
+            REVOKE ALL ON b FROM readers; ROLLBACK; {rights}
             BEGIN; REVOKE ALL ON b FROM readers; GRANT DELETE ON a TO readers; TRUNCATE a; ALTER TABLE b ADD m int; COMMIT; {rights}
         """)
-    db.execute("CREATE USER eve PASSWORD 'a long password'")
-    with pytest.raises(psycopg.errors.InsufficientPrivilege):
-        connect(bare, user="eve", password="a long password").execute("BEGIN; GRANT SELECT ON b TO eve")
+    url = address(bare, "eve")
+    db.execute("CREATE TYPE level AS ENUM ('low'); GRANT CREATE ON SCHEMA public TO readers")
+    db.execute("CREATE USER eve PASSWORD 'a long password' IN ROLE readers")
+    with psycopg.connect(url, password="a long password") as eve:
+        eve.execute("CREATE TABLE own (l level); CREATE VIEW seen AS SELECT l = 'low'::level FROM own; GRANT UPDATE ON own TO readers")
+        eve.commit()
+        assert ("own", "UPDATE") in eve.execute(rights).fetchall() and eve.execute("TABLE seen").fetchall() == []
+        for statement in ("GRANT SELECT ON b TO eve", "ALTER TYPE level ADD VALUE 'mine'", "ALTER TYPE level RENAME TO mine"):
+            with pytest.raises(errors.InsufficientPrivilege):
+                eve.execute(statement)
+            eve.rollback()
+
+
+def test_a_plain_view_reads_the_clock_anywhere(db: psycopg.Connection) -> None:
+    db.execute("CREATE TABLE t (at timestamptz); INSERT INTO t VALUES ('2020-01-01Z')")
+    db.execute("CREATE VIEW aged AS SELECT at, now() AS seen FROM t WHERE at < now() OR at IS NULL")
+    assert db.execute("SELECT seen = now() FROM aged").fetchall() == [(True,)]
+    for reader in ("MATERIALIZED VIEW kept AS TABLE aged", "SINK away FROM aged WITH (connector = 'blackhole')"):
+        with pytest.raises(errors.FeatureNotSupported, match="now"):
+            db.execute(f"CREATE {reader}")

@@ -87,6 +87,9 @@ struct CreateSink: OwnStatement {
         let result = try lowering.lower(
             try Optimiser.optimise(
                 ArrivalOrder(mode: .maintained).apply(.selecting(plan, visible)), for: .maintained))
+        if lowering.usesClock {
+            throw .unsupported("a sink of a view with now() outside of a filter", at: nil, hint: TemporalFilters.hint)
+        }
         let schema = visible.map {
             ColumnSchema(
                 name: columns[$0].name, type: columns[$0].type, modifier: columns[$0].label.modifier,

@@ -66,18 +66,22 @@ extension Action.Context {
 }
 
 extension TransactionWork {
+    /// For each relation that it has altered or truncated, the version that gets its grants.
+    var heirs: [RelationID: RelationID] {
+        operations.deployments.reversed().reduce(into: [:]) { heirs, new in
+            if let former: RelationID = new.succeeds { heirs[former] = heirs[new.relation.id] ?? new.relation.id }
+        }
+    }
+
     /// Its grants on what it has not dropped. What it has created gets other ids if COMMIT binds it again.
     func grants(asIn committed: Catalog?, _ newest: Catalog) -> [AccessOperation] {
         let dropped: Set<RelationID> = Set(operations.dropped)
-        let heirs: [RelationID: RelationID] = Dictionary(
-            operations.deployments.compactMap { new in new.succeeds.map { ($0, new.relation.id) } }
-        ) { $1 }
+        let heirs: [RelationID: RelationID] = heirs
         func present(_ object: String) -> String? {
             if let schema: Namespace = catalog?.namespaces.values.first(where: { $0.id == object }) {
                 return committed?.namespaces[schema.name]?.id
             }
-            var id: RelationID = RelationID(object)
-            while let heir: RelationID = heirs[id], heir != id { id = heir }
+            var id: RelationID = heirs[RelationID(object)] ?? RelationID(object)
             if dropped.contains(id) { return nil }
             if created[id] != nil, let name: String = catalog?[id]?.name { id = committed?[named: name]?.id ?? id }
             return newest.serving(for: id).rawValue

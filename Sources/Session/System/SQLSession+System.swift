@@ -23,7 +23,7 @@ extension SQLSession {
             coordinator: platform.coordinator, queries: queries, rights: rights, catalog: catalog,
             settings: shownSettings, sessions: connected, own: connection, prepared: prepared.named,
             changes: SettingChanges(shownSettings), session: self, locks: lockCalls,
-            began: clock.map { statementClock ?? $0 })
+            began: clock.map { statementClock ?? $0 }, heirs: transaction?.work.heirs ?? [:])
         configured = context.changes
         let loan: FunctionLoan = FunctionLoan()
         return (try await context.fill(plan, loan), loan)

@@ -54,6 +54,8 @@ struct SystemContext: Sendable {
     let locks: LockCalls?
     /// When the statement began. nil if it reads the clock of the log.
     var began: Int64?
+    /// See ``TransactionWork/heirs``.
+    var heirs: [RelationID: RelationID] = [:]
     var memo: CatalogueMemo = CatalogueMemo()
     /// The query needs only the rows with this name. nil if it may need all.
     var onlyName: String?

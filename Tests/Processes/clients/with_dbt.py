@@ -22,7 +22,7 @@ FILES = {f"models/{name}.sql": f"{{{{ config(materialized={kind}) }}}} {QUERY}" 
     "snapshots/past.yml": """snapshots:
       - {name: checked, relation: "source('shop', 'orders')", config: {unique_key: id, strategy: check, check_cols: all, hard_deletes: invalidate}}
       - {name: timed, relation: "source('shop', 'orders')", config: {unique_key: id, strategy: timestamp, updated_at: placed}}""",
-    "models/schema.yml": """
+    "models/schema.yml": """---
         sources: [{name: shop, schema: public, tables: [{name: orders}]}]
         models: [{name: copied, description: A copy, columns: [{name: id, description: Which, data_tests: [unique, not_null]}]}]
         unit_tests: [{name: adds_up, model: total, given: [{input: "ref('copied')", format: sql, rows: select 2 as amount union select 3}],

@@ -26,5 +26,5 @@ for text in (r"\dt", r"\dv", r"\dT", r"\d orders", "SELECT * FROM paid ORDER BY 
         print(headers, list(rows))
 for refresh in CompletionRefresher.refreshers.values():
     refresh(completer, shell)
-for text in ("SELECT * FROM reve", "SELECT * FROM orders o WHERE o.", "SELECT * FROM orders JOIN custom"):
-    print(sorted(found.text for found in completer.get_completions(Document(text), None)))
+for text in ("SELECT * FROM public.reve", "SELECT * FROM orders o WHERE o.", "SELECT * FROM orders JOIN custom"):
+    print(sorted(found.text for found in completer.get_completions(Document(text), None) if found.display_meta_text != "function"))

@@ -12,6 +12,11 @@ gc.set_threshold(100_000)
 
 
 @pytest.fixture(scope="class")
-def dbt_profile_target() -> dict:
+def dbt_profile_target(node_target: dict) -> dict:
+    return node_target
+
+
+@pytest.fixture(scope="class")
+def node_target() -> dict:
     return {"type": "dataprism", "host": "127.0.0.1", "port": int(os.environ["DBT_TEST_PORT"]), "user": "dataprism", "pass": "",
             "dbname": "dataprism", "threads": 4}

@@ -14,6 +14,7 @@ import psycopg
 import pytest
 from dbt.tests.adapter.incremental import test_incremental_microbatch as microbatch
 from dbt.tests.adapter.simple_snapshot import test_snapshot as snapshot
+from dbt.tests.adapter.utils import fixture_date_spine as spine
 
 LEFT_OUT = {name: group["reason"] for group in tomllib.loads(Path(__file__).with_name("left_out.toml").read_text())["group"] for name in group["tests"]}
 
@@ -49,6 +50,10 @@ def check_hooks(self: Any, state: str, project: Any, host: str, count: int = 1) 
     assert [(row["test_state"], row["target_host"], row["target_schema"]) for row in rows] == [(state, host, project.test_schema)] * count
 
 
+def use_their_folder(self: Any, project: Any) -> None:
+    project.test_dir = Path(dbt.tests.adapter.__path__[0], "simple_seed")
+
+
 def fixed(value: object) -> object:
     return pytest.fixture(scope="class")(lambda self: value)
 
@@ -61,6 +66,12 @@ def writable(model: str) -> str:
 # What the suites ask an adapter to supply.
 SUPPLIED = {
     "MaterializedViewBasic": {"query_relation_type": staticmethod(query_relation_type)},
+    # Its own target is another server.
+    "TestSimpleCopyUppercase": {"dbt_profile_target": pytest.fixture(scope="class")(lambda self, node_target: node_target)},
+    "TestSimpleSeedWithBOM": {"beside_its_seed": pytest.fixture(scope="class", autouse=True)(use_their_folder)},
+    "TestDateSpine": {"models": pytest.fixture(scope="class")(lambda self: {
+        "test_date_spine.yml": spine.models__test_date_spine_yml,
+        "test_date_spine.sql": spine.models__test_date_spine_sql.replace("'postgres'", "'dataprism'")})},
     "hooks": {"check_hooks": check_hooks},
     "BaseMicrobatch": {"input_model_sql": fixed(writable(microbatch._input_model_sql))},
     "test_snapshot": {"models": fixed({"fact.sql": writable(snapshot.MODEL_FACT_SQL)})},

@@ -181,6 +181,13 @@ final class ExpressionBinder {
 
     /// Two operands.
     private func pair(_ left: ExpressionSyntax, _ right: ExpressionSyntax) throws(Failure) -> [Bound] {
+        for (own, other) in [(left, right), (right, left)] {
+            // Drivers look types up so, and some can send only an `oid` there.
+            guard case .parameter(let number) = own.kind, queries?.isInFunction != true, case .column = other.kind,
+                let alias: PostgresType = label(of: other).alias, alias.name == "oid", try bind(other).type == .bigint
+            else { continue }
+            Parameters.current?.deduce(number - 1, as: alias, isArray: false)
+        }
         if Self.isBeyondNumeric(left) {
             let second = try bind(right)
             return [try bind(left, beside: second), second]

@@ -21,16 +21,21 @@ enum ViewBinder {
         try QueryBinder.rename(&query.columns, create.columns, of: name, at: create.name.location)
         try checkColumns(query.columns)
         try PlanCheck.check(query.visiblePlan, nil)
-        let plan = try Optimiser.optimise(
-            ArrivalOrder(mode: .maintained).apply(query.visiblePlan), for: .maintained)
         let lowering = Lowering(
             mode: .maintained, owner: id, catalog: catalog, unshared: catalog.sharing == .withState ? unshared : nil)
         let options: ViewOptions = try ViewOptions(create)
         lowering.closesWindows = options.closesWindows
-        var result = try lowering.lower(plan)
-        if lowering.usesClock {
-            throw .unsupported(
-                "now() outside of a filter of a view", at: nil, hint: TemporalFilters.hint)
+        var result: Lowered
+        do throws(Failure) {
+            result = try lowering.lower(
+                try Optimiser.optimise(ArrivalOrder(mode: .maintained).apply(query.visiblePlan), for: .maintained))
+            if lowering.usesClock {
+                throw .unsupported("now() outside of a filter of a view", at: nil, hint: TemporalFilters.hint)
+            }
+        } catch {
+            // Queries can read such a plain view. A materialized view over it gets this error itself.
+            guard !create.isMaterialized, error.hint == TemporalFilters.hint else { throw error }
+            result = try lowering.lower(.values([query.columns.map { _ in .null }], types: query.columns.map(\.type)))
         }
         let columns = schema(query.columns, result)
         let dependencies = binder.dependencies
