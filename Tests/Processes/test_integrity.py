@@ -10,7 +10,7 @@ from node import Refused
 from postgres_client import address, connect
 from psycopg import errors
 from real_postgres import PROGRAMS
-from support import PATIENCE_SECONDS
+from support import PATIENCE_SECONDS, Bare
 
 ANSWERS = """
 CREATE TABLE a (n int, k int, v varchar(7), at timestamptz(2)); CREATE TABLE b (m int, k int)
@@ -315,3 +315,62 @@ def test_both_restore_a_dump(bare, db, postgres, dumped):
         run("psql", "-Xq", "-v", "ON_ERROR_STOP=1", target, text=dump.stdout)
     with beside(db, postgres) as both:
         both.run(RESTORED)
+
+
+@pytest.mark.parametrize("gate", ["true", "false"])
+def test_a_pipeline_file_checks_the_rows_for_its_new_constraints(db: psycopg.Connection, gate: str) -> None:
+    def release(constraint: str = "", more: str = "") -> None:
+        db.execute(f"""APPLY RELEASE $$CREATE TABLE p (id int PRIMARY KEY); CREATE TABLE t (id int PRIMARY KEY, n int {constraint}); {more}$$
+                       WITH (file = 'f', gate = {gate}, replace = true)""")
+
+    release()
+    db.execute("INSERT INTO p VALUES (1); INSERT INTO t VALUES (1, 1), (2, 0), (3, 0)")
+    for constraint, more, code in [("CHECK (n > 0)", "", "23514"), ("UNIQUE", "", "23505"), ("REFERENCES p", "", "23503"),
+                                   ("", "CREATE UNIQUE INDEX ON t (abs(n))", "23505")]:
+        with pytest.raises(psycopg.Error) as error:
+            release(constraint, more)
+        assert error.value.sqlstate == code, error.value
+        db.execute("UPDATE t SET n = 0 WHERE id = 2")
+    db.execute("DELETE FROM t WHERE n = 0")
+    release("CHECK (n > 0) UNIQUE REFERENCES p", "CREATE UNIQUE INDEX ON t (abs(n))")
+    with pytest.raises(psycopg.errors.CheckViolation):
+        db.execute("INSERT INTO t VALUES (2, 0)")
+
+
+def test_grants_in_a_transaction(bare: Bare, db: psycopg.Connection, postgres: str) -> None:
+    with beside(db, postgres) as both:
+        both.run("""
+            CREATE ROLE readers
+            BEGIN; CREATE TABLE a (n int); CREATE TABLE gone (n int); GRANT SELECT ON a, gone TO readers; DROP TABLE gone
+            SAVEPOINT s; GRANT INSERT ON a TO readers; GRANT SELECT ON a TO nobody
+            ROLLBACK TO s; ALTER TABLE a RENAME TO b; CREATE TABLE a (n int); INSERT INTO b VALUES (1)
+        """)
+        # COMMIT must bind the transaction again.
+        connect(bare).execute("CREATE TABLE other (n int)")
+        rights = "SELECT table_name, privilege_type FROM information_schema.role_table_grants WHERE grantee = 'readers' AND table_schema = 'public'"
+        both.run(f"""
+            COMMIT; {rights}
+            BEGIN; TRUNCATE b; {rights}
+            REVOKE ALL ON b FROM readers; ROLLBACK; {rights}
+            BEGIN; REVOKE ALL ON b FROM readers; GRANT DELETE ON a TO readers; TRUNCATE a; ALTER TABLE b ADD m int; COMMIT; {rights}
+        """)
+    url = address(bare, "eve")
+    db.execute("CREATE TYPE level AS ENUM ('low'); GRANT CREATE ON SCHEMA public TO readers")
+    db.execute("CREATE USER eve PASSWORD 'a long password' IN ROLE readers")
+    with psycopg.connect(url, password="a long password") as eve:
+        eve.execute("CREATE TABLE own (l level); CREATE VIEW seen AS SELECT l = 'low'::level FROM own; GRANT UPDATE ON own TO readers")
+        eve.commit()
+        assert ("own", "UPDATE") in eve.execute(rights).fetchall() and eve.execute("TABLE seen").fetchall() == []
+        for statement in ("GRANT SELECT ON b TO eve", "ALTER TYPE level ADD VALUE 'mine'", "ALTER TYPE level RENAME TO mine"):
+            with pytest.raises(errors.InsufficientPrivilege):
+                eve.execute(statement)
+            eve.rollback()
+
+
+def test_a_plain_view_reads_the_clock_anywhere(db: psycopg.Connection) -> None:
+    db.execute("CREATE TABLE t (at timestamptz); INSERT INTO t VALUES ('2020-01-01Z')")
+    db.execute("CREATE VIEW aged AS SELECT at, now() AS seen FROM t WHERE at < now() OR at IS NULL")
+    assert db.execute("SELECT seen = now() FROM aged").fetchall() == [(True,)]
+    for reader in ("MATERIALIZED VIEW kept AS TABLE aged", "SINK away FROM aged WITH (connector = 'blackhole')"):
+        with pytest.raises(errors.FeatureNotSupported, match="now"):
+            db.execute(f"CREATE {reader}")

@@ -17,11 +17,12 @@ extension Relation: Listed {
         case amended
         /// It has a memory limit of its own.
         case memory
-        case sink, function, expectation, alert, plugins, standby
+        case sink, function, expectation, alert, plugins, standby, type
     }
 
     package var traits: [Trait] {
-        var traits: [Trait] = dependencies.map(Trait.reads)
+        // A table's former version holds its enums' labels itself, and must not go with them: its heir may still need its rows.
+        var traits: [Trait] = schema != nil && standby?.role == .previous ? [] : dependencies.map(Trait.reads)
         traits += (constraints ?? []).compactMap(\.target).map(Trait.refers)
         traits += (indexes ?? []).map { Trait.index($0.name) }
         if case .table(let table) = kind {
@@ -33,6 +34,7 @@ extension Relation: Listed {
         if indexes != nil || constraints != nil { traits.append(.indexes) }
         if memory != nil { traits.append(.memory) }
         if function != nil { traits.append(.function) }
+        if isType == true { traits.append(.type) }
         if expectation != nil { traits.append(.expectation) }
         if alert != nil { traits.append(.alert) }
         if plugins != nil { traits.append(.plugins) }
