@@ -37,7 +37,7 @@ class Release:
             self.models[model.name] = model
 
     def run(self, sql: str, *arguments: str) -> list[tuple]:
-        log.debug("{}\n{}", sql, "\n".join(arguments))
+        log.debug("\n".join([sql, *arguments]))
         self.notices = []
         try:
             if not self.connection or self.connection.closed:
@@ -120,7 +120,7 @@ class Release:
             try:
                 self.run(f"DISCARD RELEASE {staged.number}")
             except ReleaseError as error:
-                log.warning("Release {} was not discarded: {}", staged.number, error.msg)
+                log.warning(f"Release {staged.number} was not discarded: {error.msg}")
 
     def switch(self) -> None:
         staged = self.stagings[-1]
