@@ -139,7 +139,8 @@ package final class WorkerPool: Sendable {
     /// Before the first step, once everything is installed: gives all workers what former ones kept.
     package func restore(_ source: SnapshotSource, from store: SnapshotStore) async throws(SnapshotError) {
         let files = try await store.local(source.files.flatMap { $0 } + (source.cold ?? []))
-        let coldBytes: Int = try await store.check(cold: source.cold ?? [], in: files) / placement.workerCount * local.count
+        let coldBytes: Int =
+            try await store.check(cold: source.cold ?? [], in: files) / placement.workerCount * local.count
         defer { withExtendedLifetime(files) {} }
         var failures: [SnapshotError] = []
         await withTaskGroup(of: SnapshotError?.self) { group in

@@ -15,6 +15,7 @@ enum PlanText {
         let micros = part.nanoseconds / 1000
         let time = "\(micros / 1000).\(String(1000 + micros % 1000).dropFirst()) ms"
         return
-            "rows in \(part.rowsIn), out \(part.rowsOut), \(time), \(part.stateEntries) entries, \(part.stateBytes) bytes" + (part.diskBytes.map { ", \($0) bytes on disk" } ?? "")
+            "rows in \(part.rowsIn), out \(part.rowsOut), \(time), \(part.stateEntries) entries, \(part.stateBytes) bytes"
+            + (part.diskBytes.map { ", \($0) bytes on disk" } ?? "")
     }
 }

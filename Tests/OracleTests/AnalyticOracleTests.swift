@@ -112,7 +112,8 @@ struct AnalyticOracleTests {
     ) throws -> PipelineHarness {
         let harness = PipelineHarness(
             workers: workers, seed: seed,
-            partitions: Dictionary(uniqueKeysWithValues: tables.map { ($0.name, $0.partitions) }), moves: moves, maySpill: true)
+            partitions: Dictionary(uniqueKeysWithValues: tables.map { ($0.name, $0.partitions) }), moves: moves,
+            maySpill: true)
         for statement in tables.map(\.declaration)
             + views.map({ "CREATE MATERIALIZED VIEW \($0.name) AS \($0.sql)" })
         {

@@ -73,7 +73,10 @@ final class PipelineHarness {
     }
 
     /// With `moves` it starts again now and then from what its workers have written, with another number of them.
-    init(workers: Int, seed: UInt64, partitions: [String: Int] = Workload.partitions, moves: Bool = false, maySpill: Bool = false) {
+    init(
+        workers: Int, seed: UInt64, partitions: [String: Int] = Workload.partitions, moves: Bool = false,
+        maySpill: Bool = false
+    ) {
         if moves { self.moves = Moves() }
         self.partitions = partitions
         spills = maySpill && seed % (moves ? 5 : 13) < 2

@@ -28,7 +28,9 @@ extension Lane {
             found.append((shard.assumeIsolated { $0.size.bytes }, shard, nil))
         }
         func rank(_ shard: ViewShard?) -> Int { shard?.assumeIsolated { $0.source.indexes.isEmpty } == false ? 0 : 1 }
-        found = found.filter { $0.bytes >= disk.tableBytesMin }.sorted { (rank($0.shard), $0.bytes) > (rank($1.shard), $1.bytes) }
+        found = found.filter { $0.bytes >= disk.tableBytesMin }.sorted {
+            (rank($0.shard), $0.bytes) > (rank($1.shard), $1.bytes)
+        }
         var (left, hasSpilled): (Int, Bool) = (exchange(&cold.surplus, with: 0), false)
         for (bytes, shard, node) in found where left > 0 {
             left -= bytes
@@ -98,8 +100,11 @@ extension Lane {
             saved.formUnion(own)
         }
         // Rows that are carried into a new version have been read.
-        let carried: [String] = (source.heirs ?? [:]).values.filter { $0.rows != nil }.flatMap(\.operators.keys).map { "\($0).0" }
-        let names: Set<String> = Set(tables.map(\.name).filter { saved.contains(source.formerName(ofTable: $0)) }).subtracting(carried)
+        let carried: [String] = (source.heirs ?? [:]).values.filter { $0.rows != nil }.flatMap(\.operators.keys).map {
+            "\($0).0"
+        }
+        let names: Set<String> = Set(tables.map(\.name).filter { saved.contains(source.formerName(ofTable: $0)) })
+            .subtracting(carried)
         let nodes: Set<OperatorID> = Set(names.compactMap { Int($0.prefix { $0 != "." }).map { OperatorID($0) } })
         for node in nodes { worker.spill(node, to: disk, keepsHistory: false) }
         for (id, shard) in shards.views where names.contains(Self.table(ofView: id)) {

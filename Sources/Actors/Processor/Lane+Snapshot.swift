@@ -47,7 +47,9 @@ extension Lane {
         snapshot = nil
         if order.isWhole { for table in tables { table.forgetSnapshots() } }
         queue.begin(packs: order.packs == true)
-        let state: StateSnapshot = StateSnapshot(tables, worker: index, isCompact: order.packs == true, cold: order.cold ?? .copied) { queue.put($0) }
+        let state: StateSnapshot = StateSnapshot(
+            tables, worker: index, isCompact: order.packs == true, cold: order.cold ?? .copied
+        ) { queue.put($0) }
         snapshot = (state, queue)
         guard former != nil else { return }
         undos = undos.suffix(1)
@@ -182,7 +184,8 @@ extension Lane {
     }
 
     func read(
-        _ share: SnapshotFile.Share, _ tables: [StateTable], owners: [Int32], _ source: SnapshotSource, from folder: String,
+        _ share: SnapshotFile.Share, _ tables: [StateTable], owners: [Int32], _ source: SnapshotSource,
+        from folder: String,
         _ inherited: (names: Set<String>, undo: StateUndo)?, _ isOver: @escaping () -> Bool
     ) throws(SnapshotError) {
         let names = tables.map(\.name)

@@ -186,7 +186,9 @@ package actor Processor {
         }
         // Between two steps, a limit may have been raised.
         let verdict = memory.note(
-            lane.bytesByView, lastRows: lane.bytesOfLastRows, onDisk: lane.memoryLimits.isEmpty ? [:] : lane.diskBytesByView, limits: lane.isRunning ? lane.memoryLimits : [:], at: place)
+            lane.bytesByView, lastRows: lane.bytesOfLastRows,
+            onDisk: lane.memoryLimits.isEmpty ? [:] : lane.diskBytesByView,
+            limits: lane.isRunning ? lane.memoryLimits : [:], at: place)
         lane.releaseLastRows(of: verdict.lastRows)
         // Another lane may be taken over without a further step, so nothing would report it.
         if lane.id == .main || lane.isRunning { lane.outgrow(verdict.overgrown) }

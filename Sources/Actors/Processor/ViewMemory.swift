@@ -81,7 +81,8 @@ package final class ViewMemory: Sendable {
     /// Records how many bytes of each view a worker keeps, and how many of the last rows of views that were set aside.
     /// `limits` has the bytes that single views may use on a node.
     package func note(
-        _ used: [RelationID: Int], lastRows: [RelationID: Int] = [:], onDisk: [RelationID: Int] = [:], limits: [RelationID: Int] = [:], at place: Place
+        _ used: [RelationID: Int], lastRows: [RelationID: Int] = [:], onDisk: [RelationID: Int] = [:],
+        limits: [RelationID: Int] = [:], at place: Place
     ) -> Verdict {
         state.withLock { state in
             state.used[place] = used
@@ -90,7 +91,8 @@ package final class ViewMemory: Sendable {
             state.onDisk[place] = onDisk
             let cold: [RelationID: Int] = Self.sums(state.onDisk, without: state.overgrown.keys)
             // Another lane may know newer limits for its own views.
-            for (name, limit) in limits where used[name] != nil && views[name, default: 0] + cold[name, default: 0] > limit {
+            for (name, limit) in limits
+            where used[name] != nil && views[name, default: 0] + cold[name, default: 0] > limit {
                 state.overgrown[name] = (views.removeValue(forKey: name) ?? 0) + cold[name, default: 0]
             }
             var rows = Self.sums(state.lastRows, without: state.released)

@@ -35,7 +35,8 @@ extension SnapshotFile {
             guard let own: [Block] = all[table], loader.wants(table, own[0].vnodes) else { continue }
             var lists: [Int: Delta] = [:]
             for block in own { lists[block.list] = try rows(of: block).first }
-            var block: StateBlock = StateBlock(table: table, kind: .cold, vnodes: own[0].vnodes, rows: Delta(columns: [], count: 0))
+            var block: StateBlock = StateBlock(
+                table: table, kind: .cold, vnodes: own[0].vnodes, rows: Delta(columns: [], count: 0))
             block.cold = try ColdVersion(lists: lists) { (name) throws(SnapshotError) in
                 guard Self.isCold(name) else { throw SnapshotError(path, "names a file that no snapshot has") }
                 let own: String = "\(folder)/\(name)"
@@ -73,7 +74,8 @@ extension SnapshotStore {
                 ColdDisk.shared?.share(run, at: "\(folder)/\(name)")
             }
             for (list, rows) in version.lists {
-                try writer.add(StateBlock(table: block.table, kind: .cold, list: list, vnodes: block.vnodes, rows: rows))
+                try writer.add(
+                    StateBlock(table: block.table, kind: .cold, list: list, vnodes: block.vnodes, rows: rows))
             }
         }
         return shared
@@ -94,7 +96,9 @@ extension SnapshotStore {
         if let descriptor: Int32 = run.descriptor {
             guard bucket != nil || fdatasync(descriptor) == 0 else { run.fail(StateError(number: errno)) }
             if linkat(AT_FDCWD, "/proc/self/fd/\(descriptor)", AT_FDCWD, path, AT_SYMLINK_FOLLOW) == 0 {
-                guard bucket != nil || fsync(descriptor) == 0 else { throw SnapshotError(path, "cannot be synced", errno) }
+                guard bucket != nil || fsync(descriptor) == 0 else {
+                    throw SnapshotError(path, "cannot be synced", errno)
+                }
                 return try await upload(name)
             }
         }

@@ -96,7 +96,8 @@ package struct SnapshotSource: Hashable, Sendable, Codable {
     var name: String { files.first?.first ?? "" }
 
     package init(
-        epoch: Epoch, clock: Int64?, owners: [Int32], files: [[String]], cold: [String]? = nil, cuts: [RelationID: [Epoch]] = [:]
+        epoch: Epoch, clock: Int64?, owners: [Int32], files: [[String]], cold: [String]? = nil,
+        cuts: [RelationID: [Epoch]] = [:]
     ) {
         self.cold = cold
         (self.epoch, self.clock, self.owners) = (epoch, clock, owners)

@@ -62,7 +62,8 @@ extension ViewShard {
         if let cold: ColdRows = source.cold, left == nil, keeps(epoch) {
             return cold.rows(asOf: epoch.rawValue, scan, first: count, needed: needed).map { ($0.found, [], $0.isAll) }
         }
-        while indexing.hasRoom, !source.isCold, keeps(epoch), !Task.isCancelled, source.slotsMissing(in: scan.keys) <= Self.awaitedSlots
+        while indexing.hasRoom, !source.isCold, keeps(epoch), !Task.isCancelled,
+            source.slotsMissing(in: scan.keys) <= Self.awaitedSlots
         {
             guard let index: RowIndex = source.index(scan.keys) else {
                 await Task.yield()

@@ -466,7 +466,8 @@ package actor ViewShard {
     package var size: Size {
         if let upserted { return Size(rows: upserted.rowCount, bytes: upserted.byteCount) }
         if let left { return Size(rows: left.slice.rowCount, bytes: left.slice.byteCount) }
-        return Size(rows: table.rowCount, bytes: table.byteCount + (given?.rows.byteCount ?? 0), diskBytes: table.diskBytes)
+        return Size(
+            rows: table.rowCount, bytes: table.byteCount + (given?.rows.byteCount ?? 0), diskBytes: table.diskBytes)
     }
 
     /// The same for a view, with each row counted once.

@@ -121,7 +121,8 @@ internal import Synchronization
         let pool = WorkerPool(
             placement, member: index, log: context.log, connectors: context.connectors,
             edgeBytesMax: min(context.configuration.edgeBytesMax, memory.others / 8 / edges),
-            memory: ViewMemory(limit: memory.views, disk: .shared), former: context.cluster == nil ? nil : formerWorkers)
+            memory: ViewMemory(limit: memory.views, disk: .shared), former: context.cluster == nil ? nil : formerWorkers
+        )
         return LocalMember(pool, memory: memory, snapshots: snapshots.store) {
             [weak self] epoch, error in
             self?.resignation.withLock { $0 = (epoch, error) }

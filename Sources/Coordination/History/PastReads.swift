@@ -281,9 +281,13 @@ extension Coordinator {
 
     /// Whether a replay may lack rows that a table had. One without a key gets a new version instead.
     private func wasErased(_ table: TableSchema, after moment: Moment) -> Bool {
-        guard !table.primaryKey.isEmpty, let topic: String = state.topics[table.topic]?.frontierName else { return false }
+        guard !table.primaryKey.isEmpty, let topic: String = state.topics[table.topic]?.frontierName else {
+            return false
+        }
         // The deletions are erased too, but only at the end.
-        if state.catalog.releases.all.contains(where: { $0.erasure?.records.overlaps(table.void) == true && $0.erasure?.topic == table.topic }) {
+        if state.catalog.releases.all.contains(where: {
+            $0.erasure?.records.overlaps(table.void) == true && $0.erasure?.topic == table.topic
+        }) {
             return true
         }
         return table.erased.ranges.contains { partition, ranges in

@@ -36,7 +36,9 @@ package struct ReplayWorkers: Sendable {
         let pool = WorkerPool(
             placement, member: 0, log: log, connectors: configuration.connectors,
             edgeBytesMax: configuration.edgeBytesMax,
-            memory: ViewMemory(limit: min(bytesMax, configuration.memory.others), disk: bytesMax < min(configuration.memory.others, StateDisk.shared.memoryMax ?? .max) ? nil : .shared))
+            memory: ViewMemory(
+                limit: min(bytesMax, configuration.memory.others),
+                disk: bytesMax < min(configuration.memory.others, StateDisk.shared.memoryMax ?? .max) ? nil : .shared))
         self.pool = pool
         self.replay = replay
         self.configuration = configuration

@@ -178,7 +178,9 @@ extension Coordinator {
         guard let store: SnapshotStore = snapshots.store else { return true }
         // A change that was just decided has taken effect with this one.
         let last: Epoch = try await makeSnapshot()
-        func isOld(_ snapshot: SnapshotManifest) -> Bool { snapshot.files.contains { $0 <= last } || snapshot.cold != nil && snapshot.coldSince ?? last <= last }
+        func isOld(_ snapshot: SnapshotManifest) -> Bool {
+            snapshot.files.contains { $0 <= last } || snapshot.cold != nil && snapshot.coldSince ?? last <= last
+        }
         repeat {
             try await changes.ask(.replaceSnapshot)
             _ = try await makeSnapshot()

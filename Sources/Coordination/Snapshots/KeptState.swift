@@ -124,7 +124,8 @@ extension LaneSetup {
             sources[index].tables += tables.filter { !read.contains($0.node) }
         }
         var source = SnapshotSource(
-            epoch: manifest.epoch, clock: manifest.clock, owners: content.owners, files: manifest.stateFiles, cold: manifest.cold,
+            epoch: manifest.epoch, clock: manifest.clock, owners: content.owners, files: manifest.stateFiles,
+            cold: manifest.cold,
             cuts: baseline?.cuts ?? [:])
         (source.lane, source.isSpreadFurther) = (lane, spread ?? [] != before)
         source.heirs = baseline?.heirs

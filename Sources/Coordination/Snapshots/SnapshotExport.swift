@@ -14,7 +14,8 @@ struct SnapshotLabel: Codable {
 
     /// Whether it names only files in the store, and has no numbers that no node writes.
     var isValid: Bool {
-        Self.isValid(manifest) && sizes.count == 1 + manifest.workers * manifest.files.count + (manifest.cold?.count ?? 0)
+        Self.isValid(manifest)
+            && sizes.count == 1 + manifest.workers * manifest.files.count + (manifest.cold?.count ?? 0)
             && sizes.allSatisfy { $0 > 0 && $0 < 1 << 40 }
     }
 

@@ -61,7 +61,8 @@ package struct SnapshotStart: Sendable {
             for sink in stop.sinks { cuts[sink, default: []].append(stop.epoch) }
         }
         var source = SnapshotSource(
-            epoch: manifest.epoch, clock: manifest.clock, owners: content.owners, files: manifest.stateFiles, cold: manifest.cold, cuts: cuts
+            epoch: manifest.epoch, clock: manifest.clock, owners: content.owners, files: manifest.stateFiles,
+            cold: manifest.cold, cuts: cuts
         )
         if !content.spread.isEmpty { source.spread = content.spread }
         self.source = source

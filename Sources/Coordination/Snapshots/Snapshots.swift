@@ -275,7 +275,9 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
             try await store.write(text, origin: origin, run: run.name, epoch: draft.epoch)
             // Others may have written to another disk.
             for part in written where try await !store.has(part) { missing = part }
-            if manifest.files.count > 1 || !cold.isEmpty && missing == nil, let lost = Set(manifest.allFiles).subtracting(try await store.names()).min() {
+            if manifest.files.count > 1 || !cold.isEmpty && missing == nil,
+                let lost = Set(manifest.allFiles).subtracting(try await store.names()).min()
+            {
                 throw SnapshotError("the snapshot adds to \(lost), which is gone; make another, which will be whole")
             }
         } catch {

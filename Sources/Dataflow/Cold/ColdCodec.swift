@@ -28,7 +28,9 @@ struct ColdCodec: Sendable {
             KeyEncoder(types: columns.map(\.type), equality: .exact, hashed: 0).encode(columns, count: rows.count)
         }
         func add(_ encoded: EncodedKeys, _ range: Range<Int>, tag: Int) {
-            let (bytes, offsets): (UnsafeMutablePointer<UInt8>, UnsafeMutablePointer<Int>) = (encoded.bytes, encoded.offsets)
+            let (bytes, offsets): (UnsafeMutablePointer<UInt8>, UnsafeMutablePointer<Int>) = (
+                encoded.bytes, encoded.offsets
+            )
             let weights: UnsafeMutablePointer<Int64>? = rows.weights?.values.base.assumingMemoryBound(to: Int64.self)
             for row in range {
                 let length: Int = offsets[row + 1] - offsets[row]

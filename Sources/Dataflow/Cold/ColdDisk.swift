@@ -82,7 +82,9 @@ package final class ColdDisk: Sendable {
     func checkSpace(for bytes: Int) throws(StateError) {
         var space: statvfs = statvfs()
         guard statvfs(folder, &space) == 0 else { throw StateError(number: errno) }
-        let (free, all): (Double, Double) = (Double(space.f_bavail) * Double(space.f_frsize), Double(space.f_blocks) * Double(space.f_frsize))
+        let (free, all): (Double, Double) = (
+            Double(space.f_bavail) * Double(space.f_frsize), Double(space.f_blocks) * Double(space.f_frsize)
+        )
         if free - Double(bytes) < min(0x1p30, all / 20) { throw StateError(number: ENOSPC) }
     }
 

@@ -14,7 +14,9 @@ final class ColdKeyStates {
 
     private func note(_ states: Delta, weight: Int64) {
         let wakes: [Int64] = states.columns[states.columns.count - 1].withValues(as: Int64.self) { Array($0) }
-        let keys: Delta = Delta(columns: store.key.map { states.columns[$0] }, count: states.count).kept { wakes[$0] != .max }
+        let keys: Delta = Delta(columns: store.key.map { states.columns[$0] }, count: states.count).kept {
+            wakes[$0] != .max
+        }
         earliest = wakes.reduce(earliest, min)
         timers?.add(weight < 0 ? keys.negated() : keys, hashes: wakes.filter { $0 != .max }.map(ColdIndex.place))
     }

@@ -40,12 +40,15 @@ final class ColdOperator: Operator {
 
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
         if shape.isUpsert, UpsertOperator.isTruncation(delta) { return truncate(by: delta, emit) }
-        let queue: ColdStore = waiting[port] ?? ColdStore(key: [], for: shape.isUpsert ? .orderedQueue : .queue, on: disk)
+        let queue: ColdStore =
+            waiting[port] ?? ColdStore(key: [], for: shape.isUpsert ? .orderedQueue : .queue, on: disk)
         waiting[port] = queue
         sweep.rows += delta.count
         var lists: [Delta] = [delta]
         if !shape.isUpsert, shape.join == nil, let weights: Column = delta.weights {
-            lists = weights.withValues(as: Int64.self) { own in [delta.kept { own[$0] > 0 }, delta.kept { own[$0] < 0 }] }
+            lists = weights.withValues(as: Int64.self) { own in
+                [delta.kept { own[$0] > 0 }, delta.kept { own[$0] < 0 }]
+            }
         }
         for (list, rows) in lists.enumerated() where rows.count > 0 {
             queue.add(rows, list: list, hashes: ColdCodec.hashes(shape.keyColumns(rows, port), count: rows.count))
@@ -61,7 +64,8 @@ final class ColdOperator: Operator {
             versions = []
         }
         // The right side comes first, so that new rows on the left meet their partners once.
-        let inputs: [(Int, ColdVersion?)] = [(0, announced.take())] + [1, 0].map { ($0, waiting.removeValue(forKey: $0)?.version) }
+        let inputs: [(Int, ColdVersion?)] =
+            [(0, announced.take())] + [1, 0].map { ($0, waiting.removeValue(forKey: $0)?.version) }
         for case (let port, let input?) in inputs {
             reader?.willChangeCold()
             refresh()
@@ -123,9 +127,9 @@ final class ColdOperator: Operator {
         let large: Set<UInt64> = shape.isUpsert ? [] : Set(versions.flatMap { $0.large(among: keys) })
         for key in large.sorted() {
             if resident?.operation.stateBytes ?? 0 > disk.memoryMax / 8 {
- settle()
- refresh()
- }
+                settle()
+                refresh()
+            }
             let operation: Operator = resident?.operation ?? shape.make()
             if resident == nil { resident = (operation, []) }
             resident?.keys.insert(key)
@@ -191,7 +195,9 @@ final class ColdOperator: Operator {
             let before: Int = operation.stateEntries
             DecimalScratch.scoped { body(operation) }
             guard isOfValues || operation.stateEntries != before else { return }
-            guard shape.join != nil || isOfValues else { return stores[table].replace(rows, by: operation.tables[table]) }
+            guard shape.join != nil || isOfValues else {
+                return stores[table].replace(rows, by: operation.tables[table])
+            }
             stores[table].remove(rows)
             stores[table].add(all: operation.tables[table])
             stores[table].sealIfFull()
@@ -250,7 +256,9 @@ final class ColdOperator: Operator {
     }
 
     override var stateEntries: Int { stores.reduce(resident?.operation.stateEntries ?? 0) { $0 + $1.rowCount } }
-    override var stateBytes: Int { (stores + waiting.values).reduce(resident?.operation.stateBytes ?? 1) { $0 + $1.memoryBytes } }
+    override var stateBytes: Int {
+        (stores + waiting.values).reduce(resident?.operation.stateBytes ?? 1) { $0 + $1.memoryBytes }
+    }
     override var diskBytes: Int? { (stores + waiting.values).reduce(0) { $0 + $1.diskBytes } }
 }
 

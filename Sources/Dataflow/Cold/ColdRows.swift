@@ -108,7 +108,9 @@ package final class ColdRows {
     }
 
     /// See ``ColdIndex/rows(_:first:of:type:needed:)``. Also nil if the index was not complete at that epoch.
-    package func rows(asOf epoch: Int64, _ scan: IndexScan, first count: Int, needed: Set<Int>?) -> (found: [Delta], isAll: Bool)? {
+    package func rows(asOf epoch: Int64, _ scan: IndexScan, first count: Int, needed: Set<Int>?) -> (
+        found: [Delta], isAll: Bool
+    )? {
         let (key, later): (SortKey, Change?) = (scan.keys[0], history.first { $0.epoch > epoch })
         guard let index: ColdIndex = indexes[key], index.missing == nil,
             let version: ColdVersion = later == nil ? index.store.version : later?.indexes[key]

@@ -23,7 +23,8 @@ extension [ColdPart] {
     /// Passes on what one run in place of all would have, until `body` returns false. For `addsUp`, see
     /// ``ColdBatch/sort(addsUp:)``.
     @inline(__always)
-    func merge(_ range: ClosedRange<UInt64> = 0 ... .max, addsUp: Bool, _ body: (ColdEntry) -> Bool) throws(StateError) {
+    func merge(_ range: ClosedRange<UInt64> = 0 ... .max, addsUp: Bool, _ body: (ColdEntry) -> Bool) throws(StateError)
+    {
         let cursors: UnsafeMutableBufferPointer<ColdCursor> = .allocate(capacity: count)
         _ = cursors.initialize(fromContentsOf: map { ColdCursor($0.run) })
         let owners: UnsafeMutableBufferPointer<Int> = .allocate(capacity: count)
@@ -41,7 +42,9 @@ extension [ColdPart] {
                 (hash, isDone) = (Swift.min(hash, cursors[place].entry.hash), false)
             }
             guard !isDone, hash <= range.upperBound else { return }
-            @inline(__always) func isAtKey(_ place: Int) -> Bool { !cursors[place].isDone && cursors[place].entry.hash == hash }
+            @inline(__always) func isAtKey(_ place: Int) -> Bool {
+                !cursors[place].isDone && cursors[place].entry.hash == hash
+            }
             // The runs that count for this key, the newest first.
             var (count, resets): (Int, Bool) = (0, false)
             for place in (0..<cursors.count).reversed() where isAtKey(place) {
@@ -79,7 +82,9 @@ extension [ColdPart] {
     /// One run in place of all. If they `areAll` that there is, nothing is left of keys that have gone.
     ///
     /// - Throws: if it cannot be written.
-    func merged(into writer: ColdRunWriter, addsUp: Bool, areAll: Bool, on disk: ColdDisk) throws(StateError) -> [ColdPart] {
+    func merged(into writer: ColdRunWriter, addsUp: Bool, areAll: Bool, on disk: ColdDisk) throws(StateError)
+        -> [ColdPart]
+    {
         var failure: StateError?
         do throws(StateError) {
             try merge(addsUp: addsUp) { entry in

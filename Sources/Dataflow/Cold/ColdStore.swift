@@ -44,7 +44,10 @@ package final class ColdStore {
     var rowCount: Int { Int(counts.reduce(0, &+)) }
     var vnodeRowsMax: Int { Int(counts.max() ?? 0) }
     var diskBytes: Int { files.parts.reduce(0) { $0 + $1.ownBytes } + copies.reduce(0) { $0 + $1.diskBytes } }
-    var memoryBytes: Int { files.parts.reduce(open.byteCount + young.byteCount) { $0 + $1.run.index.byteCount } + copies.reduce(0) { $0 + $1.memoryBytes } }
+    var memoryBytes: Int {
+        files.parts.reduce(open.byteCount + young.byteCount) { $0 + $1.run.index.byteCount }
+            + copies.reduce(0) { $0 + $1.memoryBytes }
+    }
 
     /// The rows as they are now. Later changes do not show in it.
     var version: ColdVersion {
@@ -86,7 +89,8 @@ package final class ColdStore {
         table?.forEachList { encode($1, $0, nil) }
         count(old.entries[...], times: -1)
         for place in start..<open.entries.count { open.entries[place].resets = true }
-        let gone: [UInt64] = old.entries.isEmpty ? [] : old.keys.without(open.entries[start...].map { $0.hash }.sorted())
+        let gone: [UInt64] =
+            old.entries.isEmpty ? [] : old.keys.without(open.entries[start...].map { $0.hash }.sorted())
         for hash in gone { open.append(ColdEntry(hash: hash, resets: true)) }
         sealIfFull()
     }

@@ -43,7 +43,9 @@ struct ColdShape {
             }
         }
         (blank, expires) = (make(), expiry != nil)
-        (isUpsert, isAggregate, tableKeys) = (blank is UpsertOperator, blank is AggregateOperator, blank.tables.map(\.key))
+        (isUpsert, isAggregate, tableKeys) = (
+            blank is UpsertOperator, blank is AggregateOperator, blank.tables.map(\.key)
+        )
         if case .join(let own) = spec.kind { join = own.kind }
         guard let aggregate: AggregateOperator = blank as? AggregateOperator else {
             keyColumns = { rows, port in ports[port].map { rows.columns[$0] } }

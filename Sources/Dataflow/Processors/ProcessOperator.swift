@@ -288,6 +288,8 @@ final class ProcessOperator: Operator {
     }
 
     override var stateEntries: Int { waiting.count + (cold?.store.rowCount ?? states.keys.count) }
-    override var stateBytes: Int { waiting.byteCount + states.byteCount + unsettled.bytes + places.capacity * 4 + (cold?.store.memoryBytes ?? 0) }
+    override var stateBytes: Int {
+        waiting.byteCount + states.byteCount + unsettled.bytes + places.capacity * 4 + (cold?.store.memoryBytes ?? 0)
+    }
     override var diskBytes: Int? { cold?.store.diskBytes }
 }

@@ -145,7 +145,9 @@ package final class StateLoader {
             if entry.table.place == .everywhere || isSame && !placesAnew && entry.missing == nil && former == worker {
                 return store.attach(version)
             }
-            if entry.table.place == .columns(store.key), zip(version.counts, formerOwners).allSatisfy({ $0 == 0 || $1 == former }) {
+            if entry.table.place == .columns(store.key),
+                zip(version.counts, formerOwners).allSatisfy({ $0 == 0 || $1 == former })
+            {
                 let wanted: [Bool] = entry.missing ?? owners.map { $0 == worker }
                 return store.attach(version, vnodes: zip(wanted, formerOwners).map { $0 && $1 == former })
             }

@@ -59,7 +59,10 @@ package final class StateSnapshot {
     /// Between two epochs. `worker` is the number of the worker; `put` is called by ``advance()`` and whenever a table
     /// changes. Unless it `isCompact`, it has no blocks that are ``StateBlock/Kind/added`` or
     /// ``StateBlock/Kind/derived``, which older builds cannot read.
-    package init(_ tables: [StateTable], worker: Int, isCompact: Bool = true, cold: ColdState = .shared, put: @escaping (StateBlock) -> Void) {
+    package init(
+        _ tables: [StateTable], worker: Int, isCompact: Bool = true, cold: ColdState = .shared,
+        put: @escaping (StateBlock) -> Void
+    ) {
         (self.put, self.isCompact) = (put, isCompact)
         for table in tables {
             let version: ColdVersion? = cold == .copied ? nil : table.cold?.save(rewrites: cold == .rewritten)

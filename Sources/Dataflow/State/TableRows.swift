@@ -127,7 +127,9 @@ package final class TableRows: ShardRows {
     /// What it takes besides the operator and the indexes.
     package var byteCount: Int {
         if let cold { return cold.byteCount }
-        return history.reduce(lives.capacity * MemoryLayout<Life>.stride) { $0 + 4 * $1.added.count + 12 * $1.removed.count }
+        return history.reduce(lives.capacity * MemoryLayout<Life>.stride) {
+            $0 + 4 * $1.added.count + 12 * $1.removed.count
+        }
     }
 
     // MARK: Reading

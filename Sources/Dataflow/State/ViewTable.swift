@@ -352,6 +352,7 @@ package final class ViewTable: ShardRows {
     /// The net changes after epoch `from` and up to epoch `to`.
     package func changes(from: Int64, to: Int64) -> [Delta] {
         if let cold { return cold.changes(from: from, to: to) }
-        return Consolidation.consolidate(history.filter { $0.epoch > from && $0.epoch <= to }.map(\.delta), types: types)
+        return Consolidation.consolidate(
+            history.filter { $0.epoch > from && $0.epoch <= to }.map(\.delta), types: types)
     }
 }

@@ -45,7 +45,9 @@ extension Worker {
             let canDrop: Bool = old.operation.tables.allSatisfy { $0.drop != nil }
             joined = canDrop ? old.operation : try makeOperator(old.spec, old.inputs)
             if !canDrop, let clock: Int64 = old.clock { joined.advance(clock: clock) }
-            if let disk: ColdDisk = old.operation.tables.last?.cold?.disk { (joined as? ProcessOperator)?.spill(to: disk) }
+            if let disk: ColdDisk = old.operation.tables.last?.cold?.disk {
+                (joined as? ProcessOperator)?.spill(to: disk)
+            }
             let errors: (any Outlet)? = exchange(&joined.errors, with: nil)
             defer { joined.errors = errors }
             do throws(StateError) {

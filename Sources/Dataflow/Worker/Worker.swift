@@ -241,7 +241,8 @@ package final class Worker {
         operation.stop = node.operation.stop
         operation.errors = node.operation.errors
         if let clock = node.clock { operation.advance(clock: clock) }
-        let reader: TableRows? = (node.operation as? UpsertOperator)?.reader ?? (node.operation as? ColdOperator)?.reader
+        let reader: TableRows? =
+            (node.operation as? UpsertOperator)?.reader ?? (node.operation as? ColdOperator)?.reader
         if let next = operation as? UpsertOperator { reader?.follow(next) }
         if let next = operation as? ColdOperator { reader?.follow(next, keepsHistory: false) }
         node.operation = operation
@@ -523,7 +524,8 @@ package final class Worker {
                 rowsOut: node.rowsOut,
                 stateEntries: node.operation.stateEntries, stateBytes: node.operation.stateBytes,
                 nanoseconds: node.nanoseconds, parts: (node.operation as? ProjectOperator)?.times,
-                hot: node.meter?.keys?.hottest, nulls: node.meter?.nulls, bytesIn: node.meter?.bytesIn, diskBytes: node.operation.diskBytes)
+                hot: node.meter?.keys?.hottest, nulls: node.meter?.nulls, bytesIn: node.meter?.bytesIn,
+                diskBytes: node.operation.diskBytes)
         }
     }
 

@@ -173,7 +173,9 @@ struct LogOpening {
     private mutating func takeOverSnapshots(to place: String, _ scratch: ScratchFolder) async {
         do {
             let beside = SnapshotStore(folder: "\(settings.log.place)/\(NodeSettings.snapshotsName)")
-            let left = try await beside.names().filter { SnapshotFile.Owner(file: $0) != nil || SnapshotFile.isCold($0) }
+            let left = try await beside.names().filter {
+                SnapshotFile.Owner(file: $0) != nil || SnapshotFile.isCold($0)
+            }
             guard !home.inherited.isEmpty || !left.isEmpty, let given else { return }
             let (check, target) = (try await check(), try SnapshotStore.at(place, scratch))
             let sources =

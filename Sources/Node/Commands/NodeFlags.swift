@@ -32,7 +32,9 @@ struct NodeFlags: ParsableArguments {
             valueName: "size"))
     var stateMemory: String?
 
-    @Option(help: ArgumentHelp("How much of that disk it may take, or none (default: half of what is free).", valueName: "size"))
+    @Option(
+        help: ArgumentHelp(
+            "How much of that disk it may take, or none (default: half of what is free).", valueName: "size"))
     var stateDisk: String?
 
     @Option(

@@ -39,7 +39,9 @@ enum MemoryLimit {
     }
 
     /// The bytes that a text such as `512MB` or `4GB` stands for.
-    static func bytes(_ text: String, for key: String = "memory", least: Int = bytesMin) throws(ConfigurationFailure) -> Int {
+    static func bytes(_ text: String, for key: String = "memory", least: Int = bytesMin) throws(ConfigurationFailure)
+        -> Int
+    {
         guard let bytes = ByteSize.bytes(text) else {
             throw ConfigurationFailure("\(key): \"\(text)\" is not a size, such as 512MB or 4GB")
         }

@@ -41,7 +41,8 @@ struct StateLimit: Sendable, Equatable {
         let whenFull: Logger.Message = "more state cannot go to disk; once memory is full too, a view is suspended"
         // Mappings are the last resort, so they begin later.
         StateDisk.shared.open(
-            folder: folder, memory: max(memory + memory / 5, 32 << 20), disk: disk, used: Self.coldBytes(in: folder), flag: "--state-disk", logger, whenFull: whenFull)
+            folder: folder, memory: max(memory + memory / 5, 32 << 20), disk: disk, used: Self.coldBytes(in: folder),
+            flag: "--state-disk", logger, whenFull: whenFull)
         let note: String = "\(folder)/state.damaged"
         ColdDisk.shared = ColdDisk(
             folder: folder, memoryMax: memory, diskMax: StateDisk.shared.diskMax ?? 0, isSuspect: unlink(note) == 0
@@ -62,9 +63,12 @@ extension StateDisk {
     private static let (busyPause, idlePause): (Int32, Int32) = (2, 16)
 
     /// `disk` is the value of `flag`: nil for half of what is free now, or `used` for the same.
-    func open(folder: String, memory: Int, disk: Int?, used: Int = 0, flag: String, _ logger: Logger, whenFull: Logger.Message) {
+    func open(
+        folder: String, memory: Int, disk: Int?, used: Int = 0, flag: String, _ logger: Logger, whenFull: Logger.Message
+    ) {
         var space = statvfs()
-        let free = statvfs(folder, &space) == 0 ? Int(min(Double(space.f_bavail) * Double(space.f_frsize), 0x1p60)) + used : 0
+        let free =
+            statvfs(folder, &space) == 0 ? Int(min(Double(space.f_bavail) * Double(space.f_frsize), 0x1p60)) + used : 0
         if let disk, disk > free {
             logger.warning(
                 "\(flag) is more than the disk has free, so it may take the space that the log needs",

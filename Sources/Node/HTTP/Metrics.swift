@@ -20,7 +20,8 @@ enum Metrics {
         metrics.gauge("memory_bytes", "Resident memory of the process.", status.memoryBytes)
         let cold: ColdDisk.Counters = ColdDisk.shared?.counters ?? ColdDisk.Counters()
         metrics.gauge(
-            "state_disk_bytes", "State that is on disk because it exceeds --state-memory.", StateDisk.shared.bytes + cold.bytes)
+            "state_disk_bytes", "State that is on disk because it exceeds --state-memory.",
+            StateDisk.shared.bytes + cold.bytes)
         metrics.gauge("state_disk_index_bytes", "The memory that finds keys on disk.", cold.indexBytes)
         metrics.gauge("state_compactions", "Compactions of that state that run now.", cold.compactions)
         for (name, help, count) in [

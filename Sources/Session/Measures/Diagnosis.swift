@@ -439,7 +439,9 @@ struct Diagnosis {
 
     private mutating func size(of relation: Relation) -> [Cause] {
         let flow: Measures.Flow = survey.flow(relation.id)
-        let cold: [Cause] = ([relation.id] + (survey.wiring.tables[relation.id] ?? []).filter { $0 != relation.id }.sorted()).compactMap(disk)
+        let cold: [Cause] =
+            ([relation.id] + (survey.wiring.tables[relation.id] ?? []).filter { $0 != relation.id }.sorted())
+            .compactMap(disk)
         return flow.disk == nil ? cold + memory(of: relation, flow) : cold
     }
 
@@ -447,8 +449,12 @@ struct Diagnosis {
         guard let bytes: Int = survey.flow(id).disk else { return nil }
         return Cause(
             problem: .large, kind: .disk, subject: "the state of \(survey.quoted(id))",
-            finding: "The state of \(survey.quoted(id)) has outgrown memory, so it is slower. It has \(Figure.bytes(Double(bytes))) on disk.",
-            helps: .nodes, advice: "More memory, more nodes or a faster disk help. Or keep less: use fewer columns, a filter, or a window that ends.")
+            finding:
+                "The state of \(survey.quoted(id)) has outgrown memory, so it is slower. It has \(Figure.bytes(Double(bytes))) on disk.",
+            helps: .nodes,
+            advice:
+                "More memory, more nodes or a faster disk help. Or keep less: use fewer columns, a filter, or a window that ends."
+        )
     }
 
     private mutating func memory(of relation: Relation, _ flow: Measures.Flow) -> [Cause] {

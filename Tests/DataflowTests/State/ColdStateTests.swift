@@ -32,7 +32,10 @@ struct ColdStateTests {
     private func pairs(_ deltas: [Delta]) -> [Int64: Int64] {
         var found: [Int64: Int64] = [:]
         for delta in deltas {
-            let (keys, values) = (delta.columns[0].withValues(as: Int64.self) { Array($0) }, delta.columns[1].withValues(as: Int64.self) { Array($0) })
+            let (keys, values) = (
+                delta.columns[0].withValues(as: Int64.self) { Array($0) },
+                delta.columns[1].withValues(as: Int64.self) { Array($0) }
+            )
             for row in 0..<delta.count { found[keys[row], default: 0] += values[row] * delta.weight(at: row) }
         }
         return found.filter { $0.value != 0 }
@@ -51,15 +54,20 @@ struct ColdStateTests {
                 if let new = now[key] { changes.append([key, new, 1]) }
             }
             let columns = (0..<3).map { place in Column.bigints(changes.map { $0[place] }) }
-            table.apply(Delta(columns: Array(columns[..<2]), weights: columns[2], count: changes.count), epoch: Int64(epoch))
+            table.apply(
+                Delta(columns: Array(columns[..<2]), weights: columns[2], count: changes.count), epoch: Int64(epoch))
             past.append(now)
             if epoch == 5 { table.spill(to: Self.disk) }
             let old = max(epoch - 3, 0)
             table.forget(before: Int64(old))
-            let parts = stride(from: 0, to: table.slotEnd, by: 1000).flatMap { table.rows(asOf: Int64(old), slots: $0..<$0 + 1000) }
+            let parts = stride(from: 0, to: table.slotEnd, by: 1000).flatMap {
+                table.rows(asOf: Int64(old), slots: $0..<$0 + 1000)
+            }
             #expect(pairs(parts) == past[old])
             #expect(pairs(parts + table.changes(from: Int64(old), to: Int64(epoch))) == now)
-            #expect(pairs(table.rows(asOf: Int64(old), key: [Column.bigints(Array(0..<99))])) == past[old].filter { $0.key < 99 })
+            #expect(
+                pairs(table.rows(asOf: Int64(old), key: [Column.bigints(Array(0..<99))]))
+                    == past[old].filter { $0.key < 99 })
             #expect(table.rowCount == now.count)
         }
         #expect(table.diskBytes ?? 0 > 0)

@@ -63,7 +63,8 @@ struct PipelineCheck {
     ) -> PipelineHarness {
         PipelineHarness(
             workers: workers, seed: seed &+ UInt64(workers),
-            partitions: Dictionary(uniqueKeysWithValues: tables.map { ($0.name, $0.partitions) }), moves: moves, maySpill: true)
+            partitions: Dictionary(uniqueKeysWithValues: tables.map { ($0.name, $0.partitions) }), moves: moves,
+            maySpill: true)
     }
 
     /// Creates the views that both engines take.
