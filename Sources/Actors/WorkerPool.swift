@@ -138,16 +138,15 @@ package final class WorkerPool: Sendable {
 
     /// Before the first step, once everything is installed: gives all workers what former ones kept.
     package func restore(_ source: SnapshotSource, from store: SnapshotStore) async throws(SnapshotError) {
-        let files = try await store.local(source.files.flatMap { $0 } + (source.cold ?? []))
-        let coldBytes: Int =
-            try await store.check(cold: source.cold ?? [], in: files) / placement.workerCount * local.count
+        let files: SnapshotStore.Fetched = try await store.fetch(source)
+        let coldBytes: Int = files.coldBytes / placement.workerCount * local.count
         defer { withExtendedLifetime(files) {} }
         var failures: [SnapshotError] = []
         await withTaskGroup(of: SnapshotError?.self) { group in
             for processor in processors {
                 group.addTask {
                     do throws(SnapshotError) {
-                        try await processor.restore(source, from: files.folder, coldBytes: coldBytes)
+                        try await processor.restore(source, from: files, coldBytes: coldBytes)
                         return nil
                     } catch {
                         return error

@@ -84,7 +84,7 @@ extension Lane {
     /// After a snapshot's other state is read: those of the tables that any former worker had on disk go there, and
     /// take over the files. Returns their operators.
     func attachCold(
-        _ tables: [StateTable], _ source: SnapshotSource, from folder: String,
+        _ tables: [StateTable], _ source: SnapshotSource, from fetched: SnapshotStore.Fetched,
         _ inherited: (names: Set<String>, undo: StateUndo)?, _ isOver: @escaping () -> Bool
     ) throws(SnapshotError) -> Set<OperatorID> {
         guard cold.keepsFiles, let disk: ColdDisk = cold.disk else { return [] }
@@ -93,9 +93,9 @@ extension Lane {
             (source.formerName(ofTable: $0.source), source.formerName(ofTable: Self.table(ofView: $0.id)))
         }
         for name in source.files.compactMap(\.first) {
-            let own: Set<String> = try SnapshotFile(path: "\(folder)/\(name)").coldTables
+            let own: Set<String> = try SnapshotFile(path: "\(fetched.folder)/\(name)").coldTables
             if let odd = derived.first(where: { own.contains($0.source) != own.contains($0.view) }) {
-                throw SnapshotError("\(folder)/\(name)", "has only a part of \(odd.view) on disk")
+                throw SnapshotError("\(fetched.folder)/\(name)", "has only a part of \(odd.view) on disk")
             }
             saved.formUnion(own)
         }
@@ -112,7 +112,7 @@ extension Lane {
         }
         var spilled: [StateTable] = stateTables.filter { names.contains($0.name) }
         for place in spilled.indices { spilled[place].name = source.formerName(ofTable: spilled[place].name) }
-        try read(.cold, spilled, owners: owners, source, from: folder, inherited, isOver)
+        try read(.cold, spilled, owners: owners, source, from: fetched, inherited, isOver)
         return nodes
     }
 }

@@ -116,13 +116,13 @@ extension Lane {
     }
 
     /// Before the first step: takes back what the lane's operators and shards kept at the end of an epoch.
-    func restore(_ source: SnapshotSource, from folder: String, isOver: @escaping @Sendable () -> Bool)
+    func restore(_ source: SnapshotSource, from fetched: SnapshotStore.Fetched, isOver: @escaping @Sendable () -> Bool)
         throws(SnapshotError)
     {
         if let only = source.only {
             return try worker.restore(tables: only.tables) { (tables) throws(SnapshotError) in
-                try load(tables, source, from: folder, nil, isOver)
-                cold.flooded.formUnion(try attachCold(tables, source, from: folder, nil, isOver))
+                try load(tables, source, from: fetched, nil, isOver)
+                cold.flooded.formUnion(try attachCold(tables, source, from: fetched, nil, isOver))
             }
         }
         let inherited = inherit(source)
@@ -137,16 +137,16 @@ extension Lane {
                 // Waiting for a second thread would hold up the main lane.
                 if isBesideMain {
                     return try load(
-                        operators + others + views.filter { !$0.isDerived }, source, from: folder, inherited, isOver)
+                        operators + others + views.filter { !$0.isDerived }, source, from: fetched, inherited, isOver)
                 }
                 try SecondThread.run { () throws(SnapshotError) in
-                    try load(views.filter { !$0.isDerived }, source, from: folder, inherited, isOver)
+                    try load(views.filter { !$0.isDerived }, source, from: fetched, inherited, isOver)
                 } beside: { () throws(SnapshotError) in
-                    try load(operators + others, source, from: folder, inherited, isOver)
+                    try load(operators + others, source, from: fetched, inherited, isOver)
                 }
             }
         }
-        if cold.keepsFiles { _ = try attachCold(stateTables, source, from: folder, inherited, isOver) }
+        if cold.keepsFiles { _ = try attachCold(stateTables, source, from: fetched, inherited, isOver) }
         for (name, epochs) in source.cuts {
             for epoch in epochs.sorted() { shards.sinks[name]?.assumeIsolated { $0.cut(upTo: epoch) } }
         }
@@ -163,7 +163,7 @@ extension Lane {
     }
 
     private func load(
-        _ tables: [StateTable], _ source: SnapshotSource, from folder: String,
+        _ tables: [StateTable], _ source: SnapshotSource, from fetched: SnapshotStore.Fetched,
         _ inherited: (names: Set<String>, undo: StateUndo)?, _ isOver: @escaping () -> Bool
     ) throws(SnapshotError) {
         var tables: [StateTable] = tables
@@ -174,18 +174,18 @@ extension Lane {
             else { continue }
             tables.remove(at: place)
             let wanted: [Int32] = rows.moves ? owners.map { _ in Int32(index) } : owners
-            try read(.all, [rows.table], owners: wanted, source, from: folder, nil, isOver)
+            try read(.all, [rows.table], owners: wanted, source, from: fetched, nil, isOver)
             do throws(StateError) { try rows.handOver() } catch {
                 throw SnapshotError("a row of \"\(id.label)\"", "cannot be carried over: \(error)")
             }
         }
         for place in tables.indices { tables[place].name = source.formerName(ofTable: tables[place].name) }
-        try read(cold.keepsFiles ? .hot : .all, tables, owners: owners, source, from: folder, inherited, isOver)
+        try read(cold.keepsFiles ? .hot : .all, tables, owners: owners, source, from: fetched, inherited, isOver)
     }
 
     func read(
         _ share: SnapshotFile.Share, _ tables: [StateTable], owners: [Int32], _ source: SnapshotSource,
-        from folder: String,
+        from fetched: SnapshotStore.Fetched,
         _ inherited: (names: Set<String>, undo: StateUndo)?, _ isOver: @escaping () -> Bool
     ) throws(SnapshotError) {
         let names = tables.map(\.name)
@@ -199,9 +199,9 @@ extension Lane {
             loader.begin(former: former, owners: source.owners, placesAnew: source.isSpreadFurther == true)
             for (age, file) in files.enumerated() where age == 0 || share != .cold {
                 if age > 0 { loader.beginFile() }
-                let file = try SnapshotFile(path: "\(folder)/\(file)")
+                let file = try SnapshotFile(path: "\(fetched.folder)/\(file)")
                 try file.checkName()
-                if age == 0, share != .hot { try file.loadCold(names, into: loader, from: folder) }
+                if age == 0, share != .hot { try file.loadCold(names, into: loader, from: fetched) }
                 if share != .cold { try file.load(names, into: loader, isOver: loader.isOver) }
             }
         }

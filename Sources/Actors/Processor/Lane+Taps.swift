@@ -22,7 +22,7 @@ extension Lane {
             }
             taps.rows.append((tap.standIn, rows))
             main.lent.append(rows)
-            if shard?.isCold ?? main.worker.isCold(tap.node) { cold.flooded.insert(tap.standIn) }
+            if shard?.isCold ?? rows.isCold { cold.flooded.insert(tap.standIn) }
         }
         for (donor, heirs) in setup.donors ?? [:] {
             if let errors: ViewShard = main.shards.errors[donor] { taps.donors.append((errors, heirs)) }

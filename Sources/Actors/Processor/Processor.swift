@@ -352,7 +352,9 @@ package actor Processor {
 
     /// Before the first step of a lane, once everything is installed: takes back what former workers kept. Epochs go on
     /// meanwhile, if it is not the main lane.
-    func restore(_ source: SnapshotSource, from folder: String, coldBytes: Int) async throws(SnapshotError) {
+    func restore(_ source: SnapshotSource, from fetched: SnapshotStore.Fetched, coldBytes: Int)
+        async throws(SnapshotError)
+    {
         // The main lane cannot go on while it is further down on this thread's stack.
         while isMainWorking { await Task.yield() }
         let id: LaneID = source.only?.lane ?? source.lane ?? .main
@@ -362,7 +364,7 @@ package actor Processor {
         restoring.insert(id)
         defer { restoring.remove(id) }
         do throws(SnapshotError) {
-            try lane.restore(source, from: folder) {
+            try lane.restore(source, from: fetched) {
                 self.isEnding.load(ordering: .relaxed)
             }
         } catch {

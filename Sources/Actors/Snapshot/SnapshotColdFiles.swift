@@ -20,16 +20,21 @@ extension SnapshotFile {
         do throws(StateError) {
             let run: ColdRun = try ColdRun(descriptor: file.descriptor, size: file.size, on: disk)
             withExtendedLifetime(file) {}
-            guard path.hasSuffix(ending(of: run)) else { throw StateError("had another name when it was written") }
-            run.name = path.split(separator: "/").last.map(String.init)
+            try name(run, after: path)
             return run
         } catch { throw SnapshotError(path, error) }
+    }
+
+    static func name(_ run: ColdRun, after path: String) throws(StateError) {
+        guard path.hasSuffix(ending(of: run)) else { throw StateError("had another name when it was written") }
+        run.name = path.split(separator: "/").last.map(String.init)
     }
 
     var coldTables: Set<String> { Set(blocks.filter { $0.kind == .cold }.map(\.table)) }
 
     /// As ``load(_:into:isOver:)``, for the tables that were on disk.
-    func loadCold(_ tables: [String], into loader: StateLoader, from folder: String) throws(SnapshotError) {
+    func loadCold(_ tables: [String], into loader: StateLoader, from files: SnapshotStore.Fetched) throws(SnapshotError)
+    {
         let all: [String: [Block]] = Dictionary(grouping: blocks.filter { $0.kind == .cold }, by: \.table)
         for table in tables {
             guard let own: [Block] = all[table], loader.wants(table, own[0].vnodes) else { continue }
@@ -39,14 +44,11 @@ extension SnapshotFile {
                 table: table, kind: .cold, vnodes: own[0].vnodes, rows: Delta(columns: [], count: 0))
             block.cold = try ColdVersion(lists: lists) { (name) throws(SnapshotError) in
                 guard Self.isCold(name) else { throw SnapshotError(path, "names a file that no snapshot has") }
-                let own: String = "\(folder)/\(name)"
-                func open() throws(SnapshotError) -> ColdRun { try Self.run(try OpenFile(own), own, on: .shared) }
-                guard let disk: ColdDisk = .shared else { return try open() }
-                return try disk.run(at: own, open: open)
+                return try files.cold(name)
             }
             guard block.cold != nil else { throw SnapshotError(path, "has cold state of another kind") }
             do throws(StateError) { try loader.take(block) } catch {
-                throw SnapshotError(error.file.map { "\(folder)/\($0)" } ?? path, error)
+                throw SnapshotError(error.file.map { "\(files.folder)/\($0)" } ?? path, error)
             }
         }
     }
@@ -113,15 +115,48 @@ extension SnapshotStore {
         }
     }
 
-    /// Returns the size of these files. Their blocks are checked when they are read, unless damage has ended the last
-    /// process: then a snapshot that has it must not be taken again.
-    func check(cold names: [String], in files: LocalFiles) throws(SnapshotError) -> Int {
+    /// What workers read of a snapshot.
+    struct Fetched: Sendable {
+        fileprivate let local: LocalFiles
+        var folder: String { local.folder }
+        let coldBytes: Int
+        /// Opens a file of cold state.
+        let cold: @Sendable (_ name: String) throws(SnapshotError) -> ColdRun
+    }
+
+    /// Blocks of cold state are checked when they are read, unless damage has ended the last process: then a snapshot
+    /// that has it must not be taken again.
+    func fetch(_ source: SnapshotSource) async throws(SnapshotError) -> Fetched {
+        let (hot, cold): ([String], [String]) = (source.files.flatMap { $0 }, source.cold ?? [])
+        // Later snapshots name the files of the main lane, so the bucket keeps them for as long as it needs them.
+        if let bucket, let disk: ColdDisk = .shared, !disk.isSuspect, !cold.isEmpty, source.only == nil,
+            source.lane ?? .main == .main
+        {
+            let (sizes, folder): ([String: Int], String) = (try await bucket.sizes(prefix: ""), folder)
+            if let lost: String = cold.first(where: { sizes[$0] == nil }) {
+                throw SnapshotError(bucket.address + lost, "is missing")
+            }
+            return Fetched(local: try await local(hot), coldBytes: cold.reduce(0) { $0 + (sizes[$1] ?? 0) }) {
+                (name) throws(SnapshotError) in
+                try disk.run(at: "\(folder)/\(name)") { () throws(SnapshotError) in
+                    try ColdDownload.open(name, size: sizes[name] ?? 0, from: bucket, into: folder, on: disk)
+                }
+            }
+        }
+        let files: LocalFiles = try await local(hot + cold)
         var bytes: Int = 0
-        for path in names.map({ "\(files.folder)/\($0)" }) {
+        for path in cold.map({ "\(files.folder)/\($0)" }) {
             bytes += try SnapshotFile.OpenFile(path).size
             if ColdDisk.shared?.isSuspect == true { _ = try SnapshotFile(path: path).verify() }
         }
-        return bytes
+        return Fetched(local: files, coldBytes: bytes) { (name) throws(SnapshotError) in
+            let path: String = "\(files.folder)/\(name)"
+            func open() throws(SnapshotError) -> ColdRun {
+                try SnapshotFile.run(try SnapshotFile.OpenFile(path), path, on: .shared)
+            }
+            guard let disk: ColdDisk = .shared else { return try open() }
+            return try disk.run(at: path, open: open)
+        }
     }
 }
 

@@ -88,6 +88,13 @@ package struct S3Bucket: SnapshotBucket {
         }
     }
 
+    package func read(_ name: String, _ bytes: Range<Int>) async throws(SnapshotError) -> [UInt8] {
+        let body: ByteBuffer = try await send(.GET, name, range: "bytes=\(bytes.lowerBound)-\(bytes.upperBound - 1)")
+            .body
+        guard body.readableBytes == bytes.count else { throw SnapshotError("\(address)\(name) is cut") }
+        return body.withUnsafeReadableBytes { Array($0) }
+    }
+
     package func sizes(prefix start: String) async throws(SnapshotError) -> [String: Int] {
         var sizes: [String: Int] = [:]
         try await list(prefix: start, isDeep: false) { page in

@@ -8,6 +8,7 @@ extension ColdOperator {
         /// `partners` passes on rows of the other side.
         func meet(_ rows: Input, keepsOwn: Bool, _ partners: ((ColdBatch) -> Void) -> Void) {
             let operation: Operator = shape.make()
+            operation.lookup = lookup
             partners { stored in
                 load(stored, other, into: operation)
                 if isTallied[other] { stores[other].remove(stored) }

@@ -23,6 +23,10 @@ final class ColdOperator: Operator {
     /// The stores as they were when the keys of the present batch had not changed yet.
     private(set) var versions: [ColdVersion] = []
 
+    override var lookup: TableLookup? {
+        didSet { if let port: Int = lookup?.port, stores[port].rowCount > 0 { stores[port] = stores[port].fork(nil) } }
+    }
+
     /// Between two epochs. It only reads the other operator.
     init(_ other: Operator, _ shape: ColdShape, on disk: ColdDisk) {
         (self.shape, self.disk) = (shape, disk)
@@ -63,9 +67,11 @@ final class ColdOperator: Operator {
             expire()
             versions = []
         }
-        // The right side comes first, so that new rows on the left meet their partners once.
+        // The right side comes first, so that new rows on the left meet their partners once. But a table that is
+        // looked up has changed already.
+        let ports: [Int] = lookup?.port == 0 ? [0, 1] : [1, 0]
         let inputs: [(Int, ColdVersion?)] =
-            [(0, announced.take())] + [1, 0].map { ($0, waiting.removeValue(forKey: $0)?.version) }
+            [(0, announced.take())] + ports.map { ($0, waiting.removeValue(forKey: $0)?.version) }
         for case (let port, let input?) in inputs {
             reader?.willChangeCold()
             refresh()

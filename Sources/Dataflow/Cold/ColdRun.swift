@@ -2,6 +2,14 @@ internal import CXXHash
 internal import Glibc
 internal import Synchronization
 
+/// Fills the file of a ``ColdRun`` while it is read already.
+package protocol ColdSource: Sendable {
+    /// These bytes will be needed soon.
+    func prefetch(_ bytes: Range<Int>)
+    /// Returns once the file has them.
+    func wait(for bytes: Range<Int>) throws(StateError)
+}
+
 /// Entries in the order of their hashes, which never change. It is a file, or the bytes of one in memory.
 ///
 /// ```
@@ -53,6 +61,7 @@ package final class ColdRun: Sendable {
     /// Keys that fill several blocks.
     let largeKeys: Set<UInt64>
     private let disk: ColdDisk?
+    private let source: (any ColdSource)?
     private let known: Mutex<String?> = Mutex(nil)
 
     static var pageBytes: Int { 4096 }
@@ -60,8 +69,8 @@ package final class ColdRun: Sendable {
     private static let footerBytes: Int = 56
 
     /// It closes the file. `disk` counts it meanwhile.
-    init(_ storage: Storage, _ index: Index, size: Int, on disk: ColdDisk?) {
-        (self.storage, self.index, self.size, self.disk) = (storage, index, size, disk)
+    init(_ storage: Storage, _ index: Index, size: Int, on disk: ColdDisk?, source: (any ColdSource)? = nil) {
+        (self.storage, self.index, self.size, self.disk, self.source) = (storage, index, size, disk, source)
         largeKeys = Set(zip(index.firsts, index.firsts.dropFirst(3)).lazy.filter { $0 == $1 }.map { $0.0 })
         guard case .file(let descriptor) = storage else { return }
         posix_fadvise(descriptor, 0, 0, POSIX_FADV_RANDOM)
@@ -75,14 +84,16 @@ package final class ColdRun: Sendable {
     }
 
     /// Reads the index of an open file. The caller keeps its descriptor.
-    package convenience init(descriptor: Int32, size: Int, on disk: ColdDisk?) throws(StateError) {
+    package convenience init(descriptor: Int32, size: Int, on disk: ColdDisk?, source: (any ColdSource)? = nil)
+        throws(StateError)
+    {
         var end: Int = size
         func last<Element: BitwiseCopyable>(_ count: UInt64, _ zero: Element) throws(StateError) -> [Element] {
             guard count <= end / MemoryLayout<Element>.stride else { throw StateError("is damaged or cut") }
             var elements: [Element] = Array(repeating: zero, count: Int(count))
             end -= elements.count * MemoryLayout<Element>.stride
             try elements.withUnsafeMutableBufferPointer { (target) throws(StateError) in
-                try Self.read(descriptor, at: end, into: UnsafeMutableRawBufferPointer(target))
+                try Self.read(descriptor, source, at: end, into: UnsafeMutableRawBufferPointer(target))
             }
             return elements
         }
@@ -97,7 +108,7 @@ package final class ColdRun: Sendable {
         else { throw StateError("is damaged") }
         let own: Int32 = fcntl(descriptor, F_DUPFD_CLOEXEC, 0)
         guard own >= 0 else { throw StateError(number: errno) }
-        self.init(.file(own), index, size: size, on: disk)
+        self.init(.file(own), index, size: size, on: disk, source: source)
     }
 
     /// The disk has lost some of a worker's file.
@@ -140,19 +151,23 @@ package final class ColdRun: Sendable {
     func prefetch(_ blocks: Range<Int>) {
         guard case .file(let descriptor) = storage, !blocks.isEmpty else { return }
         let start: Int = offset(of: blocks.lowerBound)
+        source?.prefetch(start..<offset(of: blocks.upperBound))
         posix_fadvise(descriptor, start, offset(of: blocks.upperBound) - start, POSIX_FADV_WILLNEED)
     }
 
     package func read(at offset: Int, into target: UnsafeMutableRawBufferPointer) throws(StateError) {
         switch storage {
         case .memory(let bytes): target.copyMemory(from: .init(start: bytes.base + offset, count: target.count))
-        case .file(let descriptor): try Self.read(descriptor, at: offset, into: target)
+        case .file(let descriptor): try Self.read(descriptor, source, at: offset, into: target)
         }
     }
 
-    private static func read(_ descriptor: Int32, at offset: Int, into target: UnsafeMutableRawBufferPointer)
+    private static func read(
+        _ descriptor: Int32, _ source: (any ColdSource)?, at offset: Int, into target: UnsafeMutableRawBufferPointer
+    )
         throws(StateError)
     {
+        try source?.wait(for: offset..<offset + target.count)
         var done: Int = 0
         while done < target.count {
             let count: Int = pread(descriptor, target.baseAddress.map { $0 + done }, target.count - done, offset + done)

@@ -17,6 +17,15 @@ final class JoinOperator: Operator {
     private var isComplete = false
     /// Bit *p* is set if port *p* has taken rows back since the last barrier.
     private var shrunkPorts: Int = 0
+    /// Rows that came while the table of ``lookup`` had told only a part of its changes.
+    private var early: [Delta] = []
+
+    override var lookup: TableLookup? {
+        didSet {
+            if lookup?.port == 0, left.rows.count > 0 { left = left.renewed() }
+            if lookup?.port == 1, right.rows.count > 0 { right = right.renewed() }
+        }
+    }
 
     init(_ spec: OperatorKind.Join, left: [DataType], right: [DataType]) throws(GraphError) {
         guard spec.leftKeys.count == spec.rightKeys.count,
@@ -46,12 +55,22 @@ final class JoinOperator: Operator {
         var batch: UnsafeBufferPointer<Int32>
         var stored: UnsafeBufferPointer<Int32>
         var weights: UnsafeBufferPointer<Int64>
+        /// Has the stored rows, in these columns or in all.
+        let store: RowStore
+        let columns: [Int]?
+
+        func gather(column: Int) -> Column { store.gather(column: columns?[column] ?? column, stored) }
+        func gather() -> [Column] { (columns?.indices ?? store.types.indices).map(gather(column:)) }
     }
 
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
+        if let lookup, lookup.port != port {
+            if lookup.node.isEmitting { return early.append(delta) }
+            takeEarly(emit)
+        }
         let (mine, other) = port == 0 ? (left, right) : (right, left)
-        // No rows that these could match will come later, so they need not be stored.
-        let isPassing = isComplete && spec.constant == (port == 0 ? .right : .left)
+        // They need not be stored if a table has them, or if no rows that they could match will come later.
+        let isPassing = lookup?.port == port || isComplete && spec.constant == (port == 0 ? .right : .left)
         let rows = mine.withoutNullKeys(delta)
         if mine.isTallied, rows.count < delta.count { show(mine.withNullKeys(delta), hasPartner: false, port, emit) }
         guard rows.count > 0 else { return }
@@ -88,6 +107,34 @@ final class JoinOperator: Operator {
         }
     }
 
+    private func takeEarly(_ emit: (Delta) -> Void) {
+        guard !early.isEmpty, let port: Int = lookup?.port else { return }
+        for rows in exchange(&early, with: []) { process(rows, port: 1 - port, emit: emit) }
+    }
+
+    override func abandonEpoch() {
+        early = []
+        super.abandonEpoch()
+    }
+
+    /// Finds the other side's rows for the keys that `mine` has encoded.
+    private func match(_ rows: Delta, _ mine: Arrangement, _ other: Arrangement, _ port: Int, _ body: (Pairs) -> Void) {
+        guard let lookup, lookup.port != port else {
+            return other.match(mine.encoded, mine.spans(rows), until: stop) {
+                body(Pairs(batch: $0, stored: $1, weights: $2, store: other.rows, columns: nil))
+            }
+        }
+        let found: TableLookup.Found = lookup.find(mine.encoded)
+        guard !found.places.isEmpty else { return }
+        found.places.withUnsafeBufferPointer { batch in
+            found.numbers.withUnsafeBufferPointer { stored in
+                [Int64](repeating: 1, count: batch.count).withUnsafeBufferPointer {
+                    body(Pairs(batch: batch, stored: stored, weights: $0, store: found.store, columns: found.columns))
+                }
+            }
+        }
+    }
+
     private func settleIfGrowing(_ rows: Delta, _ port: Int, _ emit: (Delta) -> Void) {
         if rows.weights?.withValues(as: Int64.self, { $0.contains { $0 < 0 } }) == true { shrunkPorts |= 1 << port }
         if shrunkPorts & 1 << port == 0 { settle(port == 0 ? right : left, 1 - port, emit) }
@@ -98,8 +145,8 @@ final class JoinOperator: Operator {
         _ rows: Delta, _ mine: Arrangement, _ other: Arrangement, _ port: Int,
         _ partners: UnsafeMutablePointer<Int64>?, _ emit: (Delta) -> Void
     ) {
-        other.match(mine.encoded, mine.spans(rows), until: stop) { batch, stored, weights in
-            matching(Pairs(batch: batch, stored: stored, weights: weights), rows, other, port) { pairs in
+        match(rows, mine, other, port) { all in
+            matching(all, rows, port) { pairs in
                 if let partners {
                     for index in 0..<pairs.batch.count {
                         partners[Int(pairs.batch[index])] += pairs.weights[index]
@@ -108,7 +155,7 @@ final class JoinOperator: Operator {
                 if other.isTallied { other.tally(pairs.stored) { rows.weight(at: Int(pairs.batch[$0])) } }
                 guard spec.kind.isWide else { return }
                 let a = rows.gather(pairs.batch)
-                let b = other.rows.gather(pairs.stored)
+                let b = pairs.gather()
                 let product = Self.product(a, pairs.weights)
                 emit(
                     Delta(columns: port == 0 ? a.columns + b : b + a.columns, weights: product, count: a.count))
@@ -125,7 +172,7 @@ final class JoinOperator: Operator {
 
     /// The pairs for which the condition is true.
     private func matching(
-        _ pairs: Pairs, _ rows: Delta, _ other: Arrangement, _ port: Int, _ body: (Pairs) -> Void
+        _ pairs: Pairs, _ rows: Delta, _ port: Int, _ body: (Pairs) -> Void
     ) {
         guard let condition else { return body(pairs) }
         let width = left.types.count
@@ -135,12 +182,12 @@ final class JoinOperator: Operator {
             let isMine = (column < width) == (port == 0)
             let index = column < width ? column : column - width
             columns[column] =
-                isMine ? rows.columns[index].gather(pairs.batch) : other.rows.gather(column: index, pairs.stored)
+                isMine ? rows.columns[index].gather(pairs.batch) : pairs.gather(column: index)
         }
         var failures: [RowError] = []
         let count = pairs.batch.count
         let isTrue = condition.evaluate(columns, count: count, errors: &failures)
-        if !failures.isEmpty { report(failures, pairs, rows, other, port) }
+        if !failures.isEmpty { report(failures, pairs, rows, port) }
         withUnsafeTemporaryAllocation(of: Int32.self, capacity: 2 * count) { numbers in
             withUnsafeTemporaryAllocation(of: Int64.self, capacity: count) { weights in
                 var kept = 0
@@ -157,15 +204,16 @@ final class JoinOperator: Operator {
                     Pairs(
                         batch: UnsafeBufferPointer(rebasing: numbers[0..<kept]),
                         stored: UnsafeBufferPointer(rebasing: numbers[count..<count + kept]),
-                        weights: UnsafeBufferPointer(rebasing: weights[0..<kept])))
+                        weights: UnsafeBufferPointer(rebasing: weights[0..<kept]), store: pairs.store,
+                        columns: pairs.columns))
             }
         }
     }
 
     /// A pair whose condition fails is an error, not a pair.
-    private func report(_ failures: [RowError], _ pairs: Pairs, _ rows: Delta, _ other: Arrangement, _ port: Int) {
+    private func report(_ failures: [RowError], _ pairs: Pairs, _ rows: Delta, _ port: Int) {
         let a = rows.gather(pairs.batch)
-        let b = other.rows.gather(pairs.stored)
+        let b = pairs.gather()
         report(
             failures,
             of: Delta(
@@ -199,6 +247,7 @@ final class JoinOperator: Operator {
     }
 
     override func flush(_ emit: (Delta) -> Void) {
+        takeEarly(emit)
         shrunkPorts = 0
         if left.isTallied { settle(left, 0, emit) }
         if right.isTallied { settle(right, 1, emit) }

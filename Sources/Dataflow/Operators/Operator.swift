@@ -17,6 +17,9 @@ package class Operator {
     /// the parts of long work.
     var stop: StopFlag?
 
+    /// Of a join: the side that it does not keep. It is set between two epochs.
+    var lookup: TableLookup?
+
     /// Takes a batch on input `port`. `emit` passes batches on at once, in order.
     func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
         preconditionFailure("\(Self.self) takes no input")

@@ -63,7 +63,7 @@ package final class StateLoader {
 
     package init(_ tables: [StateTable], worker: Int, workerCount: Int, owners: [Int32]) {
         (self.worker, self.workerCount, self.owners) = (worker, workerCount, owners)
-        for table in tables { entries[table.name] = Entry(table) }
+        for table in tables where table.lookup == nil { entries[table.name] = Entry(table) }
     }
 
     /// These tables have come back to the snapshot by `undo`. They need only the vnodes that their worker did not have.

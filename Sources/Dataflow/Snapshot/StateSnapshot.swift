@@ -43,7 +43,7 @@ package final class StateSnapshot {
 
     /// How the rows of a ``ColdStore`` come into a snapshot.
     package enum ColdState: String, Sendable, Codable {
-        /// Like all others, which older builds can read.
+        /// Like all others, which older builds can read. They need those of a ``TableLookup`` too.
         case copied
         /// It names the store's files.
         case shared
@@ -67,11 +67,16 @@ package final class StateSnapshot {
         for table in tables {
             let version: ColdVersion? = cold == .copied ? nil : table.cold?.save(rewrites: cold == .rewritten)
             guard table.place != .nowhere, table.place != .everywhere || worker == 0 else { continue }
-            if let version {
+            if let lookup: TableLookup = table.lookup, cold == .copied {
+                begin(table)
+                lookup.showAll { put(StateBlock(table: table.name, kind: .rows, rows: $0)) }
+                continue
+            }
+            if let version, table.lookup == nil {
                 name(version, of: table)
                 continue
             }
-            if table.isDerived, isCompact {
+            if table.isDerived && isCompact || table.lookup != nil {
                 table.forgetSnapshots()
                 put(StateBlock(table: table.name, kind: .derived, rows: Delta(columns: [], count: 0)))
                 continue

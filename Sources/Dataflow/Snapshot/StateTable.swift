@@ -35,6 +35,8 @@ package struct StateTable: @unchecked Sendable {
     var growing: Arrangement?
     /// It has the rows of a ``DerivedView``.
     package var isDerived = false
+    /// Set if it is empty, because another table has its rows.
+    var lookup: TableLookup?
     /// Has all its rows, if they have gone to disk.
     package internal(set) var cold: ColdStore?
 
@@ -128,7 +130,7 @@ package struct StateBlock: Sendable {
         /// Rows besides those that older snapshots have of their keys. Back to the last ``whole``, the table has no
         /// other kinds.
         case added = 3
-        /// There are no rows: the table is that of a ``DerivedView``.
+        /// There are no rows: the table is that of a ``DerivedView``, or of a ``TableLookup``.
         case derived = 4
         /// The table's rows are in files of their own: see ``ColdVersion/lists``.
         case cold = 5

@@ -11,6 +11,7 @@ extension Worker {
         (operation?.tables ?? []).enumerated().map { number, table in
             var table = table
             table.name = "\(spec.id.rawValue).\(number)"
+            if operation?.lookup?.port == number { table.lookup = operation?.lookup }
             table.place = places.place(ofTable: number, spec)
             return table
         }

@@ -6,12 +6,16 @@ extension Worker {
         demands = [:]
         for (id, slices) in sieves {
             nodes[id]?.sieves = try slices.map { slice throws(GraphError) in try SliceSieve(slice) }
+            if let node: Node = nodes[id] { bindLookup(of: node) }
         }
     }
 
     /// All nodes take all rows again.
     package func widen(_ ids: some Sequence<OperatorID>) {
-        for id in ids { nodes[id]?.sieves = [] }
+        for case let node? in ids.map({ nodes[$0] }) {
+            node.sieves = []
+            bindLookup(of: node)
+        }
         demands = [:]
     }
 

@@ -5,6 +5,8 @@ package final class TappedRows {
     package var epoch: Int64 = .min
     /// The bytes of the changes that wait.
     package private(set) var backlogBytes: Int = 0
+    /// Whether the operator has them on disk.
+    package fileprivate(set) var isCold: Bool = false
     private var waiting: [(epoch: Int64, rows: Delta?)] = []
     private var taken: Int = 0
 
@@ -31,8 +33,12 @@ extension Worker {
     package func open(_ tap: Supply.Tap, rows: [Delta]?) -> TappedRows? {
         guard let node: Node = nodes[tap.node], !node.stop.isSet else { return nil }
         let tapped: TappedRows = TappedRows()
-        var held: HeldRows = HeldRows(isLimited: node.operation is ColdOperator)
-        if rows == nil, let port: Int = tap.port {
+        let lookup: TableLookup? = node.operation.lookup.flatMap { $0.port == tap.port ? $0 : nil }
+        tapped.isCold = isCold((lookup?.node ?? node).spec.id)
+        var held: HeldRows = HeldRows(isLimited: tapped.isCold)
+        if rows == nil, let lookup {
+            lookup.showAll { held.append($0) }
+        } else if rows == nil, let port: Int = tap.port {
             let table: StateTable = node.operation.tables[port]
             table.showAll {
                 held.append(Delta(columns: Array($0.columns[..<tap.types.count]), weights: $0.weights, count: $0.count))

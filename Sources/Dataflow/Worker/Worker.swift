@@ -72,6 +72,8 @@ package final class Worker {
         var awaited = 0
         var barrierSent = false
         var isDone = true
+        /// Whether the operators behind it are at work on its rows.
+        var isEmitting: Bool = false
         /// Whether it takes part in the epoch.
         var isActive: Bool = false
         /// Greater than that of its inputs.
@@ -179,6 +181,7 @@ package final class Worker {
         if case .source(let table) = node.spec.kind { sources[table] = node.spec.id }
         if case .temporal = node.spec.kind { temporals.append(node) }
         if case .watermark = node.spec.kind { watchers.append(node) }
+        bindLookup(of: node)
         due.append(node)
         unrouted.append(node)
         demands = [:]
@@ -246,6 +249,7 @@ package final class Worker {
         if let next = operation as? UpsertOperator { reader?.follow(next) }
         if let next = operation as? ColdOperator { reader?.follow(next, keepsHistory: false) }
         node.operation = operation
+        bindLookup(of: node)
     }
 
     /// An exchange sends its messages through this worker's outbox.
@@ -496,6 +500,8 @@ package final class Worker {
     func emit(_ delta: Delta, from node: Node) {
         node.rowsOut += Int64(delta.count)
         for tap in node.taps { tap.add(delta) }
+        node.isEmitting = true
+        defer { node.isEmitting = false }
         for (consumer, port) in consumers[node.spec.id] ?? [] { deliver(delta, to: consumer, port: port) }
     }
 

@@ -1,0 +1,101 @@
+/// One side of a join that keeps no rows, because it finds them in a table by that table's key.
+///
+/// The table's changes reach the join while the table flushes. So at any other time, the rows of its last flush are
+/// exactly those that the join has seen.
+///
+/// Snapshots leave such a side out. So later releases may add cases, but must not take any away.
+struct TableLookup {
+    let port: Int
+    /// The upsert operator's.
+    let node: Worker.Node
+    /// The table's column for each of the side's, and where the key is among the side's.
+    let columns: [Int]
+    let key: [Int]
+    /// While the join builds a slice.
+    let sieve: SliceSieve?
+
+    /// Rows that were found. `columns` says where the store has those of the side.
+    struct Found {
+        let store: RowStore
+        let columns: [Int]
+        /// The places of the keys that have a row, and the numbers of these rows.
+        var places: [Int32]
+        var numbers: [Int32]
+    }
+
+    func find(_ keys: EncodedKeys) -> Found {
+        let hot: UpsertOperator? = node.operation as? UpsertOperator
+        let table: UpsertOperator = hot ?? read(keys)
+        let all: [Int32] = table.flushedRows(of: keys)
+        let places: [Int32] = KeyTable.select(0..<Int32(all.count)) { all[Int($0)] >= 0 }
+        var found: Found = Found(
+            store: table.rows, columns: hot == nil ? Array(columns.indices) : columns, places: places,
+            numbers: places.count == all.count ? all : places.map { all[Int($0)] })
+        guard let sieve, !sieve.takesAll, !places.isEmpty else { return found }
+        let passes: [Bool] = found.numbers.withUnsafeBufferPointer { [found] numbers in
+            sieve.passes(found.columns.map { found.store.gather(column: $0, numbers) }, count: numbers.count)
+        }
+        found.places = zip(places, passes).filter { $0.1 }.map { $0.0 }
+        found.numbers = found.places.map { all[Int($0)] }
+        return found
+    }
+
+    /// The side's rows for these keys, of a table on disk.
+    private func read(_ keys: EncodedKeys) -> UpsertOperator {
+        let table: UpsertOperator = UpsertOperator(key: key, types: columns.map { node.spec.types[$0] })
+        guard let store: ColdStore = (node.operation as? ColdOperator)?.stores[0] else { return table }
+        let (version, hashes): (ColdVersion, [UInt64]) = (store.version, (0..<keys.count).map(keys.hash(at:)))
+        version.codec.decode(version.read(ColdCodec.keys(hashes), on: store.disk), needed: Set(columns)) { _, rows in
+            table.process(side(of: rows), port: 0) { _ in }
+        }
+        table.flushParts { _ in }
+        return table
+    }
+
+    private func side(of rows: Delta) -> Delta { Delta(columns: columns.map { rows.columns[$0] }, count: rows.count) }
+
+    /// Between two epochs.
+    func showAll(_ emit: (Delta) -> Void) { node.operation.tables.first?.showAll { emit(side(of: $0)) } }
+}
+
+extension Worker {
+    /// Lets a join look up one side, if that is a table with the join's key and only a choice of columns lies between.
+    func bindLookup(of node: Node) {
+        guard case .join(let join) = node.spec.kind, join.constant == nil, join.range == nil, join.nullSafe.isEmpty
+        else { return }
+        // A side whose rows count their partners, or expire, needs its own.
+        var found: TableLookup?
+        if !join.kind.tracksRight, join.rightExpiry == nil { found = lookup(1, by: join.rightKeys, of: node) }
+        if found == nil, !join.kind.tracksLeft, join.leftExpiry == nil, !isStandIn(behind: node.spec.inputs[1]) {
+            found = lookup(0, by: join.leftKeys, of: node)
+        }
+        if let port: Int = node.operation.lookup?.port {
+            precondition(port == found?.port, "join \(node.spec.id.rawValue) has lost the table that it looks up")
+        }
+        node.operation.lookup = found
+    }
+
+    /// A lane beside the main one cannot tell whether such an input is a table. Both must choose the same side.
+    private func isStandIn(behind id: OperatorID) -> Bool {
+        switch nodes[id]?.spec.kind {
+        case .scan, nil: true
+        case .project: nodes[id]?.spec.inputs.contains(where: isStandIn) == true
+        default: false
+        }
+    }
+
+    private func lookup(_ port: Int, by key: [Int], of join: Node) -> TableLookup? {
+        var (columns, input): ([Int], OperatorID) = (Array(join.inputs[port].indices), join.spec.inputs[port])
+        while let node: Node = nodes[input] {
+            if case .upsert(let own, _) = node.spec.kind, !key.isEmpty, key.map({ columns[$0] }) == own {
+                let sieve: SliceSieve? = join.sieves.isEmpty ? nil : join.sieves[port]
+                return TableLookup(port: port, node: node, columns: columns, key: key, sieve: sieve)
+            }
+            guard case .project(let values) = node.spec.kind else { return nil }
+            let chosen: [Int] = values.compactMap { if case .column(let place, _) = $0 { place } else { nil } }
+            guard chosen.count == values.count else { return nil }
+            (columns, input) = (columns.map { chosen[$0] }, node.spec.inputs[0])
+        }
+        return nil
+    }
+}
