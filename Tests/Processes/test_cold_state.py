@@ -2,6 +2,7 @@
 
 import random
 import sqlite3
+import threading
 from pathlib import Path
 
 import pytest
@@ -10,6 +11,7 @@ from moves import metric
 from node import Refused, binary
 from postgres_client import connect
 from snapshots import order
+from stand_ins import Bucket
 from support import succeed, until
 from test_tables import scan
 
@@ -19,6 +21,10 @@ VIEWS = {
     "pairs": "SELECT o.id, a.name FROM orders o JOIN accounts a ON a.id = o.account",
     "lefts": "SELECT o.id, a.region FROM orders o LEFT JOIN accounts a ON a.id = o.account",
     "idle": "SELECT id FROM accounts a WHERE NOT EXISTS (SELECT 1 FROM orders o WHERE o.account = a.id)",
+    "owners": "SELECT a.name, o.amount FROM accounts a JOIN orders o ON a.id = o.account AND o.amount > 400 * a.region",
+    "heads": "SELECT a.id, b.name FROM accounts a LEFT JOIN accounts b ON b.id = a.region",
+    "copies": "SELECT o.id, a.name FROM orders o LEFT JOIN (SELECT * FROM accounts WHERE region > 0) a ON a.id = o.account",
+    "twins": "SELECT o.id, a.region FROM orders o JOIN accounts a ON a.id / 2 = o.account",
     "sums": "SELECT account, count(*) AS n, sum(amount) AS total FROM orders GROUP BY account",
     "kinds": "SELECT account, count(DISTINCT amount) AS n FROM orders GROUP BY account",
     "names": "SELECT region, max(name) AS name FROM accounts GROUP BY region",
@@ -166,3 +172,40 @@ def test_nodes_with_and_without_room_take_over_from_each_other(cluster):
         member.kill()
         cluster.settle()
         shop.check(c)
+
+
+def test_a_start_answers_before_the_bucket_has_sent_all(bare):
+    class Slow(Bucket):
+        """The first megabyte of a large file waits."""
+        is_open, held = threading.Event(), threading.Event()
+
+        def serve(self, request):
+            if ".cold." in request.path and request.headers.get("range") == f"bytes=0-{2**20 - 1}":
+                self.held.set()
+                self.is_open.wait(300)
+            return super().serve(request)
+
+    bucket = Slow()
+    bare.extra, bare.workers = [*COLD, "--snapshots", "s3://b/state"], 1
+    bare.environment |= bucket.variables
+    bare.start().sql("CREATE TABLE notes (id int PRIMARY KEY, note text); CREATE TABLE pings (id int PRIMARY KEY)")
+    bare.sql("INSERT INTO notes SELECT i, repeat('x', 1000) FROM generate_series(1, 4000) i")
+    until("state on disk", lambda: bare.append("pings", [{"id": 0}]) and metric(bare, "state_disk_bytes"))
+    # That leaves one file.
+    bare.sql("ERASE FROM notes WHERE id = 1 CONFIRM")
+    order(bare, "snapshots/create")
+    bare.kill()
+    assert len(bare.start().sql("TABLE pings", after=bare.append("pings", [{"id": 1}])["token"])) == 2
+    assert bucket.held.wait(60)
+    bucket.is_open.set()
+    assert bare.sql("SELECT sum(length(note))::int AS n FROM notes") == [{"n": 3_999_000}]
+
+
+def test_joins_on_a_tables_key_keep_no_copy_of_it(bare):
+    bare.start().sql("; ".join(TABLES))
+    bare.sql("INSERT INTO accounts SELECT i, 1, repeat(md5(i::text), 30) FROM generate_series(1, 5000) i")
+    for name in ("pairs", "owners"):
+        bare.sql(f"CREATE MATERIALIZED VIEW {name} AS {VIEWS[name]}; ALTER MATERIALIZED VIEW {name} SET (memory = '2MB')")
+    bare.sql("INSERT INTO accounts SELECT -i, 1, repeat(md5(i::text), 30) FROM generate_series(1, 20000) i")
+    bare.sql("INSERT INTO orders VALUES (1, 1, 500), (2, -1, 500)")
+    assert len(bare.sql("TABLE pairs")) == len(bare.sql("TABLE owners")) == 2

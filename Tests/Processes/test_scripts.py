@@ -53,6 +53,7 @@ SCRIPTS = [
     script("age", 120, "chaos/age --days 5 --nodes 2 --untimed"),
     script("model", 45, "chaos/model --seed 1 --histories 3 --steps 80 --shrink 0"),
     script("model-long", 600, "chaos/model --seed 1001 --histories 20 --shrink 0", LONG),
+    script("model-with-state-on-disk", 300, "env DATAPRISM_STATE_MEMORY=1kB chaos/model --seed 5001 --histories 10 --shrink 0", LONG),
     script("model-of-a-cluster", 300, "chaos/model --seed 101 --histories 5 --nodes 3 --shrink 0", LONG),
     script("races", 20, "chaos/races.py"),
     script("moves", 50, "chaos/moves.py"),

@@ -24,6 +24,8 @@ final class ColdDownload: ColdSource {
     private static let pieceBytes: Int = 1 << 20
     /// So many requests run for pieces that nobody needs yet, and for those that will be needed soon.
     private static let (idleMax, soonMax): (Int, Int) = (2, 16)
+    /// The requests of all files. While there are many, none begins for a piece that nobody needs.
+    private static let requests: Atomic<Int> = Atomic(0)
     /// A reader waits so long for a bucket that fails.
     private static let patience: Duration = .seconds(60)
 
@@ -86,10 +88,14 @@ final class ColdDownload: ColdSource {
             Task.detached { [weak self, bucket, name] in
                 do {
                     if pause > .zero { try await Task.sleep(for: pause) }
+                    ColdDownload.requests.add(1, ordering: .relaxed)
+                    defer { ColdDownload.requests.subtract(1, ordering: .relaxed) }
                     let content: [UInt8] = try await bucket.read(name, bytes)
                     try self?.write(content, at: bytes.lowerBound)
                     self?.finish(piece, nil)
                 } catch { self?.finish(piece, error as? SnapshotError ?? SnapshotError("\(error)", isTemporary: true)) }
+                while ColdDownload.requests.load(ordering: .relaxed) >= ColdDownload.soonMax { try await Task.sleep(for: .milliseconds(20)) }
+                self?.goOn()
             }
         }
     }
@@ -105,6 +111,11 @@ final class ColdDownload: ColdSource {
         state.withLock { state in
             (state.pieces[piece], state.failure) = (failure == nil ? .here : .missing, failure)
             state.underWay -= 1
+        }
+    }
+
+    private func goOn() {
+        state.withLock { state in
             while state.next < state.pieces.count, state.pieces[state.next] == .here { state.next += 1 }
             begin(state.next..<state.pieces.count, most: Self.idleMax, &state)
         }

@@ -69,9 +69,8 @@ extension Worker {
         if found == nil, !join.kind.tracksLeft, join.leftExpiry == nil, !isStandIn(behind: node.spec.inputs[1]) {
             found = lookup(0, by: join.leftKeys, of: node)
         }
-        if let port: Int = node.operation.lookup?.port {
-            precondition(port == found?.port, "join \(node.spec.id.rawValue) has lost the table that it looks up")
-        }
+        // A table may be dropped while the drop of the join's view waits for a backfill.
+        if found == nil { return }
         node.operation.lookup = found
     }
 

@@ -49,6 +49,12 @@ struct StateLimit: Sendable, Equatable {
         ) { problem in
             logger.warning(whenFull, metadata: ["folder": "\(folder)", "reason": "\(problem)"])
         } fail: { error in
+            guard error.number != ETIMEDOUT else {
+                logger.critical(
+                    "state cannot be fetched; start the node again once the place of its snapshots answers",
+                    metadata: ["reason": "\(error)"])
+                _exit(EXIT_FAILURE)
+            }
             close(open(note, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o600))
             logger.critical(
                 "a file of state cannot be read; check the disk, and start the node again: it goes back to a snapshot that is whole",

@@ -51,7 +51,8 @@ struct ViewTwins {
         guard let lineage: Lineage = table.lineage, lineage.predecessor == former,
             let was: TableSchema = catalog[former]?.schema, table.amendments == was.amendments,
             table.primaryKey.map({ lineage.origins[$0] }) == was.primaryKey,
-            catalog[table.id]?.inheritance?.keepsTimes == true
+            catalog[table.id]?.inheritance?.keepsTimes == true,
+            table.primaryKey.isEmpty || catalog[table.id]?.inheritance?.rows != nil
         else { return nil }
         return lineage.origins.enumerated().map { lineage.converted.contains($0) ? nil : $1 }
             + table.sourceColumns.dropFirst(table.columns.count).map { own in
