@@ -1,14 +1,16 @@
 #!/usr/bin/env python3
 """State beyond memory: each job all in memory, and then in a control group that holds a quarter of that, the kernel's cache included.
 
-  bench/state_disk.py [JOB ...] [--keys 3000000] [--flink] [--rocksdb PREFIX]
+  bench/state_disk.py [JOB ...] [--keys 3000000] [--rounds 2] [--flink] [--rocksdb PREFIX] [--old BINARY]
+  bench/state_disk.py --starts 2 20     the time from kill -9 to a new row, with so many GB of state in 1 GB of memory
 
-Each key comes once, and then as many records again have keys at random. The time is that of both. It must run as root, in a control
+A round has a record of 250 bytes for each key. In later ones, keys come at random. All count. It must run as root, in a control
 group that may have children with limits on memory. --rocksdb names where RocksDB 9 or later is installed.
 """
 
 import argparse
 import contextlib
+import functools
 import os
 import random
 import re
@@ -18,6 +20,7 @@ import tempfile
 import time
 from collections.abc import Iterator
 from pathlib import Path
+from unittest import mock
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "chaos"))
 from cluster import until
@@ -46,12 +49,12 @@ JOBS = {
 LIMIT_MB_MIN, JAVA_MB = 256, 512
 
 
-def generate(folder: Path, keys: int, is_skewed: bool) -> None:
+def generate(folder: Path, keys: int, rounds: int, is_skewed: bool) -> None:
     """A key is always in the same file. If it `is_skewed`, nine of ten later records go to a twentieth of the keys."""
     dice, half = random.Random(1), keys // 2
     for part in range(2):
         with open(folder / f"{part}.json", "w", encoding="ascii") as file:
-            for number in range(keys):
+            for number in range(half * rounds):
                 if number % 1000 == 0:
                     second, notes = time.strftime("%F %T", time.gmtime(1_800_000_000 + number // 1000)), dice.randbytes(100_000).hex()
                 key = number if number < half else int(dice.random() * (half // 20 if is_skewed and number % 10 else half))
@@ -76,23 +79,31 @@ def confined(megabytes: int) -> Iterator[None]:
         own.rmdir()
 
 
-def ours(job: str, data: Path, keys: int) -> tuple[dict[str, float], object]:
-    query = JOBS[job][0]
+def records(keys: int, rounds: int, is_skewed: bool = False) -> Path:
+    data = dataset(f"keys-{keys}-{rounds}-{is_skewed}", lambda folder: generate(folder, keys, rounds, is_skewed))
+    # So the input is in a cache that no job pays for.
+    subprocess.run(["wc", "-l", *data.glob("*.json")], check=True, capture_output=True)
+    return data
+
+
+def ours(query: str, data: Path, keys: int, rounds: int, is_kept: bool = False) -> tuple[dict[str, float], object]:
+    """If it `is_kept`, a view has all rows of the query."""
     tables = {name: key for name, key in (("events", ""), ("accounts", ", PRIMARY KEY (k)")) if name in query}
     statements = [f"CREATE TABLE {name} ({COLUMNS}{key}) WITH (connector = 'file', path = '{data}/*.json', storage = 'virtual', partitions = 2)"
                   for name, key in tables.items()]
     statements += [f"CREATE MATERIALIZED VIEW result AS SELECT count(*), sum(amount) AS amounts, sum(ascii(note)) AS notes FROM ({query}) t",
                    "CREATE TABLE pings (id int PRIMARY KEY)"]
+    statements += [f"CREATE MATERIALIZED VIEW kept AS {query}"] * is_kept
     with tempfile.TemporaryDirectory() as folder, watched(node := Node(f"{folder}/data", f"{folder}/p.sql")):
         Path(node.pipeline).write_text(";\n".join(statements))
         began, pid = time.monotonic(), node.start(0).process.pid
-        until("all records", 3600, lambda: time.sleep(0.2) or covered(node) >= 2 * keys * len(tables))
+        until("all records", 3600, lambda: time.sleep(0.2) or covered(node) >= rounds * keys * len(tables))
         seconds = time.monotonic() - began
         pages = int(re.search(r"read_bytes: (\d+)", Path(f"/proc/{pid}/io").read_text())[1]) / 4096
         figures = {"seconds": seconds, "cores": cpu_seconds(pid) / seconds, "peak MB": peak_mb(pid), "pages read/s": pages / seconds}
-        until("the compactions", 600, lambda: metric(node, "state_compactions") == 0)
-        figures |= {"disk MB": metric(node, "state_disk_bytes") / 2**20, "index B/key": metric(node, "state_disk_index_bytes") / keys}
-        if figures["disk MB"]:
+        if metric(node, "state_disk_bytes"):
+            until("the compactions", 600, lambda: metric(node, "state_compactions") == 0)
+            figures |= {"disk MB": metric(node, "state_disk_bytes") / 2**20, "index B/key": metric(node, "state_disk_index_bytes") / keys}
             order(node, "snapshots/create")
             node.kill()
             began = time.monotonic()
@@ -133,11 +144,11 @@ def on_flink(job: str, data: Path, limit: int) -> dict[str, float]:
     return {"seconds": seconds, "cores": cpu / seconds}
 
 
-def on_rocksdb(home: str, keys: int, limit: int) -> dict[str, float]:
+def on_rocksdb(home: str, keys: int, rounds: int, limit: int) -> dict[str, float]:
     program = compiled(PEERS / "rocksdb.c", f"-I{home}/include", f"-L{home}/lib", f"-Wl,-rpath,{home}/lib", "-lrocksdb")
     with tempfile.TemporaryDirectory() as folder, confined(limit):
         began = time.monotonic()
-        subprocess.run([program, folder, str(keys), str(2 * keys), str(limit << 20)], check=True)
+        subprocess.run([program, folder, str(keys), str(rounds * keys), str(limit << 20)], check=True)
         return {"seconds": time.monotonic() - began}
 
 
@@ -147,24 +158,35 @@ def main() -> None:
     parser.add_argument("--keys", type=int, default=3_000_000)
     parser.add_argument("--flink", action="store_true")
     parser.add_argument("--rocksdb")
+    parser.add_argument("--rounds", type=int, default=2)
+    parser.add_argument("--old")
+    parser.add_argument("--starts", type=int, nargs="+", default=[])
     arguments = parser.parse_args()
-    keys = arguments.keys
-    for job in arguments.jobs or JOBS:
-        data = dataset(f"keys-{keys}-{job == 'skewed'}", lambda folder, job=job: generate(folder, keys, job == "skewed"))
-        # So the input is in a cache that no job pays for.
-        subprocess.run(["wc", "-l", *data.glob("*.json")], check=True, capture_output=True)
-        hot, expected = ours(job, data, keys)
+    keys, rounds = arguments.keys, arguments.rounds
+    for gigabytes in arguments.starts:
+        count = gigabytes * 250_000
+        data = records(count, 1)
+        with confined(1024):
+            figures, _ = ours("SELECT amount, repeat(note, 20) AS note FROM events", data, count, 1, is_kept=True)
+        table(f"{count:,} rows of 4 kB", [*figures], [[f"{value:,.2f}" for value in figures.values()]])
+    for job in arguments.jobs or ([] if arguments.starts else JOBS):
+        data = records(keys, rounds, job == "skewed")
+        run = functools.partial(ours, JOBS[job][0], data, keys, rounds)
+        hot, expected = run()
         limit = max(int(hot["peak MB"] / 4), LIMIT_MB_MIN)
         with confined(limit):
-            cold, rows = ours(job, data, keys)
+            cold, rows = run()
         if rows != expected:
             sys.exit(f"state_disk: {job} gives {rows} instead of {expected}")
         runs = {"in memory": hot, f"in {limit} MB": cold}
+        if arguments.old:
+            with mock.patch.dict(os.environ, DATAPRISM=arguments.old):
+                runs["the old build, in memory"] = run()[0]
         if arguments.flink:
             runs[f"Flink in {limit + JAVA_MB} MB"] = on_flink(job, data, limit)
         if arguments.rocksdb and job == "table":
-            runs["RocksDB alone"] = on_rocksdb(arguments.rocksdb, keys, limit)
-        table(job, ["", "records/s", *cold], [[name, f"{2 * keys / own['seconds']:,.0f}", *(f"{own[key]:,.1f}" if key in own else "" for key in cold)]
+            runs["RocksDB alone"] = on_rocksdb(arguments.rocksdb, keys, rounds, limit)
+        table(job, ["", "records/s", *cold], [[name, f"{rounds * keys / own['seconds']:,.0f}", *(f"{own[key]:,.1f}" if key in own else "" for key in cold)]
                                               for name, own in runs.items()])
     for depth in ("1", "64"):
         print(f"the disk at a depth of {depth}:", int(subprocess.check_output([compiled(PEERS / "disk.c"), data / "0.json", depth])), "pages a second")
