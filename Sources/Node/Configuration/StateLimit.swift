@@ -28,10 +28,11 @@ struct StateLimit: Sendable, Equatable {
 
     /// What snapshots have of the state that was on disk before this start.
     private static func coldBytes(in folder: String) -> Int {
-        var (bytes, status): (Int, stat) = (0, stat())
-        for path in FileManager.default.subpaths(atPath: folder) ?? []
-        where SnapshotFile.isCold(URL(filePath: path).lastPathComponent) && stat("\(folder)/\(path)", &status) == 0 {
-            bytes += status.st_size
+        var bytes: Int = 0
+        for path in FileManager.default.subpaths(atPath: folder) ?? [] {
+            let file: URL = URL(filePath: "\(folder)/\(path)")
+            guard SnapshotFile.isCold(file.lastPathComponent) else { continue }
+            do { bytes += try file.resourceValues(forKeys: [.fileSizeKey]).fileSize ?? 0 } catch { continue }
         }
         return bytes
     }
