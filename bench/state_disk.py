@@ -103,12 +103,13 @@ def ours(query: str, data: Path, keys: int, rounds: int, is_kept: bool = False) 
         figures = {"seconds": seconds, "cores": cpu_seconds(pid) / seconds, "peak MB": peak_mb(pid), "pages read/s": pages / seconds}
         if metric(node, "state_disk_bytes"):
             until("the compactions", 600, lambda: metric(node, "state_compactions") == 0)
-            figures |= {"disk MB": metric(node, "state_disk_bytes") / 2**20, "index B/key": metric(node, "state_disk_index_bytes") / keys}
             order(node, "snapshots/create")
             node.kill()
             began = time.monotonic()
             node.start(600).sql("TABLE pings", after=node.append("pings", [{"id": 1}])["token"])
             figures["kill to row, s"] = time.monotonic() - began
+            # Before the start, the node also had the files of the last epochs, for queries.
+            figures |= {"disk MB": metric(node, "state_disk_bytes") / 2**20, "index B/key": metric(node, "state_disk_index_bytes") / keys}
         return figures, node.sql("TABLE result")
 
 

@@ -16,6 +16,13 @@ extension PipelineHarness {
         }
     }
 
+    func spillSoon(on worker: Worker) {
+        let derived = worker.derivedViews.map(\.source)
+        for hot in worker.hotOperators where moves == nil || !derived.contains("\(hot.id.rawValue).0") {
+            worker.spillSoon(hot.id, to: Self.disk) {}
+        }
+    }
+
     /// Moves the tables with these names to disk.
     func spill(_ names: Set<String>, of index: Int) {
         for hot in workers[index].hotOperators where names.contains(where: { $0.hasPrefix("\(hot.id.rawValue).") }) {

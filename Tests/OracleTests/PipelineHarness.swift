@@ -232,6 +232,7 @@ final class PipelineHarness {
             let index = rng.below(workerCount)
             let worker = workers[index]
             if let snapshots = moves?.running, rng.chance(20) { _ = snapshots[index].advance() }
+            if spills, rng.chance(5) { spillSoon(on: worker) }
             let senders = (0..<workerCount).filter { !queues[$0 * workerCount + index].isEmpty }
             if let sender = senders.isEmpty || (rng.chance(50) && !finished[index]) ? nil : rng.pick(senders) {
                 worker.receive(queues[sender * workerCount + index].removeFirst(), from: sender)

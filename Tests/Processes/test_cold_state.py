@@ -70,6 +70,7 @@ class Shop:
 @pytest.fixture
 def shop(bare):
     bare.extra = COLD
+    bare.environment["DATAPRISM_LOG_LEVEL"] = "info"
     return Shop(bare.start())
 
 
@@ -78,7 +79,7 @@ def cold_files(folder):
 
 
 def test_a_start_takes_over_the_files_of_a_snapshot(bare, shop, folder):
-    assert "has outgrown memory" in " ".join(bare.command("why", "pairs").split())
+    until("a word about the disk", lambda: "has outgrown memory" in " ".join(bare.command("why", "pairs").split()))
     for extra, workers in ((COLD, 2), (COLD, 3), (COLD, 1), (["--state-disk", "none"], 2)):
         order(bare, "snapshots/create")
         assert cold_files(folder)
@@ -158,7 +159,7 @@ def test_a_backup_has_the_files(bare, shop, folder):
     bare.data = str(folder / "restored")
     succeed(binary(), "backup", "restore", folder / "backups", "--data", bare.data)
     shop.check(bare.start())
-    assert "begins from a snapshot" in bare.tail()
+    assert "begins from a snapshot" in Path(bare.log_path).read_text()
 
 
 def test_nodes_with_and_without_room_take_over_from_each_other(cluster):
@@ -209,3 +210,11 @@ def test_joins_on_a_tables_key_keep_no_copy_of_it(bare):
     bare.sql("INSERT INTO accounts SELECT -i, 1, repeat(md5(i::text), 30) FROM generate_series(1, 20000) i")
     bare.sql("INSERT INTO orders VALUES (1, 1, 500), (2, -1, 500)")
     assert len(bare.sql("TABLE pairs")) == len(bare.sql("TABLE owners")) == 2
+
+
+def test_one_epoch_may_bring_more_state_than_memory_holds(bare):
+    bare.extra = ["--memory", "200MB"]
+    bare.start().sql("CREATE TABLE t (n int); CREATE MATERIALIZED VIEW v AS SELECT count(*)::int AS n, sum(length(most))::int AS size FROM "
+                     "(SELECT max(repeat(md5(i::text), 8)) AS most FROM t, generate_series(n * 1000, n * 1000 + 999) i GROUP BY i) g")
+    bare.sql("INSERT INTO t SELECT generate_series(1, 700)")
+    until("all rows", lambda: bare.sql("TABLE v") == [{"n": 700_000, "size": 700_000 * 256}])

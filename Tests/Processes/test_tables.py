@@ -74,7 +74,7 @@ def differences(db, oracle, relation):
 
 def scan(db, query):
     """How the query finds its rows, and at how many it looks."""
-    line = next(line for line, in db.execute(f"EXPLAIN ANALYZE {query}") if re.search(r"Scan [tv]\b", line))
+    line = next(line for line, in db.execute(f"EXPLAIN ANALYZE {query}") if re.search(r"Scan \w", line))
     return line.split(" (")[0].strip(), int(re.findall(r"rows in (\d+)", line)[0])
 
 

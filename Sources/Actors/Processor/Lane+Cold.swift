@@ -18,7 +18,7 @@ struct LaneDisk {
 
 /// Decides which of a lane's operators and views go to disk.
 extension Lane {
-    /// The largest go first, and those with indexes last. Within a step, only views can go.
+    /// The largest go first, and those with indexes last.
     func spillSurplus() {
         guard cold.surplus > 0, step > 0, let disk: ColdDisk = cold.disk else { return }
         var found: [(bytes: Int, shard: ViewShard?, node: OperatorID?)] = worker.hotOperators.map {
@@ -34,7 +34,12 @@ extension Lane {
         var (left, hasSpilled): (Int, Bool) = (exchange(&cold.surplus, with: 0), false)
         for (bytes, shard, node) in found where left > 0 {
             left -= bytes
-            if node != nil, !worker.isEpochComplete || isRunning {
+            if let node, !worker.isEpochComplete || isRunning {
+                worker.spillSoon(node, to: disk) { [weak self] in
+                    self?.cold.surplus = 0
+                    self?.noteSpill()
+                    ProcessMemory.giveBackFree()
+                }
                 cold.surplus += bytes
                 continue
             }
@@ -52,7 +57,7 @@ extension Lane {
         for (_, shard) in [shards.views, shards.tables].joined() { shard.assumeIsolated { $0.rebuildIndexes() } }
     }
 
-    /// An operator cannot go to disk within a step. So it goes before one that may bring more rows than memory holds.
+    /// Not all operators can go to disk within a step. So they go before one that may bring more rows than memory holds.
     func spill(before plan: StepPlan) {
         guard let disk: ColdDisk = cold.disk else { return }
         spillSurplus()

@@ -64,6 +64,12 @@ package final class ViewMemory: Sendable {
     /// The bytes of state that may stay in memory. The rest of the limit is for what an epoch adds.
     var hotBytesMax: Int { disk.map { min($0.memoryMax, limit / 5 * 4) } ?? limit }
 
+    /// State takes a moment to leave memory. No view is given up meanwhile, unless the node itself is in danger.
+    private var waitsForDisk: Bool {
+        disk.map { $0.counters.problem == nil } == true
+            && ProcessMemory.residentBytes - ProcessMemory.fileBytes < limit / 4 * 5
+    }
+
     /// Records all that a worker keeps in memory, tables too. Returns how much of it must go to disk.
     ///
     /// Tables count with their room for more rows, so their size doubles at times. Once the process is large, state
@@ -101,7 +107,7 @@ package final class ViewMemory: Sendable {
                 state.released.insert(largest)
                 total -= rows.removeValue(forKey: largest) ?? 0
             }
-            while total > limit, let view = Self.firstToGo(of: views, toFree: total - limit, state),
+            while total > limit, !waitsForDisk, let view = Self.firstToGo(of: views, toFree: total - limit, state),
                 let bytes = views.removeValue(forKey: view)
             {
                 state.overgrown[view] = bytes

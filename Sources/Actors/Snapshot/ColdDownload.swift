@@ -94,7 +94,9 @@ final class ColdDownload: ColdSource {
                     try self?.write(content, at: bytes.lowerBound)
                     self?.finish(piece, nil)
                 } catch { self?.finish(piece, error as? SnapshotError ?? SnapshotError("\(error)", isTemporary: true)) }
-                while ColdDownload.requests.load(ordering: .relaxed) >= ColdDownload.soonMax { try await Task.sleep(for: .milliseconds(20)) }
+                while ColdDownload.requests.load(ordering: .relaxed) >= ColdDownload.soonMax {
+                    try await Task.sleep(for: .milliseconds(20))
+                }
                 self?.goOn()
             }
         }

@@ -29,6 +29,7 @@ package final class ColdRun: Sendable {
     /// What is kept in memory.
     struct Index {
         var firsts: [UInt64] = []
+        /// A finished run has none if each block is one page.
         var pages: [UInt32] = [0]
         var filter: KeyFilter
         var keys: Int = 0
@@ -70,6 +71,8 @@ package final class ColdRun: Sendable {
 
     /// It closes the file. `disk` counts it meanwhile.
     init(_ storage: Storage, _ index: Index, size: Int, on disk: ColdDisk?, source: (any ColdSource)? = nil) {
+        var index: Index = index
+        if index.pages.last == UInt32(index.firsts.count) { index.pages = [] }
         (self.storage, self.index, self.size, self.disk, self.source) = (storage, index, size, disk, source)
         largeKeys = Set(zip(index.firsts, index.firsts.dropFirst(3)).lazy.filter { $0 == $1 }.map { $0.0 })
         guard case .file(let descriptor) = storage else { return }
@@ -145,7 +148,7 @@ package final class ColdRun: Sendable {
     }
 
     @inline(__always)
-    func offset(of block: Int) -> Int { Int(index.pages[block]) &* Self.pageBytes }
+    func offset(of block: Int) -> Int { (index.pages.isEmpty ? block : Int(index.pages[block])) &* Self.pageBytes }
 
     /// Has the kernel begin to read, so that the disk works on many reads at once.
     func prefetch(_ blocks: Range<Int>) {

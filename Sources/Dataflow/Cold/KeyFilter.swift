@@ -1,11 +1,11 @@
-/// A Bloom filter of hashes that needs one cache line for each. About one in 400 absent keys passes it.
+/// A Bloom filter of hashes that needs one cache line for each. About one in 200 absent keys passes it.
 struct KeyFilter: Sendable {
     typealias Line = SIMD8<UInt32>
 
     /// Without any, all keys pass.
     private(set) var lines: [Line]
 
-    private static var bitsPerKey: Int { 14 }
+    private static var bitsPerKey: Int { 12 }
 
     init(lines: [Line]) { self.lines = lines }
 

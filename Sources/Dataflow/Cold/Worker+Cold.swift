@@ -56,7 +56,7 @@ struct ColdShape {
     }
 }
 
-/// Moves the state of operators to disk, and back. All of it happens between two epochs.
+/// Moves the state of operators to disk, and back.
 extension Worker {
     /// The memory of each operator that could go to disk.
     package var hotOperators: [(id: OperatorID, owner: RelationID, bytes: Int)] {
@@ -69,9 +69,24 @@ extension Worker {
 
     package func isCold(_ id: OperatorID) -> Bool { nodes[id]?.operation.diskBytes != nil }
 
-    /// Does nothing if the operator is on disk already, or cannot go there.
+    /// Within an epoch: the operator goes before its next batch. It flushes first, as if the epoch had ended for it. That
+    /// is sound while it has got only insertions, and always for an upsert.
+    package func spillSoon(_ id: OperatorID, to disk: ColdDisk, then done: @escaping () -> Void) {
+        // These wait for all their inputs.
+        guard let node: Node = nodes[id], !(node.operation is ProcessOperator || node.operation is AsOfOperator) else {
+            return
+        }
+        node.spill = { [unowned self, unowned node] in
+            guard !isCold(id), node.operation.lookup?.node.isEmitting != true else { return }
+            run(node) { flush(node) }
+            interrupted { spill(id, to: disk) }
+            if isCold(id) { node.operation.beginEpoch(watermarks: lastWatermarks) }
+            done()
+        }
+    }
+
+    /// The operator must have flushed. Does nothing if it is on disk already, or cannot go there.
     package func spill(_ id: OperatorID, to disk: ColdDisk, keepsHistory: Bool = true) {
-        precondition(isEpochComplete, "state goes to disk between epochs")
         guard let node: Node = nodes[id], !node.stop.isSet, !isCold(id),
             let shape: ColdShape = ColdShape(node.spec, inputs: node.inputs)
         else { return }

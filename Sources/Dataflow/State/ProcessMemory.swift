@@ -19,7 +19,7 @@ package enum ProcessMemory {
     package static var residentBytes: Int { bytes(field: 1) }
 
     /// The part of it that is pages of files.
-    static var fileBytes: Int { bytes(field: 2) }
+    package static var fileBytes: Int { bytes(field: 2) }
 
     private static func bytes(field: Int) -> Int {
         let descriptor = open("/proc/self/statm", O_RDONLY | O_CLOEXEC)

@@ -36,7 +36,7 @@ package final class Worker {
     private var temporals: [Node] = []
     /// The nodes that tell watermarks. They take part in every epoch.
     private var watchers: [Node] = []
-    private var lastWatermarks: [RelationID: Int64] = [:]
+    private(set) var lastWatermarks: [RelationID: Int64] = [:]
     private var addedCount: Int = 0
     private let outbox = Outbox()
     let stop = StopFlag()
@@ -72,6 +72,10 @@ package final class Worker {
         var awaited = 0
         var barrierSent = false
         var isDone = true
+        /// Whether rows were taken back from it in this epoch.
+        var hasRetractions: Bool = false
+        /// It goes to disk before its next batch, if it can.
+        var spill: (() -> Void)?
         /// Whether the operators behind it are at work on its rows.
         var isEmitting: Bool = false
         /// Whether it takes part in the epoch.
@@ -357,7 +361,7 @@ package final class Worker {
         unfinished = active.count
         for node in active {
             node.nanosecondsBefore = node.nanoseconds
-            node.isDone = false
+            (node.isDone, node.hasRetractions) = (false, false)
             // The end of the sources counts as one more input.
             node.pending = node.spec.inputs.count { nodes[$0]?.isActive == true } + 1
             if node.spec.kind.isExchange { node.awaited = gathersBarriers ? min(1, workerCount - 1) : workerCount - 1 }
@@ -472,6 +476,10 @@ package final class Worker {
         let delta: Delta = node.sieves.isEmpty ? delta : node.sieves[port].rows(of: delta)
         if delta.count == 0, !node.sieves.isEmpty { return }
         node.rowsIn += Int64(delta.count)
+        if node.spill != nil, !node.hasRetractions || node.operation is UpsertOperator { node.spill.take()?() }
+        if !node.hasRetractions, let weights: Column = delta.weights {
+            node.hasRetractions = weights.withValues(as: Int64.self) { $0.reduce(0, |) < 0 }
+        }
         run(node) {
             node.meter?.note(delta, at: working?.since ?? 0)
             node.operation.process(delta, port: port) { emit($0, from: node) }
