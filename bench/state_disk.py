@@ -17,6 +17,7 @@ import re
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -47,6 +48,8 @@ JOBS = {
 }
 # A node needs so much. Flink gets so much more, for Java.
 LIMIT_MB_MIN, JAVA_MB = 256, 512
+# Flink gets so many times our time, and so long to start its job.
+PATIENCE, START_SECONDS = 3, 10
 
 
 def generate(folder: Path, keys: int, rounds: int, is_skewed: bool) -> None:
@@ -119,7 +122,8 @@ def covered(node: Node) -> int:
     return sum(map(int, re.findall(r"^dataprism_source_records_total\S*=.read.} (\d+)", node.request("GET", "/metrics")[2].decode(), re.MULTILINE)))
 
 
-def on_flink(job: str, data: Path, limit: int) -> dict[str, float]:
+def on_flink(job: str, data: Path, limit: int, patience: float) -> dict[str, float]:
+    """A job that takes longer than `patience` is stopped, and counts as done."""
     class Small(flink.Flink):
         def start(self, name: str, heap_mb: int, arguments: list[str], pipe: int | None = None) -> subprocess.Popen[str]:
             if name != "taskmanager":
@@ -135,13 +139,24 @@ def on_flink(job: str, data: Path, limit: int) -> dict[str, float]:
 
     cluster = Small()
     cluster.settings |= {"state.backend.type": "rocksdb", "state.backend.rocksdb.use-bloom-filter": True,
-                         "taskmanager.memory.managed.size": f"{limit // 2}m", "taskmanager.memory.network.min": "32m",
+                         # Whole filters would push each other out of so small a cache.
+                         "state.backend.rocksdb.memory.partitioned-index-filters": True,
+                         "taskmanager.memory.managed.size": f"{limit * 3 // 4}m", "taskmanager.memory.network.min": "32m",
                          "taskmanager.memory.network.max": "32m"}
     watermark = ", WATERMARK FOR ts AS ts - INTERVAL '9' DAY" if job == "sessions" else ""
     source = (f"CREATE TABLE events ({COLUMNS.replace('VARCHAR', 'STRING')}{watermark}) WITH ('connector' = 'filesystem', 'path' = 'file://{data}', "
               "'source.path.regex-pattern' = '.*[.]json', 'format' = 'json')")
     with contextlib.ExitStack() as stack, cluster:
-        seconds, cpu = cluster.execute([source, JOBS[job][1]])
+        (timer := threading.Timer(patience + START_SECONDS, cluster.client.kill)).start()
+        stack.callback(timer.cancel)
+        began = time.monotonic()
+        try:
+            seconds, cpu = cluster.execute([source, JOBS[job][1]])
+        except RuntimeError:
+            if time.monotonic() - began < patience or cluster.worker.poll() is not None:
+                raise
+            seconds, cpu = patience, cluster.worker_seconds()
+            print(f"{job}: Flink was stopped after {PATIENCE} times our time, so it is slower than the table says")
     return {"seconds": seconds, "cores": cpu / seconds}
 
 
@@ -169,6 +184,8 @@ def main() -> None:
         data = records(count, 1)
         with confined(1024):
             figures, _ = ours("SELECT amount, repeat(note, 20) AS note FROM events", data, count, 1, is_kept=True)
+        if figures["disk MB"] < count * 4000 / 2**20:
+            sys.exit("state_disk: the view does not have all rows")
         table(f"{count:,} rows of 4 kB", [*figures], [[f"{value:,.2f}" for value in figures.values()]])
     for job in arguments.jobs or ([] if arguments.starts else JOBS):
         data = records(keys, rounds, job == "skewed")
@@ -184,7 +201,7 @@ def main() -> None:
             with mock.patch.dict(os.environ, DATAPRISM=arguments.old):
                 runs["the old build, in memory"] = run()[0]
         if arguments.flink:
-            runs[f"Flink in {limit + JAVA_MB} MB"] = on_flink(job, data, limit)
+            runs[f"Flink in {limit + JAVA_MB} MB"] = on_flink(job, data, limit, PATIENCE * cold["seconds"])
         if arguments.rocksdb and job == "table":
             runs["RocksDB alone"] = on_rocksdb(arguments.rocksdb, keys, rounds, limit)
         table(job, ["", "records/s", *cold], [[name, f"{rounds * keys / own['seconds']:,.0f}", *(f"{own[key]:,.1f}" if key in own else "" for key in cold)]

@@ -143,6 +143,13 @@ groups:
         annotations:
           summary: "The certificate of {{ $labels.setting }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
 
+      - alert: DataprismStateDiskFull
+        expr: dataprism_state_disk_full > 0
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: "No more state can go to disk on {{ $labels.instance }}."
+
       - alert: DataprismCopyDiffers
         expr: max without (instance) (dataprism_verify_differing_rows) > 0
         labels: {severity: ticket}

@@ -7,8 +7,8 @@ extension PipelineHarness {
     func spillSome() {
         for (worker, outlets) in zip(workers, outlets) {
             for hot in worker.hotOperators where rng.chance(50) { worker.spill(hot.id, to: Self.disk) }
-            for (_, view) in outlets.views.sorted(by: { $0.key < $1.key }) where rng.chance(30) {
-                view.spill(to: Self.disk)
+            for (name, view) in outlets.views.sorted(by: { $0.key < $1.key }) where rng.chance(30) {
+                if !worker.pinnedViews.contains(RelationID(name)) { view.spill(to: Self.disk) }
             }
             worker.spillDerivedViews(
                 to: Self.disk, isCold: { outlets.views[$0.rawValue]?.isCold == true },

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 from events import Events
-from moves import metric
+from moves import metric, warnings
 from node import Refused, binary
 from postgres_client import connect
 from snapshots import order
@@ -218,3 +218,16 @@ def test_one_epoch_may_bring_more_state_than_memory_holds(bare):
                      "(SELECT max(repeat(md5(i::text), 8)) AS most FROM t, generate_series(n * 1000, n * 1000 + 999) i GROUP BY i) g")
     bare.sql("INSERT INTO t SELECT generate_series(1, 700)")
     until("all rows", lambda: bare.sql("TABLE v") == [{"n": 700_000, "size": 700_000 * 256}])
+
+
+def test_a_full_disk_suspends_a_view_and_is_freed_by_deletions(bare):
+    bare.extra, bare.workers = ["--memory", "200MB", "--state-disk", "64MB"], 1
+    bare.start().sql("CREATE TABLE k (id int PRIMARY KEY, t text); CREATE TABLE pings (id int)")
+    bare.sql("CREATE MATERIALIZED VIEW v AS SELECT t, count(*) FROM k GROUP BY t")
+    for first in range(0, 80_000, 2000):
+        bare.sql(f"INSERT INTO k SELECT g, repeat(md5(g::text), 64) FROM generate_series({first}, {first + 1999}) g")
+    until("the suspension", lambda: bare.append("pings", [{"id": 1}]) and "suspended" in bare.command("why", "v"))
+    assert "--state-disk" in warnings(bare)
+    bare.sql("DROP MATERIALIZED VIEW v")
+    bare.sql("TRUNCATE k")
+    until("room", lambda: bare.append("k", [{"id": 1}]) and not metric(bare, "state_disk_full"))

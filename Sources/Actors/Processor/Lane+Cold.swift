@@ -24,7 +24,8 @@ extension Lane {
         var found: [(bytes: Int, shard: ViewShard?, node: OperatorID?)] = worker.hotOperators.map {
             ($0.bytes, shards.tables[$0.owner], $0.id)
         }
-        for shard in shards.views.values where !shard.isCold {
+        let pinned: Set<RelationID> = worker.pinnedViews
+        for (id, shard) in shards.views where !shard.isCold && !pinned.contains(id) {
             found.append((shard.assumeIsolated { $0.size.bytes }, shard, nil))
         }
         func rank(_ shard: ViewShard?) -> Int { shard?.assumeIsolated { $0.source.indexes.isEmpty } == false ? 0 : 1 }

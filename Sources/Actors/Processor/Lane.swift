@@ -317,8 +317,11 @@ final class Lane {
         // A node that others keep from working is not slow.
         guard ThreadClock.nanoseconds - processorTime >= limit * 1_000 else { return }
         let before = worker.dependents(of: slow.union(overgrown.keys))
+        // The pace of epochs soon adapts to the disk. A new build would only be slower.
+        let onDisk: [RelationID: Int] = diskBytesByView
         let times = worker.timeByRelation.filter {
             $0.value >= limit * 1_000 && shards.views[$0.key] != nil && !before.contains($0.key)
+                && onDisk[$0.key] == nil
         }
         var new: Set<RelationID> = []
         for (name, _) in times.sorted(by: { ($1.value, $0.key) < ($0.value, $1.key) }) {

@@ -51,6 +51,11 @@ extension Reports {
     /// What holds up new rows, moves and snapshots. The phase does not show it, because queries are answered meanwhile.
     private var hindrances: [String] {
         var found: [String] = seat.pause.map { [$0] } ?? state.pluginWarnings
+        if let problem: String = ColdDisk.shared?.problem {
+            found.append(
+                "no more state of views can go to disk: \(problem). Free some disk space or raise the limit, before a view is suspended"
+            )
+        }
         if let problem: String = StateDisk.backlog.problem {
             found.append(
                 "dead letters or the changes of a sink stay in memory, because they cannot go to disk: \(problem). Free some disk space, or mend or drop what has the largest backlog"

@@ -106,6 +106,20 @@ package final class ColdDisk: Sendable {
         }
     }
 
+    /// A file was written. A small one may fit where others do not, so that alone does not end a problem.
+    func noteWrite() {
+        do throws(StateError) {
+            try checkRoom(for: counters.problem == nil ? 0 : min(diskMax / 4, 64 << 20))
+            note(problem: nil)
+        } catch { note(problem: error.message) }
+    }
+
+    /// Why no more state can go to disk. nil if it can.
+    package var problem: String? {
+        if counters.problem != nil { noteWrite() }
+        return counters.problem
+    }
+
     func note(problem: String?) {
         let before: String? = state.withLock { exchange(&$0.problem, with: problem) }
         if let problem, problem != before { whenFull(problem) }

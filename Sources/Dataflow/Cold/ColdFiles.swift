@@ -30,6 +30,8 @@ final class ColdFiles: Sendable {
 
     var parts: [ColdPart] { state.withLock { $0.parts } }
 
+    var isCompacting: Bool { state.withLock { !$0.running.isEmpty } }
+
     func close() {
         state.withLock { state in
             Self.cancel(&state)

@@ -33,6 +33,7 @@ final class ColdOperator: Operator {
         stores = zip(other.tables, shape.tableKeys).map { table, key in
             if let store: ColdStore = table.cold { return store.fork(store.version) }
             let store: ColdStore = ColdStore(key: key, on: disk)
+            store.isOfTable = shape.isUpsert
             store.add(all: table)
             return store
         }
@@ -46,7 +47,7 @@ final class ColdOperator: Operator {
         if shape.isUpsert, UpsertOperator.isTruncation(delta) { return truncate(by: delta, emit) }
         let queue: ColdStore =
             waiting[port] ?? ColdStore(key: [], for: shape.isUpsert ? .orderedQueue : .queue, on: disk)
-        waiting[port] = queue
+        (waiting[port], queue.isOfTable) = (queue, shape.isUpsert)
         sweep.rows += delta.count
         var lists: [Delta] = [delta]
         if !shape.isUpsert, shape.join == nil, let weights: Column = delta.weights {

@@ -50,6 +50,7 @@ package final class ColdRows {
             return history[last].rows.append(rows)
         }
         if history[last].others == nil { history[last].others = ColdStore(key: [], for: .queue, on: store.disk) }
+        history[last].others?.isOfTable = store.isOfTable
         history[last].others?.add(rows, hashes: ColdCodec.hashes(store.key.map { rows.columns[$0] }, count: rows.count))
     }
 

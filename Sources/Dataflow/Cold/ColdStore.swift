@@ -22,6 +22,8 @@ package final class ColdStore {
     private let files: ColdFiles
     /// Have some of its values in another order. No snapshot has them.
     var copies: [ColdStore] = []
+    /// A table cannot be suspended. So its rows rather exceed the disk's budget than memory.
+    var isOfTable: Bool = false
 
     init(key: [Int], for use: Use = .state, on disk: ColdDisk) {
         (self.key, self.use, self.disk, files) = (key, use, disk, ColdFiles(on: disk))
@@ -36,6 +38,7 @@ package final class ColdStore {
     /// Another store that begins with these rows.
     func fork(_ version: ColdVersion?) -> ColdStore {
         let other: ColdStore = ColdStore(key: key, for: use, on: disk)
+        other.isOfTable = isOfTable
         if let version { other.attach(version) }
         return other
     }
@@ -131,6 +134,17 @@ package final class ColdStore {
                 young.replaceSubrange((young.count - last.count)..., with: try merge(last, to: nil))
             }
         } catch { preconditionFailure("a run in memory cannot be made: \(error)") }
+        shrink()
+    }
+
+    /// Once most rows have gone, it frees their space. That needs no room in the budget.
+    private func shrink() {
+        guard use == .state, case let old = files.parts, old.byteCount > disk.bufferBytes,
+            case let rows = rowCount, rows >= 0, old.keyCount > 3 * rows, !files.isCompacting
+        else { return }
+        do throws(StateError) { try disk.checkSpace(for: old.byteCount / 3) } catch { return }
+        files.add(newer: exchange(&young, with: []))
+        _ = files.rewrite()
     }
 
     private func writer(to descriptor: Int32?, keys: Int, bytes: Int) -> ColdRunWriter {
@@ -146,10 +160,10 @@ package final class ColdStore {
     private func flush() {
         guard !young.isEmpty else { return }
         do throws(StateError) {
-            try disk.checkRoom(for: young.byteCount)
+            if isOfTable { try disk.checkSpace(for: young.byteCount) } else { try disk.checkRoom(for: young.byteCount) }
             files.add(newer: try merge(young, to: try disk.makeFile()))
             young = []
-            disk.note(problem: nil)
+            disk.noteWrite()
         } catch { disk.note(problem: error.message) }
         if use == .state || use == .queue && files.parts.count > 64 { files.compact() }
     }
@@ -157,6 +171,7 @@ package final class ColdStore {
     /// The version for a snapshot. With `rewrites`, it will have none of the present files.
     func save(rewrites: Bool) -> ColdVersion {
         seal()
+        shrink()
         for copy in copies where rewrites { _ = copy.save(rewrites: true) }
         if rewrites { files.add(newer: exchange(&young, with: [])) } else { flush() }
         var saved: ColdVersion = version

@@ -129,6 +129,11 @@ extension Worker {
         for derived in views where self.isCold(derived.node) { view(derived.id) }
     }
 
+    /// These must stay in memory, because the operators that they are derived from do.
+    package var pinnedViews: Set<RelationID> {
+        Set(derivedViews.filter { nodes[$0.node].flatMap { ColdShape.keys(of: $0.spec.kind) } == nil }.map(\.id))
+    }
+
     /// The bytes on disk of the operators that each relation needs.
     package var diskBytesByRelation: [RelationID: Int] {
         var bytes: [RelationID: Int] = [:]

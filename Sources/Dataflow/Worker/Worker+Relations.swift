@@ -74,8 +74,8 @@ extension Worker {
         var times: [RelationID: Int64] = [:]
         for node in nodes.values
         where node.nanoseconds > node.nanosecondsBefore && !node.stop.isSet && counts(node.readers) {
-            // The pace of epochs soon adapts to the disk. A new build would only be slower.
-            if isCold(node.spec.id) || node.operation.lookup?.node.operation is ColdOperator { continue }
+            // That time is the disk's.
+            if node.operation.lookup?.node.operation is ColdOperator { continue }
             for name in node.readers { times[name, default: 0] += node.nanoseconds - node.nanosecondsBefore }
         }
         return times

@@ -22,6 +22,8 @@ enum Metrics {
         metrics.gauge(
             "state_disk_bytes", "State that is on disk because it exceeds --state-memory.",
             StateDisk.shared.bytes + cold.bytes)
+        metrics.gauge(
+            "state_disk_full", "1 while no more state can go to disk.", ColdDisk.shared?.problem == nil ? 0 : 1)
         metrics.gauge("state_disk_index_bytes", "The memory that finds keys on disk.", cold.indexBytes)
         metrics.gauge("state_compactions", "Compactions of that state that run now.", cold.compactions)
         for (name, help, count) in [
