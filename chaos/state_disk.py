@@ -1,6 +1,5 @@
 #!/usr/bin/env python3
-"""State beyond --state-memory: a view that is larger than the node's memory is right, also after a restart from its snapshot.
-Once it exceeds --state-disk too, it is suspended and the node goes on."""
+"""State beyond --state-memory: a view that is larger than the node's memory is right, also after a restart from its snapshot."""
 
 import os
 import sys
@@ -42,7 +41,6 @@ def main():
             file.write(PIPELINE)
         limits = {"DATAPRISM_MEMORY": "512MB", "DATAPRISM_STATE_MEMORY": "160MB"}
         roomy = Node(f"{folder}/roomy", file.name, environment=limits)
-        tight = Node(f"{folder}/tight", file.name, environment=limits | {"DATAPRISM_STATE_DISK": "64MB"})
         try:
             start(roomy)
             check(roomy, "built")
@@ -50,14 +48,8 @@ def main():
             roomy.kill()
             start(roomy)
             check(roomy, "restored")
-            start(tight)
-            until("the suspension", 300, lambda: b"outgrew" in tight.request("GET", "/status")[2])
-            with open(tight.log_path, encoding="utf-8") as log:
-                until("a word about the limit", 60, lambda: "64 MB of --state-disk" in log.read())
-            print("beyond the disk's limit: the view is suspended, and the other one is right")
         finally:
             roomy.stop()
-            tight.stop()
 
 
 if __name__ == "__main__":

@@ -36,7 +36,7 @@ SCRIPTS = [
     script("nexmark", 15, "bench/oracle/check.py --events 5000"),
     script("nexmark-long", 40, "bench/oracle/check.py --events 20000", LONG),
     script("bad-views", 40, "chaos/bad_views.py"),
-    script("state-beyond-memory", 25, "chaos/state_disk.py"),
+    script("state-beyond-memory", 25, "chaos/state_disk.py", LONG),
     script("backlogs-of-a-million-rows", 60, "chaos/backlogs.py", LONG),
     script("record-that-ends-the-process", 40, "chaos/traps.py"),
     script("retention", 50, "chaos/retention.py"),

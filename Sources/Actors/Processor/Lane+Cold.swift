@@ -33,7 +33,9 @@ extension Lane {
             (rank($0.shard), $0.bytes) > (rank($1.shard), $1.bytes)
         }
         var (left, hasSpilled): (Int, Bool) = (exchange(&cold.surplus, with: 0), false)
-        for (bytes, shard, node) in found where left > 0 {
+        // The largest may be done with this step, while others grow on. So if memory is full, all large ones go.
+        let urgentMin: Int = isRunning && 2 * left > bytes ? bytes / 16 : .max
+        for (bytes, shard, node) in found where left > 0 || bytes >= urgentMin {
             left -= bytes
             if let node, !worker.isEpochComplete || isRunning {
                 worker.spillSoon(node, to: disk) { [weak self] in

@@ -170,20 +170,20 @@ package actor Processor {
     /// Measures the views' memory once the process is large, and gives up views that have no room.
     private func countMemory() {
         guard let memory, MonotonicClock.nanoseconds >= countsAgainAt else { return }
-        let began = MonotonicClock.nanoseconds
         let isLarge = ProcessMemory.residentBytes > memory.hotBytesMax / 2
+        for lane in readable where isLarge && memory.disk != nil {
+            lane.cold.surplus = memory.surplus(of: lane.bytes, at: ViewMemory.Place(worker: index, lane: lane.id))
+            lane.spillSurplus()
+        }
+        let began: Int64 = ThreadClock.nanoseconds
         for lane in readable where isLarge || lane.isRunning && !lane.memoryLimits.isEmpty { countMemory(of: lane) }
-        let end = MonotonicClock.nanoseconds
-        countsAgainAt = end + max(Self.countInterval, Self.countShare * (end - began))
+        let took: Int64 = ThreadClock.nanoseconds - began
+        countsAgainAt = MonotonicClock.nanoseconds + max(Self.countInterval, Self.countShare * took)
     }
 
     private func countMemory(of lane: Lane) {
         guard let memory else { return }
         let place: ViewMemory.Place = ViewMemory.Place(worker: index, lane: lane.id)
-        if memory.disk != nil {
-            lane.cold.surplus = memory.surplus(of: lane.bytes, at: place)
-            lane.spillSurplus()
-        }
         // Between two steps, a limit may have been raised.
         let verdict = memory.note(
             lane.bytesByView, lastRows: lane.bytesOfLastRows,
