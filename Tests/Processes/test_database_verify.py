@@ -55,6 +55,20 @@ def test_it_names_the_keys_and_repairs_them(bare: Bare, shop: Database) -> None:
         same(bare, shop, f"SELECT id, n, note FROM {name} ORDER BY id", "SELECT id, n, note FROM t ORDER BY id")
 
 
+def test_a_dropped_column_and_the_json_value_null(bare: Bare) -> None:
+    with database("postgres") as db:
+        db("CREATE TABLE t (gone int, id int PRIMARY KEY, n int, doc jsonb)", "INSERT INTO t VALUES (1, 6, 0, NULL), (1, 7, 0, 'null')")
+        db.name_in(bare.start())
+        capture(bare, "t")
+        query = "SELECT id, n, jsonb_typeof(doc) FROM t ORDER BY id"
+        same(bare, db, query)
+        db("ALTER TABLE t DROP gone", "INSERT INTO t VALUES (8, 0, 'null')")
+        same(bare, db, query)
+        change_unseen(db)
+        assert [(row["result"], row["key"]) for row in bare.sql("VERIFY t WITH REPAIR")] == [("equal", "id = 7")]
+        same(bare, db, query)
+
+
 @pytest.mark.long
 @pytest.mark.seconds(120)
 def test_writes_raise_no_alarm(bare: Bare, shop: Database) -> None:

@@ -53,6 +53,15 @@ def test_files_of_a_sink(bare: Bare, folder: Path, form: str) -> None:
     assert differing(bare, "out") == []
 
 
+def test_repairs_of_one_epoch_follow_its_file(bare: Bare, folder: Path) -> None:
+    fill(bare.start(), f"connector = 'file', path = '{folder}'")
+    last = max(folder.glob("out-*"))
+    for key in (1, 9):
+        last.write_text(last.read_text() + json.dumps({"id": key, "note": "edited"}) + "\n")
+        assert differing(bare, "out") == [f"id = {key}"]
+    assert sorted(folder.glob("out-*"))[-3] == last
+
+
 @pytest.mark.long
 def test_objects(bare: Bare, bucket: Bucket) -> None:  # noqa: F811
     bare.environment |= bucket.environment()

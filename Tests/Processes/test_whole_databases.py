@@ -92,6 +92,20 @@ def test_new_tables_need_their_owners_rights_and_no_sink_feeds_itself(bare: Bare
 
 
 @pytest.mark.long
+def test_a_key_that_comes_after_its_source(bare: Bare, shop: Database) -> None:
+    shop("CREATE TABLE t (id int NOT NULL, n int)", "INSERT INTO t VALUES (1, 1)")
+    statement = "CREATE SOURCES FOR '*' WITH (connection = 'shop')"
+    bare.sql(statement)
+    same(bare, shop, "SELECT * FROM t")
+    shop("ALTER TABLE t ADD PRIMARY KEY (id)", "UPDATE t SET n = 2")
+    says(bare, "t", "run CREATE SOURCES again")
+    bare.sql("DROP SOURCE t")
+    bare.sql(statement)
+    shop("UPDATE t SET n = 3")
+    same(bare, shop, "SELECT * FROM t")
+
+
+@pytest.mark.long
 @pytest.mark.seconds(300)
 @ONLY_POSTGRES
 def test_200_tables_take_one_slot_and_few_sessions(bare: Bare, shop: Database) -> None:

@@ -46,8 +46,8 @@ struct BucketSink: SinkTarget {
         let note: [Substring] = batch.record.note?.split(separator: ",") ?? []
         let epoch: String = "\(batch.record.to.epoch)"
         let name: String =
-            "\(sink.plainName)-\(String(repeating: "0", count: max(0, 12 - epoch.count)))\(epoch)-\(note.last ?? "0")"
-            + (format.description.output?.ending ?? "")
+            "\(sink.plainName)-\(String(repeating: "0", count: max(0, 12 - epoch.count)))\(epoch)"
+            + (batch.record.repairName ?? "-\(note.last ?? "0")") + (format.description.output?.ending ?? "")
         let bucket: S3Bucket = try await access.open()
         for (folder, changes) in divide(batch.changes, written: note.first.flatMap { Int64($0) } ?? 0) {
             let text: SinkText = SinkText(

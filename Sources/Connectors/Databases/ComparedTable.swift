@@ -28,9 +28,18 @@ extension DatabaseConnector: ComparingConnector {
             }
             if interval != nil { remote.excludesChildren = false }
             var binding: TableBinding = state?.binding ?? TableBinding(remote, to: schema)
+            let dropped: [String] = binding.unfed(of: schema)
             _ = binding.follow(remote, for: schema)
+            // It may have been renamed, and a repair would then empty it.
+            for name in binding.unfed(of: schema) where !dropped.contains(name) {
+                throw ConnectorError(
+                    "the source has yet to learn what has become of \"\(name)\" in \(remote.fullName): try again")
+            }
+            if let obstacle: String = binding.obstacle(for: schema, captures: interval == nil) {
+                throw ConnectorError(obstacle)
+            }
             if binding.isNumbered(schema) { return Self.numbered(schema, binding, columns: columns, link) }
-            return try ComparedTable(
+            return ComparedTable(
                 Array(schema.columns.prefix(columns)), binding.fields(of: schema).filter { $0.place < columns },
                 in: remote,
                 .source(schema, pollsEvery: interval), link)
@@ -67,6 +76,9 @@ extension DatabaseConnector: ComparingConnector {
         let link: DatabaseLink = DatabaseLink(try access(options))
         return try await link.run { session throws(ConnectorError) -> ComparedTable in
             let target: SinkTable = try SinkTable(sink, named: options.text("table") ?? "", session)
+            for column in sink.columns where target.table[column.name] == nil {
+                throw ConnectorError("\(target.table.fullName) has no column for \"\(column.name)\"")
+            }
             let fields: [TableBinding.Field] = sink.columns.enumerated().compactMap { place, own in
                 guard var remote: RemoteColumn = target.table[own.name] else { return nil }
                 var own: ColumnSchema = own
@@ -76,7 +88,7 @@ extension DatabaseConnector: ComparingConnector {
                 }
                 return TableBinding.Field(own: own, place: place, remote: remote, isKey: sink.key.contains(place))
             }
-            return try ComparedTable(sink.columns, fields, in: target.table, .sink(target), link)
+            return ComparedTable(sink.columns, fields, in: target.table, .sink(target), link)
         }
     }
 }
@@ -102,12 +114,7 @@ private struct ComparedTable: Counterpart {
     init(
         _ columns: [ColumnSchema], _ fields: [TableBinding.Field], in table: RemoteTable, _ role: Role,
         _ link: DatabaseLink
-    )
-        throws(ConnectorError)
-    {
-        for (place, column) in columns.enumerated() where !fields.contains(where: { $0.place == place }) {
-            throw ConnectorError("\(table.fullName) has no column for \"\(column.name)\"", isFinal: true)
-        }
+    ) {
         // Without modifiers, a value that our column has rounded differs.
         schema = TableSchema(
             name: table.name, topic: "",
@@ -115,6 +122,19 @@ private struct ComparedTable: Counterpart {
             rules: ReadingRules.newest)
         (self.fields, key) = (fields, fields.filter(\.isKey).map(\.place))
         (self.table, self.role, self.link) = (table, role, link)
+    }
+
+    /// The places of our columns that the database's table no longer has. Their old values do not count.
+    private var dropped: [Int] { schema.columns.indices.filter { place in !fields.contains { $0.place == place } } }
+
+    func project(_ own: [Delta]) -> [Delta] {
+        own.map { [dropped] delta in
+            var rows: Delta = delta
+            for place in dropped {
+                rows.columns[place] = Column.repeating(.null, type: schema.columns[place].type, count: rows.count)
+            }
+            return rows
+        }
     }
 
     func differences(from own: SlicedRows, limit: Int) async throws(ConnectorError) -> Differences {
@@ -128,9 +148,10 @@ private struct ComparedTable: Counterpart {
                 Self.hashes(key.map { delta.columns[$0] }).map { Int($0 % UInt64(count)) }
             }
             try await own.forEach { delta in
-                for (place, hash) in zip(buckets(of: delta), Self.hashes(delta.columns)) { sums[place] &+= hash }
+                let hashes: [UInt64] = Self.hashes(fields.map { delta.columns[$0.place] })
+                for (place, hash) in zip(buckets(of: delta), hashes) { sums[place] &+= hash }
             }
-            let bucket: String = "\(session.hash(of: key.map { fields[$0] })) % \(count)"
+            let bucket: String = "\(session.hash(of: fields.filter(\.isKey))) % \(count)"
             for row in try session.query("SELECT \(bucket), sum(\(session.hash(of: fields))) FROM \(source) GROUP BY 1")
             {
                 guard let place: Int = Int(row[0] ?? ""), sums.indices.contains(place) else { continue }
@@ -153,6 +174,9 @@ private struct ComparedTable: Counterpart {
                 found.rows = comparison.rows(rows, among: comparison.digests(of: rows))
             }
             found.isWhole = open.isEmpty
+            found.notes = dropped.map {
+                "\(table.fullName) has no column for \"\(schema.columns[$0].name)\", so that does not count"
+            }
             return found
         }
     }
@@ -190,7 +214,8 @@ private struct ComparedTable: Counterpart {
             throw ConnectorError("more than \(Self.bytesMax >> 20) MiB of rows may differ")
         }
         let records: RecordSet = rows.take()
-        let decoded: [Delta] = SourceDecoder(schema: schema, partition: 0).rows(of: records, columns: fields.count)
+        let decoded: [Delta] = SourceDecoder(schema: schema, partition: 0).rows(
+            of: records, columns: schema.columns.count)
         found.readCount += records.count
         found.unfitCount += decoded.reduce(records.count) { $0 - $1.count }
         return decoded
@@ -211,7 +236,7 @@ private struct ComparedTable: Counterpart {
                 for row in 0..<delta.count {
                     var text: [UInt8] = []
                     writer?.appendKey(
-                        key.map { fields[$0].own.name }, key.map { delta.columns[$0] }, row: row, to: &text)
+                        key.map { schema.columns[$0].name }, key.map { delta.columns[$0] }, row: row, to: &text)
                     conditions.insert(String(decoding: text, as: UTF8.self))
                 }
             }

@@ -1,5 +1,6 @@
 internal import Actors
 internal import Dataflow
+internal import Reading
 
 /// A column of a database's table.
 struct RemoteColumn: Sendable, Equatable, Codable {
@@ -130,6 +131,8 @@ struct TableBinding: Sendable, Equatable, Codable {
         let place: Int
         let remote: RemoteColumn
         let isKey: Bool
+        /// Whether the JSON value null stays apart from NULL. Nodes of earlier releases cannot read that.
+        var keepsJSONNull: Bool = true
 
         /// Such a column cannot be widened, because its records would then belong to other partitions.
         var roundsKey: Bool { isKey && KeyLimit(own) == nil && remote.schema().isWider(than: own) }
@@ -143,7 +146,9 @@ struct TableBinding: Sendable, Equatable, Codable {
     func fields(of schema: TableSchema) -> [Field] {
         schema.columns.enumerated().compactMap { place, own in
             table.columns.first { $0.id == ids[own.name] }.map {
-                Field(own: own, place: place, remote: $0, isKey: schema.primaryKey.contains(place))
+                Field(
+                    own: own, place: place, remote: $0, isKey: schema.primaryKey.contains(place),
+                    keepsJSONNull: schema.rules >= ReadingRules.exact)
             }
         }
     }
@@ -213,6 +218,12 @@ struct TableBinding: Sendable, Equatable, Codable {
         }
         narrow += fields(of: schema).filter(\.roundsKey).map {
             "\"\($0.own.name)\" is wider in \(table.fullName), so keys may be rounded or refused: create the source anew"
+        }
+        // A restore or a bulk load adds the key last, when the new table may have its source already.
+        if schema.primaryKey.isEmpty, !table.key.isEmpty, schema.options[TableFamily.option.name] != nil {
+            narrow.append(
+                "\(table.fullName) got its key after the source was created, so its updates and deletions become dead letters: "
+                    + "drop the source, and run CREATE SOURCES again")
         }
         guard !schema.primaryKey.isEmpty, !isNumbered(schema), !table.key.isEmpty || wasUnique == true,
             !hasUniqueKey(of: schema)

@@ -19,7 +19,7 @@ final class RowEncoder {
         var bytes: UnsafeBufferPointer<UInt8> { UnsafeBufferPointer(start: start, count: max(count, 0)) }
     }
 
-    private enum Form: UInt8 { case text, number, boolean, document, bytes, calendar }
+    private enum Form: UInt8 { case text, number, boolean, document, exactDocument, bytes, calendar }
 
     private struct Column {
         /// Where `"name":` is among the names.
@@ -94,7 +94,7 @@ final class RowEncoder {
     private func form(of field: TableBinding.Field) -> Form {
         let (own, remote): (DataType, DataType) = (field.own.type, field.remote.type)
         return switch remote {
-        case .json, .jsonb: own == .json || own == .jsonb ? .document : .text
+        case .json, .jsonb: own != .json && own != .jsonb ? .text : field.keepsJSONNull ? .exactDocument : .document
         case .boolean: own == .boolean ? .boolean : .text
         case .bytea where isMySQL: .bytes
         case .date where isMySQL, .timestamp where isMySQL, .timestamptz where isMySQL: .calendar
@@ -276,8 +276,10 @@ final class RowEncoder {
         guard cell.count >= 0 else { return put("null", &out) }
         guard cell.count > 0, let text: UnsafePointer<UInt8> = cell.start else { return put("\"\"", &out) }
         switch form {
+        case .exactDocument where cell.count >= 4 && cell.bytes.first(where: { $0 > 0x20 }) == UInt8(ascii: "n"):
+            put(JSONNull.written, JSONNull.written.utf8.count, &out)
         // NaN and Infinity need quotes.
-        case .number where text[cell.count &- 1] &- 0x30 <= 9, .document: put(text, cell.count, &out)
+        case .number where text[cell.count &- 1] &- 0x30 <= 9, .document, .exactDocument: put(text, cell.count, &out)
         case .boolean: put(text[0] == UInt8(ascii: "t") ? "true" : "false", &out)
         case .calendar
         where cell.count >= 10

@@ -55,7 +55,8 @@ actor FileSink: SinkTarget {
     private func path(of record: SinkRecord) -> String {
         let number = "\(record.to.epoch)"
         let zeros = String(repeating: "0", count: max(0, 12 - number.utf8.count))
-        return "\(folder)/\(name)-\(zeros)\(number)\(task)\(format.description.output?.ending ?? "")"
+        let ending: String = format.description.output?.ending ?? ""
+        return "\(folder)/\(name)-\(zeros)\(number)\(record.repairName ?? task)\(ending)"
     }
 
     /// Different writers use different names. So a writer that was wrongly thought dead does no harm.

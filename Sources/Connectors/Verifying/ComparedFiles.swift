@@ -41,8 +41,8 @@ extension FileConnector: ComparingConnector {
             }
         }
         var mender: SinkDefinition = sink
-        // No task has this number, so the file's name is free.
-        mender.task = 99
+        // Unlike a whole sink, a task never takes a new folder for its own.
+        mender.task = 0
         side.mend(through: mender, registry)
         return side
     }
@@ -118,10 +118,11 @@ extension TableFiles {
         }
     }
 
-    /// The epoch in the name of a sink's file. nil for other files.
+    /// The order of a sink's files, by the epochs in their names. nil for other files.
     fileprivate static func rank(of path: String, by sink: String) -> Int? {
         guard let name: Substring = path.split(separator: "/").last, name.hasPrefix(sink + "-") else { return nil }
         let digits: Substring = name.dropFirst(sink.count + 1).prefix(while: \.isNumber)
-        return digits.count >= 12 ? Int(digits) : nil
+        let isRepair: Bool = name[digits.endIndex...].hasPrefix(SinkRecord.repairMark)
+        return (12...18).contains(digits.count) ? Int(digits).map { 2 * $0 + (isRepair ? 1 : 0) } : nil
     }
 }

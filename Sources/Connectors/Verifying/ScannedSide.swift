@@ -135,14 +135,15 @@ struct ScannedSide: Counterpart {
 }
 
 extension ScannedSide {
-    /// Has a target of this sink write the differences, as a batch that no log records.
+    /// Has a target of this sink write the differences, as a batch that no log records. Its writer is negative.
     mutating func mend(through sink: SinkDefinition, _ registry: ConnectorRegistry) {
         mend = { differences, epoch async throws(ConnectorError) in
             var sink: SinkDefinition = sink
             sink.isAppendOnly = false
             let target: any SinkTarget = try OptionError.final { () throws(OptionError) in try registry.target(sink) }
             let record: SinkRecord = SinkRecord(
-                writer: -1, from: nil, to: SinkPoint(epoch: Epoch(epoch), frontier: "-", clock: nil))
+                writer: -WallClock.microseconds, from: nil,
+                to: SinkPoint(epoch: Epoch(epoch), frontier: "-", clock: nil))
             var batch: SinkBatch = SinkBatch(record: record, changes: differences)
             _ = try await target.open(nil)
             batch.record.note = try await target.prepare(batch)
@@ -157,6 +158,13 @@ extension ScannedSide {
             return nil
         }
     }
+}
+
+extension SinkRecord {
+    static let repairMark: String = "_repair"
+
+    /// For a repair: what follows the epoch in its file's name. It sorts after the sink's own files of that epoch.
+    var repairName: String? { writer < 0 ? "\(Self.repairMark)\(writer)" : nil }
 }
 
 extension SinkDefinition {

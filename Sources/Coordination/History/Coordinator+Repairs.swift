@@ -15,7 +15,10 @@ extension Coordinator {
         for delta in differences {
             let deletes: Bool = delta.weight(at: 0) > 0
             let written: [Int] = deletes ? table.primaryKey : Array(table.columns.indices)
-            let write = table.logForm.recordWriter(of: table, written, written.map { delta.columns[$0] })
+            let columns: [Column] = written.map {
+                table.format == .json ? delta.columns[$0].markingJSONNulls() : delta.columns[$0]
+            }
+            let write = table.logForm.recordWriter(of: table, written, columns)
             comparison.forEachHash(of: delta) { row, key, _ in
                 guard !deletes || theirs[key] == nil else { return }
                 var bytes: [UInt8] = []

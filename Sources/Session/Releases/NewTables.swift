@@ -67,12 +67,16 @@ struct NewTables {
             ]
         }
         let catalog: Catalog = await coordinator.catalog().0
-        let sinks: [(relation: Relation, options: [String: String])] = catalog.ordered.compactMap { relation in
-            SinkDefinition(relation, catalog).map { (relation, $0.options) }
+        let sinks: [(relation: Relation, connector: String, options: [String: String])] = catalog.ordered.compactMap {
+            relation in
+            SinkDefinition(relation, catalog).map { (relation, $0.connector, $0.options) }
         }
         // A source of a sink's table could get a sink in turn, without end. A server has many names, so that is not compared.
         let written: Set<String> = Set(
-            sinks.filter { $0.options["database"] == own.options["database"] || own.connector == "mysql" }.compactMap {
+            sinks.filter {
+                $0.connector == own.connector
+                    && ($0.options["database"] == own.options["database"] || own.connector == "mysql")
+            }.compactMap {
                 $0.options["table"].map(Self.plain)
             })
         let families: [Family] = sinks.filter { $0.relation.schemaName == schema && $0.relation.owner == source.owner }

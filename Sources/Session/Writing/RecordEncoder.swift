@@ -1,3 +1,4 @@
+internal import Coordination
 internal import Dataflow
 internal import Glibc
 internal import Log
@@ -7,7 +8,7 @@ internal import Reading
 enum RecordEncoder {
     /// - Parameter written: the columns that the records have. With `deletes`, these are the key's.
     static func records(_ rows: Delta, of table: TableSchema, written: [Int], deletes: Bool) -> RecordSet {
-        let columns: [Column] = written.map { markingJSONNulls(rows.columns[$0]) }
+        let columns: [Column] = written.map { rows.columns[$0].markingJSONNulls() }
         var lengths: [RecordSet.Lengths] = []
         lengths.reserveCapacity(rows.count)
         func end(_ size: Int) {
@@ -45,22 +46,6 @@ enum RecordEncoder {
             count = total
         }
         return RecordSet(bytes: bytes, lengths: lengths)
-    }
-
-    /// The column with ``JSONNull`` for that value. An array that has it is written as its text.
-    private static func markingJSONNulls(_ column: Column) -> Column {
-        guard column.hasJSONNull else { return column }
-        let isArray: Bool = column.type.element != nil
-        let builder: ColumnBuilder = ColumnBuilder(type: isArray ? .text : .json, capacity: column.count)
-        for row in 0..<column.count {
-            guard !column.isNull(row) else {
-                builder.appendNull()
-                continue
-            }
-            let text: String = TextFormat.string(column.datum(at: row))
-            builder.append(isArray ? Datum.text(text) : Datum.json(text.utf8.isJSONNull ? JSONNull.written : text))
-        }
-        return builder.finish()
     }
 
     /// For each row of one column, the name and the value as JSON.
@@ -157,24 +142,4 @@ enum RecordEncoder {
             }
         }
     }
-}
-
-extension Column {
-    /// Whether it may have the JSON value null, also as an element.
-    var hasJSONNull: Bool {
-        guard (type.element ?? type) == .jsonb || (type.element ?? type) == .json else { return false }
-        let null: [UInt8] = ValueBytes.withRaw(of: .jsonb("null")) { Array($0) }
-        return (0..<count).contains { row in
-            guard !isNull(row) else { return false }
-            guard type.element == nil else {
-                return datum(at: row).elements.contains { !$0.isNull && $0.string.utf8.isJSONNull }
-            }
-            return withRaw(row) { type == .json ? $0.isJSONNull : $0.elementsEqual(null) }
-        }
-    }
-}
-
-extension Sequence<UInt8> {
-    /// For valid JSON.
-    fileprivate var isJSONNull: Bool { first { $0 > 0x20 } == UInt8(ascii: "n") }
 }

@@ -5,7 +5,7 @@ internal import Glibc
 internal import Reading
 
 /// Parquet files, through Arrow's library. That is large, so it is loaded when it is first needed.
-struct ParquetFormat: PackedFormat {
+struct ParquetFormat: PackedFormat, PreparedFormat {
     let description: FormatDescription = FormatDescription(
         name: "parquet", title: "Parquet", help: "[Parquet](formats.md#parquet) files.", endings: [".parquet"],
         output: .init(mediaType: "application/vnd.apache.parquet", ending: ".parquet", options: [.exact]) {
@@ -29,6 +29,12 @@ struct ParquetFormat: PackedFormat {
 
     func writer(_ output: FormatOutput) -> (any RowWriter)? {
         ParquetRows(output.columns.map(SinkField.init) + (output.hasRemovals ? [.mark(beside: output.columns)] : []))
+    }
+
+    func prepared(for sink: SinkDefinition, _ target: (any RecordFormat) throws(OptionError) -> any SinkTarget)
+        throws(OptionError) -> any SinkTarget
+    {
+        ExactSink(sink: sink, format: self, target: try target(self))
     }
 
     /// It stays loaded. A library that is installed later is found without a restart.

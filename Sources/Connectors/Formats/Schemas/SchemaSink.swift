@@ -112,7 +112,8 @@ extension SchemaWriting {
         throws(OptionError) -> any SinkTarget
     {
         let bound: SchemaSink.Format = SchemaSink.Format(description)
-        return SchemaSink(sink: sink, format: self, bound: bound, target: try target(bound))
+        let exact: ExactSink = ExactSink(sink: sink, format: self, target: try target(bound))
+        return SchemaSink(sink: sink, format: self, bound: bound, target: exact)
     }
 }
 
@@ -161,7 +162,6 @@ struct SchemaSink: SinkTarget {
 
     func prepare(_ batch: SinkBatch) async throws(ConnectorError) -> String? {
         try await register()
-        try refuseLosses(in: batch)
         return try await target.prepare(batch)
     }
 

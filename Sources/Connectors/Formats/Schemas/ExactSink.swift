@@ -8,10 +8,26 @@ extension ConnectorOption {
         standard: "true")
 }
 
-extension SchemaSink {
-    /// Stops the sink before a batch with a value that would arrive as another one. The batch is not recorded yet, so the
-    /// next try has the corrections since.
-    func refuseLosses(in batch: SinkBatch) throws(ConnectorError) {
+/// Stops a sink before a batch with a value that would arrive as another one. The batch is not recorded yet, so the next
+/// try has the corrections since.
+struct ExactSink: SinkTarget {
+    let sink: SinkDefinition
+    let format: any RecordFormat
+    let target: any SinkTarget
+
+    var knowsArrival: Bool { target.knowsArrival }
+
+    func notes() async -> [String] { await target.notes() }
+    func open(_ last: SinkRecord?) async throws(ConnectorError) -> Bool { try await target.open(last) }
+    func publish(_ batch: SinkBatch) async throws(ConnectorError) { try await target.publish(batch) }
+
+    func prepare(_ batch: SinkBatch) async throws(ConnectorError) -> String? {
+        // No correction can change a batch that an earlier release has recorded.
+        if batch.record.note == nil { try refuseLosses(in: batch) }
+        return try await target.prepare(batch)
+    }
+
+    private func refuseLosses(in batch: SinkBatch) throws(ConnectorError) {
         guard sink.options[ConnectorOption.exact.name] != "false",
             format.description.output?.options.contains(where: { $0.name == ConnectorOption.exact.name }) == true
         else { return }

@@ -1,0 +1,39 @@
+package import Dataflow
+internal import Reading
+
+extension Column {
+    /// Whether it may have the JSON value null, also as an element.
+    package var hasJSONNull: Bool {
+        guard (type.element ?? type) == .jsonb || (type.element ?? type) == .json else { return false }
+        let null: [UInt8] = ValueBytes.withRaw(of: .jsonb("null")) { Array($0) }
+        return (0..<count).contains { row in
+            guard !isNull(row) else { return false }
+            guard type.element == nil else {
+                guard case .array(let parts, _, _) = datum(at: row) else { return false }
+                return parts.contains { !$0.isNull && TextFormat.string($0).utf8.isJSONNull }
+            }
+            return withRaw(row) { type == .json ? $0.isJSONNull : $0.elementsEqual(null) }
+        }
+    }
+
+    /// The column with ``JSONNull`` for that value. An array that has it is written as its text.
+    package func markingJSONNulls() -> Column {
+        guard hasJSONNull else { return self }
+        let isArray: Bool = type.element != nil
+        let builder: ColumnBuilder = ColumnBuilder(type: isArray ? .text : .json, capacity: count)
+        for row in 0..<count {
+            guard !isNull(row) else {
+                builder.appendNull()
+                continue
+            }
+            let text: String = TextFormat.string(datum(at: row))
+            builder.append(isArray ? Datum.text(text) : Datum.json(text.utf8.isJSONNull ? JSONNull.written : text))
+        }
+        return builder.finish()
+    }
+}
+
+extension Sequence<UInt8> {
+    /// For valid JSON.
+    fileprivate var isJSONNull: Bool { first { $0 > 0x20 } == UInt8(ascii: "n") }
+}
