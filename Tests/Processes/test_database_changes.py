@@ -116,6 +116,17 @@ def test_a_key_and_a_name_that_change_and_change_back(bare: Bare, pg: Database) 
     follows(bare, pg, "t")
 
 
+def test_a_rewrite_while_its_table_is_being_described(bare: Bare, pg: Database) -> None:
+    pg("CREATE TABLE t (id int PRIMARY KEY, n int)", "INSERT INTO t VALUES (1, 1)")
+    capture(bare, "t")
+    follows(bare, pg, "t")
+    # A description reads this catalogue after the columns, and before the files.
+    pg("BEGIN", "LOCK pg_constraint")
+    until("a description that waits", lambda: pg("SELECT 1 FROM pg_locks WHERE NOT granted"))
+    pg("ALTER TABLE t ALTER n TYPE int USING n + 1; COMMIT")
+    follows(bare, pg, "t")
+
+
 def test_a_restored_server_is_told_from_one_that_has_crashed(bare: Bare, pg: Database) -> None:
     pg("CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (0)")
     capture(bare, "t")

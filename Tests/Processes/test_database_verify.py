@@ -77,10 +77,10 @@ def test_writes_raise_no_alarm(bare: Bare, shop: Database) -> None:
     def step(session: Database, dice: random.Random) -> None:
         """Keeps up 2,000 changed rows a second. One row changes back and forth all the time."""
         nonlocal written
-        while written < (time.monotonic() - began) * 2000:
-            some = dice.sample(range(2, 5001), 19)
-            session(f"UPDATE t SET n = 1 - n WHERE id IN (1, {', '.join(map(str, some))})")
-            written += 20
+        due = int((time.monotonic() - began) * 2000) - written
+        some = [1, *dice.sample(range(2, 5001), max(0, min(due, 1000)))]
+        session(f"UPDATE t SET n = 1 - n WHERE id IN ({', '.join(map(str, some))})")
+        written += len(some)
     with writing(shop, step, pause=0.01):
         for _ in range(int(os.environ.get("TEST_VERIFICATIONS", "3"))):
             assert results(bare) == {"t": "equal", "back": "equal"}

@@ -24,7 +24,14 @@ extension PostgresSession {
         ).map { RemoteTable(schema: $0[0] ?? "", name: $0[1] ?? "") }
     }
 
+    /// As of one moment. A rewrite whose new file came in one description, and its new column in the next, would look harmless in both.
     func describe(_ name: String) throws(ConnectorError) -> RemoteTable? {
+        guard PQtransactionStatus(handle) != PQTRANS_IDLE else {
+            try query("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
+            let table: RemoteTable? = try describe(name)
+            try query("COMMIT")
+            return table
+        }
         let found: [[String?]] = try query(
             """
             SELECT c.oid, nspname, relname, relkind, relpersistence, relreplident,
