@@ -98,8 +98,10 @@ def test_one_row_of_many_moves_few_bytes(bare: Bare) -> None:
         db.name_in(bare.start(), port=str(tally.port), verify="false")
         capture(bare, "t")
         bare.sql("CREATE SINK back FROM t WITH (connection = 'shop', table = 'u')")
-        for part in range(1, 11):
-            until("the sink's rows", lambda part=part: (status(bare, "back")["records"] or 0) >= count * part // 10)
+        # One batch may have most rows, so the bytes show the progress.
+        for part in range(1, 21):
+            until("more rows on their way", lambda part=part: tally.bytes >= size * part // 10)
+        until("the sink's rows", lambda: (status(bare, "back")["records"] or 0) >= count)
         copied(bare, "t")
         change_unseen(db)
         db("UPDATE u SET n = 5 WHERE id = 9")
