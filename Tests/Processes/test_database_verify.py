@@ -106,10 +106,12 @@ def test_one_row_of_many_moves_few_bytes(bare: Bare) -> None:
         change_unseen(db)
         db("UPDATE u SET n = 5 WHERE id = 9")
         for name, key in (("t", "id = 7"), ("back", "id = 9")):
-            before, began = tally.bytes, time.monotonic()
+            # The capture's own sessions go on asking for the catalogue, whose bytes would grow with the time.
+            tally.restart()
+            began = time.monotonic()
             [found] = bare.sql(f"VERIFY {name} WITH REPAIR", timeout=1200)
-            print(f"{name}: {tally.bytes - before} of {size} bytes, in {time.monotonic() - began:.0f} s")
-            assert (found["result"], found["key"], found["rows"]) == ("equal", key, count) and tally.bytes - before <= size * 0.02
+            print(f"{name}: {tally.bytes} of {size} bytes, in {time.monotonic() - began:.0f} s")
+            assert (found["result"], found["key"], found["rows"]) == ("equal", key, count) and tally.bytes <= size * 0.02
         assert db("SELECT n FROM u WHERE id IN (7, 9) ORDER BY id") == [(1,), (0,)]
 
 
