@@ -55,6 +55,20 @@ def test_it_names_the_keys_and_repairs_them(bare: Bare, shop: Database) -> None:
         same(bare, shop, f"SELECT id, n, note FROM {name} ORDER BY id", "SELECT id, n, note FROM t ORDER BY id")
 
 
+def test_a_dropped_column_and_the_json_value_null(bare: Bare) -> None:
+    with database("postgres") as db:
+        db("CREATE TABLE t (gone int, id int PRIMARY KEY, n int, doc jsonb)", "INSERT INTO t VALUES (1, 6, 0, NULL), (1, 7, 0, 'null')")
+        db.name_in(bare.start())
+        capture(bare, "t")
+        query = "SELECT id, n, jsonb_typeof(doc) FROM t ORDER BY id"
+        same(bare, db, query)
+        db("ALTER TABLE t DROP gone", "INSERT INTO t VALUES (8, 0, 'null')")
+        same(bare, db, query)
+        change_unseen(db)
+        assert [(row["result"], row["key"]) for row in bare.sql("VERIFY t WITH REPAIR")] == [("equal", "id = 7")]
+        same(bare, db, query)
+
+
 @pytest.mark.long
 @pytest.mark.seconds(120)
 def test_writes_raise_no_alarm(bare: Bare, shop: Database) -> None:
@@ -63,10 +77,10 @@ def test_writes_raise_no_alarm(bare: Bare, shop: Database) -> None:
     def step(session: Database, dice: random.Random) -> None:
         """Keeps up 2,000 changed rows a second. One row changes back and forth all the time."""
         nonlocal written
-        while written < (time.monotonic() - began) * 2000:
-            some = dice.sample(range(2, 5001), 19)
-            session(f"UPDATE t SET n = 1 - n WHERE id IN (1, {', '.join(map(str, some))})")
-            written += 20
+        due = int((time.monotonic() - began) * 2000) - written
+        some = [1, *dice.sample(range(2, 5001), max(0, min(due, 1000)))]
+        session(f"UPDATE t SET n = 1 - n WHERE id IN ({', '.join(map(str, some))})")
+        written += len(some)
     with writing(shop, step, pause=0.01):
         for _ in range(int(os.environ.get("TEST_VERIFICATIONS", "3"))):
             assert results(bare) == {"t": "equal", "back": "equal"}
@@ -84,16 +98,20 @@ def test_one_row_of_many_moves_few_bytes(bare: Bare) -> None:
         db.name_in(bare.start(), port=str(tally.port), verify="false")
         capture(bare, "t")
         bare.sql("CREATE SINK back FROM t WITH (connection = 'shop', table = 'u')")
-        for part in range(1, 11):
-            until("the sink's rows", lambda part=part: (status(bare, "back")["records"] or 0) >= count * part // 10)
+        # One batch may have most rows, so the bytes show the progress.
+        for part in range(1, 21):
+            until("more rows on their way", lambda part=part: tally.bytes >= size * part // 10)
+        until("the sink's rows", lambda: (status(bare, "back")["records"] or 0) >= count)
         copied(bare, "t")
         change_unseen(db)
         db("UPDATE u SET n = 5 WHERE id = 9")
         for name, key in (("t", "id = 7"), ("back", "id = 9")):
-            before, began = tally.bytes, time.monotonic()
+            # The capture's own sessions go on asking for the catalogue, whose bytes would grow with the time.
+            tally.restart()
+            began = time.monotonic()
             [found] = bare.sql(f"VERIFY {name} WITH REPAIR", timeout=1200)
-            print(f"{name}: {tally.bytes - before} of {size} bytes, in {time.monotonic() - began:.0f} s")
-            assert (found["result"], found["key"], found["rows"]) == ("equal", key, count) and tally.bytes - before <= size * 0.02
+            print(f"{name}: {tally.bytes} of {size} bytes, in {time.monotonic() - began:.0f} s")
+            assert (found["result"], found["key"], found["rows"]) == ("equal", key, count) and tally.bytes <= size * 0.02
         assert db("SELECT n FROM u WHERE id IN (7, 9) ORDER BY id") == [(1,), (0,)]
 
 
