@@ -194,7 +194,8 @@ extension SQLSession {
         var statement: ParsedStatement = given
         var made: BoundStatement?
         var general: BoundStatement?
-        let found: Parameters = Parameters(kept.parameters, values: values)
+        let types: [ColumnSchema] = kept.parameters.map(catalog.withPresentLabels)
+        let found: Parameters = Parameters(types, values: values)
         if entry == nil || entry?.bound != nil {
             statement.parameters = found
             do { general = try await compile(statement, catalog) } catch {
@@ -204,7 +205,7 @@ extension SQLSession {
             made = general?.given(values)
         }
         if made == nil {
-            statement.parameters = Parameters(kept.parameters, values: values, areLiterals: true)
+            statement.parameters = Parameters(types, values: values, areLiterals: true)
             general = nil
         }
         let bound: BoundStatement = if let made { made } else { try await compile(statement, catalog) }
@@ -282,7 +283,9 @@ extension SQLSession {
                 return try await execute([explain.explaining(whole)])[0]
             }
             var explained: ParsedStatement = explain.explaining(statement)
-            explained.parameters = Parameters(known.parameters, values: values, areLiterals: true)
+            let catalog: Catalog = await catalogForDescribing()
+            explained.parameters = Parameters(
+                known.parameters.map(catalog.withPresentLabels), values: values, areLiterals: true)
             return try await execute([explained])[0]
         } catch var error {
             error.position = nil

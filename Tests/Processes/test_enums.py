@@ -37,6 +37,8 @@ def test_enums_are_ordered_by_their_labels_places(db: psycopg.Connection, postgr
             SELECT l FROM tasks WHERE id < 3 UNION SELECT 'mid' ORDER BY 1 LIMIT 2
             VALUES ('high'), ('low'::level), (level 'mid') ORDER BY 1
             WITH c AS (SELECT * FROM tasks ORDER BY l LIMIT 3) SELECT max(l) FROM c
+            WITH RECURSIVE c (l) AS (SELECT 'low'::level UNION SELECT t.l FROM c JOIN tasks t ON t.l > c.l) SELECT * FROM c ORDER BY l
+            SELECT max((t).l), max((t.*).l), max(x) FROM tasks t, unnest(past) AS x (one)
             SELECT l FROM tasks a FULL JOIN tasks b USING (l) ORDER BY l
             SELECT x FROM unnest(enum_range(NULL::level)) AS x ORDER BY x DESC
             SELECT enum_first(NULL::level), enum_last(NULL::level), enum_range('mid'::level, NULL), to_json('low'::level)
@@ -72,7 +74,12 @@ def test_migrations_change_enums(bare: Bare, db: psycopg.Connection, postgres: s
         both.run("CREATE SCHEMA app; CREATE TYPE level AS ENUM ('another'); SET search_path = app" + TASKS + """
             CREATE TABLE notes (l level); INSERT INTO notes VALUES ('high'), ('low')
             CREATE MATERIALIZED VIEW worst AS SELECT max(l) FROM tasks; CREATE VIEW least_one AS SELECT enum_first(NULL::level) AS level
+            CREATE TEMP TABLE own (l level PRIMARY KEY); INSERT INTO own VALUES ('high'); PREPARE below AS SELECT count(*) FROM notes WHERE l < $1
             ALTER TYPE level ADD VALUE 'fire'
+            EXECUTE below('fire')
+            INSERT INTO own VALUES ('fire')
+            SELECT * FROM own UNION SELECT * FROM notes ORDER BY l
+            DROP TABLE own
             BEGIN; ALTER TYPE level ADD VALUE 'none' BEFORE 'low'; ALTER TYPE level ADD VALUE 'half' AFTER 'low'; COMMIT
             ALTER TYPE level ADD VALUE IF NOT EXISTS 'fire'
             ALTER TYPE level ADD VALUE 'fire'

@@ -374,3 +374,15 @@ def test_a_plain_view_reads_the_clock_anywhere(db: psycopg.Connection) -> None:
     for reader in ("MATERIALIZED VIEW kept AS TABLE aged", "SINK away FROM aged WITH (connector = 'blackhole')"):
         with pytest.raises(errors.FeatureNotSupported, match="now"):
             db.execute(f"CREATE {reader}")
+
+
+def test_a_plain_view_recurses_without_a_bound(db: psycopg.Connection) -> None:
+    db.execute("CREATE TABLE staff (id int PRIMARY KEY, boss int); INSERT INTO staff VALUES (1, NULL), (2, 1), (3, 2), (4, 9)")
+    db.execute("CREATE VIEW team AS WITH RECURSIVE r (id) AS (SELECT 1 UNION ALL SELECT s.id FROM staff s JOIN r ON boss = r.id) TABLE r")
+    db.execute("CREATE VIEW pairs AS SELECT count(*) FROM team a, team b")
+    db.execute("ALTER TABLE staff RENAME TO people")
+    db.execute("ALTER TABLE people ADD name text")
+    assert db.execute("TABLE pairs").fetchall() == [(9,)]
+    for reader in ("MATERIALIZED VIEW kept AS TABLE pairs", "SINK away FROM team WITH (connector = 'blackhole')"):
+        with pytest.raises(errors.FeatureNotSupported, match="without a bound"):
+            db.execute(f"CREATE {reader}")

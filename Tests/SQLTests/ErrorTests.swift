@@ -195,16 +195,16 @@ struct ErrorTests {
             "SELECT generate_series(1, 3), «rank() OVER (ORDER BY generate_series(1, 2)) FROM totals", "0A000",
             "a window over some of several functions that return sets is not supported"),
         Case(
-            "CREATE VIEW a AS «WITH RECURSIVE r AS (SELECT 1 AS n UNION ALL SELECT n + 1 FROM r WHERE n < 90) SELECT * FROM r",
+            "CREATE MATERIALIZED VIEW a AS «WITH RECURSIVE r AS (SELECT 1 AS n UNION ALL SELECT n + 1 FROM r WHERE n < 90) SELECT * FROM r",
             "0A000", "WITH RECURSIVE without a bound on its levels in a view is not supported"),
         Case(
-            "CREATE VIEW a AS «WITH RECURSIVE r AS (SELECT id, 1 AS l FROM person UNION ALL SELECT id + 1, (SELECT count(*)::int FROM totals t WHERE t.n < r.l) FROM r WHERE l < 3) SELECT * FROM r",
+            "CREATE MATERIALIZED VIEW a AS «WITH RECURSIVE r AS (SELECT id, 1 AS l FROM person UNION ALL SELECT id + 1, (SELECT count(*)::int FROM totals t WHERE t.n < r.l) FROM r WHERE l < 3) SELECT * FROM r",
             "0A000", "a sub-query of each row in the recursive part of WITH RECURSIVE in a view is not supported"),
         Case(
             "SELECT percentile_disc(«ARRAY[[0.1], [0.9]]) WITHIN GROUP (ORDER BY id) FROM person", "0A000",
             "an array of fractions that is not one constant list is not supported"),
         Case(
-            "CREATE VIEW a AS «WITH RECURSIVE r AS (SELECT id FROM person UNION SELECT t.n FROM totals t JOIN r ON t.auction = r.id) SELECT * FROM r",
+            "CREATE MATERIALIZED VIEW a AS «WITH RECURSIVE r AS (SELECT id FROM person UNION SELECT t.n FROM totals t JOIN r ON t.auction = r.id) SELECT * FROM r",
             "0A000", "WITH RECURSIVE without a bound on its levels in a view is not supported"),
         Case("SELECT «clock_timestamp()", "0A000", "function clock_timestamp() is not supported"),
         Case(

@@ -54,6 +54,16 @@ extension SQLText {
 }
 
 extension Catalog {
+    /// A column that a session has kept, with the labels that its enum has now.
+    package func withPresentLabels(_ given: ColumnSchema) -> ColumnSchema {
+        guard let oid: UInt32 = given.modifier?.enumType?.oid,
+            let type: Relation = relations(with: .type).first(where: { $0.enumType?.oid == oid && $0.standby == nil })
+        else { return given }
+        var column: ColumnSchema = given
+        column.modifier = type.columns[0].modifier
+        return column
+    }
+
     /// A part of a statement that means the same enums with any search path.
     func withQualifiedTypes(_ text: String) -> String { SQLText.retyped(text) { self[$0]?.enumType?.qualified } }
 }

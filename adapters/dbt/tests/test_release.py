@@ -7,7 +7,8 @@ from typing import Any
 
 import psycopg
 import pytest
-from dbt.tests.util import rm_file, run_dbt, write_file
+from dbt.tests.util import rm_file, run_dbt, write_config_file, write_file
+from dbt_common.exceptions import DbtConfigError
 
 TOTALS = "{{ config(materialized='table') }} select region, sum(amount) as total from {{ ref('paid') }} group by 1 -- the end"
 SHOP = {
@@ -101,3 +102,11 @@ class TestOtherKinds(Shop):
         while not any("north" in file.read_text() for file in tmp_path.rglob("[!._]*") if file.is_file()):
             assert time.monotonic() < deadline, "the sink has written nothing"
             time.sleep(0.1)
+
+
+class TestProfile(Shop):
+    def test_a_search_path_is_refused(self, project: Any, dbt_profile_data: dict) -> None:
+        dbt_profile_data["test"]["outputs"]["default"]["search_path"] = "raw"
+        write_config_file(dbt_profile_data, project.profiles_dir, "profiles.yml")
+        with pytest.raises(DbtConfigError, match="search_path"):
+            dbt("run")

@@ -74,7 +74,11 @@ extension ExpressionBinder {
         case .coalesce(let operands), .array(let operands), .extreme(_, let operands): return label(ofAll: operands)
         case .branches(_, let branches, let otherwise):
             return label(ofAll: branches.map(\.value) + [otherwise].compactMap { $0 })
-        case .field(let base, let name): return RecordCalls.field(name, of: base).map(label(of:)) ?? TypeLabel()
+        case .field(let base, let name):
+            switch base.kind {
+            case .column(nil, let table), .star(let table?): return label(ofColumn: name, in: table)
+            default: return RecordCalls.field(name, of: base).map(label(of:)) ?? TypeLabel()
+            }
         case .call(let call): return label(of: call)
         default: return TypeLabel()
         }
@@ -101,6 +105,7 @@ extension ExpressionBinder {
             guard let qualifier else { return column.name == name && !column.isMerged }
             return column.name == name && column.belongs(to: qualifier)
         }
+        if found == nil, qualifier == nil, let only: Int = scope.whole(name) { return scope.columns[only].label }
         return found?.label ?? SystemColumns.label(of: name, scope, qualifier) ?? outer?.label(
             ofColumn: name, in: qualifier) ?? TypeLabel()
     }

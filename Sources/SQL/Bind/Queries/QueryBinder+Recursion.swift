@@ -57,7 +57,7 @@ extension QueryBinder {
         let name = "\(table.name) (recursive\(recursions.isEmpty ? "" : " \(recursions.count + 1)"))"
         for index in shown.indices {
             (shown[index].isNullable, shown[index].isOpen) = (true, false)
-            shown[index].label = TypeLabel(alias: shown[index].label.alias)
+            shown[index].label = TypeLabel(alias: shown[index].label.alias, modifier: shown[index].label.ownType)
         }
         let outers: [Int] = base.plan.outerColumns.sorted()
         let own = rows(name, shown, for: outers)
@@ -100,26 +100,34 @@ extension QueryBinder {
         first = try carrying(outers, first, at: location)
         second = try carrying(outers, second, at: location)
         if mode == .maintained {
-            guard RecursionLevels.reads(.shared(own.plan), in: second.plan) == 1 else {
-                throw .unsupported(
-                    "a sub-query of each row in the recursive part of WITH RECURSIVE in a view", at: location,
-                    hint: "Join what it reads, or compute it in the query that reads the table.")
-            }
-            guard
-                let plan = try RecursionLevels.unrolled(
-                    first.plan, second.plan, own: .shared(own.plan), isDistinct: !isAll)
-            else {
-                throw .unsupported(
-                    "WITH RECURSIVE without a bound on its levels in a view", at: location,
-                    hint:
-                        "Count the levels, and bound them: SELECT …, 1 AS level … UNION ALL SELECT …, level + 1 … WHERE level < 20. There can be \(RecursionLevels.levelsMax)."
-                )
-            }
-            return BoundQuery(plan: plan, columns: shown)
+            return BoundQuery(
+                plan: try unrolled(first.plan, second.plan, own.plan, isAll, at: location), columns: shown)
         }
         (first.orderBy, second.orderBy) = ([], [])
         recursions.append(Recursion(name: name, base: first, step: second, isDistinct: !isAll))
         return own
+    }
+
+    /// The table in a view.
+    private func unrolled(_ base: Plan, _ step: Plan, _ own: Plan, _ isAll: Bool, at location: Int) throws(Failure)
+        -> Plan
+    {
+        let isReadOnce: Bool = RecursionLevels.reads(.shared(own), in: step) == 1
+        if isReadOnce, let plan = try RecursionLevels.unrolled(base, step, own: .shared(own), isDistinct: !isAll) {
+            return plan
+        }
+        // A plain view needs only the columns now. Each of its readers binds it again.
+        if allowsSystem { return .unionAll([base, .values([base.types.map { _ in .null }], types: base.types)]) }
+        guard isReadOnce else {
+            throw .unsupported(
+                "a sub-query of each row in the recursive part of WITH RECURSIVE in a view", at: location,
+                hint: "Join what it reads, or compute it in the query that reads the table.")
+        }
+        throw .unsupported(
+            "WITH RECURSIVE without a bound on its levels in a view", at: location,
+            hint:
+                "Count the levels, and bound them: SELECT …, 1 AS level … UNION ALL SELECT …, level + 1 … WHERE level < 20. There can be \(RecursionLevels.levelsMax)."
+        )
     }
 
     private static let outside = "Write it in the query that reads the table."

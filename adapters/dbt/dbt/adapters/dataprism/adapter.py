@@ -7,6 +7,7 @@ from typing import Any
 import psycopg
 from dbt.adapters.base import BaseRelation, available
 from dbt.adapters.postgres import PostgresAdapter, PostgresConnectionManager, PostgresCredentials, PostgresRelation
+from dbt_common.exceptions import DbtConfigError
 
 from .model import Model, stored_name
 from .release import Release
@@ -54,6 +55,8 @@ class DataprismAdapter(PostgresAdapter):
         super().__init__(config, context)
         # For `dbt debug`, there is only a profile.
         target, project = config.credentials, getattr(config, "project_name", "")
+        if target.search_path not in (None, "", "public"):
+            raise DbtConfigError(f"A release cannot use the profile's search_path ({target.search_path}). Remove it, and name the schemas in the models.")
         self.release = self.connections.pending = Release(target.connect, f"dbt {project} in {target.schema}", target.keep)
 
     @available
