@@ -32,11 +32,7 @@ struct TemporaryRelations: Sendable {
             relation.dependencies = relation.dependencies.map(present)
             relation.bindings = relation.bindings?.mapValues(present)
             if var table: TableSchema = relation.schema, !relation.dependencies.isEmpty {
-                // Its enums get their new labels. A renamed one would no longer fit its rows.
-                table.columns = table.columns.map { old in
-                    let new: ColumnSchema = given.withPresentLabels(old)
-                    return new.takesValues(of: old) ? new : old
-                }
+                table.columns = table.columns.map(given.withPresentLabels)
                 (relation.kind, relation.columns) = (.table(table), table.columns)
             }
             catalog.restore(relations: [relation])

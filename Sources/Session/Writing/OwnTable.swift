@@ -30,7 +30,12 @@ final class OwnTable {
     static let firstOffset: Int64 = 1 << 62
 
     init(_ schema: TableSchema, isNew: Bool) {
-        (self.schema, own, isEmptied) = (schema, OwnRows(schema, replacesAll: isNew), isNew ? true : nil)
+        // Statements have checked the labels, and a temporary table's enum may get more of them.
+        var unchecked: TableSchema = schema
+        for (place, column) in schema.columns.enumerated() where isNew && column.modifier?.enumType != nil {
+            unchecked.columns[place].modifier = nil
+        }
+        (self.schema, own, isEmptied) = (unchecked, OwnRows(schema, replacesAll: isNew), isNew ? true : nil)
     }
 
     var byteCount: Int { ownBytes + (keys?.byteCount ?? 0) + 4 * marks.count }

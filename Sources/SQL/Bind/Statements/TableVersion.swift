@@ -1,4 +1,4 @@
-package import Dataflow
+internal import Dataflow
 
 /// Makes a table the next version of another one: it reads the same topic, and knows how the old records are read.
 struct TableVersion {
@@ -189,7 +189,7 @@ struct TableVersion {
 
 extension ColumnSchema {
     /// Whether it has the same type, or an enum with more labels.
-    package func takesValues(of other: ColumnSchema) -> Bool {
+    fileprivate func takesValues(of other: ColumnSchema) -> Bool {
         guard let own: EnumType = modifier?.enumType, let former: EnumType = other.modifier?.enumType else {
             return type == other.type && modifier == other.modifier
         }
