@@ -10,7 +10,7 @@ from pathlib import Path
 import kafka
 import pytest
 from node import Refused, binary
-from support import succeed, until
+from support import Bare, succeed, until
 
 pytestmark = pytest.mark.seconds(8)
 FILL = "INSERT INTO {} SELECT n, md5(n::text) || md5((-n)::text) FROM generate_series(1, {}) AS n"
@@ -297,3 +297,18 @@ def test_a_start_builds_the_many_relations_that_its_snapshot_lacks(bare, db):
         path.unlink()
     token = bare.start().append("old", [{"id": 3}])["token"]
     assert until("all views", lambda: bare.sql(" UNION ALL ".join(f"TABLE c{n}" for n in range(25)), after=token)) == [{"n": 9}] * 25
+
+
+def test_dropped_views_do_not_pile_up_in_snapshots(bare: Bare) -> None:
+    def snapshot() -> int:
+        bare.command("snapshot", "create")
+        return max(line["epoch"] * line["isWhole"] for line in json.loads(bare.command("snapshot", "list", "--json"))["snapshots"])
+
+    bare.start().sql("CREATE TABLE t (n int, words text)")
+    bare.sql(FILL.format("t", 20_000))
+    whole = []
+    for _ in range(7):
+        for statement in ("CREATE MATERIALIZED VIEW v AS SELECT words, count(*) FROM t GROUP BY 1", "DROP MATERIALIZED VIEW v"):
+            bare.sql(statement)
+            whole.append(snapshot())
+    assert max(whole) > max(whole[:4]), "all snapshots add to the files of the first views"

@@ -45,7 +45,10 @@ extension Lane {
         for index in tables.indices where names.contains(tables[index].name) { tables[index].isDerived = false }
         snapshot?.state.giveUp()
         snapshot = nil
-        if order.isWhole { for table in tables { table.forgetSnapshots() } }
+        if order.isWhole {
+            for table in tables { table.forgetSnapshots() }
+            savedRows = 0
+        }
         queue.begin(packs: order.packs == true)
         let state: StateSnapshot = StateSnapshot(
             tables, worker: index, isCompact: order.packs == true, cold: order.cold ?? .copied
@@ -111,7 +114,7 @@ extension Lane {
         if let spare, .now < spare.until, spare.memory.advance() { return true }
         snapshot = nil
         queue.end(growth: min(1, Double(max(state.keptCount - savedRows, 0)) / Double(max(state.rowCount, 1))))
-        savedRows = state.keptCount
+        savedRows = max(savedRows, state.keptCount)
         return false
     }
 

@@ -55,7 +55,7 @@ final class Lane {
     private var waitingBytes = 0
     /// What is being written of the state at the end of an earlier step.
     var snapshot: (state: StateSnapshot, queue: SnapshotQueue)?
-    /// The rows that the last snapshot stands for.
+    /// The most rows that a snapshot stood for, from the last whole one on. Rows in the place of dropped ones are no growth.
     var savedRows = 0
     /// Memory for the copies of views that a move makes, and until when its snapshot may wait for it. If no move comes,
     /// the next snapshot frees it.

@@ -93,4 +93,4 @@ ended.set()
 for reader in readers:
     reader.join()
 print(json.dumps({"seconds at first": at_first, "seconds for a leaf": statistics.median(leaves), "reads": len(reads),
-                  "failed reads": [found for found in reads if found is not True], "bytes after 10 runs": sizes[:10][-1], "bytes at the end": sizes[-1]}))
+                  "failed reads": [found for found in reads if found is not True], "bytes at first": sizes[0], "bytes at the end": sizes[-1]}))
