@@ -1,6 +1,8 @@
 """Superset in a real browser. The same clicks must show the same for Dataprism and for PostgreSQL."""
 
 import re
+import sqlite3
+from contextlib import closing
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -85,6 +87,9 @@ def test_superset(bare: Bare, postgres: str, folder: Path) -> None:
             page.get_by_text("Bar Chart", exact=True).first.click()
             page.get_by_role("button", name="Create new chart").click()
             seen[name] = schema, draw(page)
+            # On SQLite, Superset takes a dataset's name only once, even for different databases.
+            with closing(sqlite3.connect(folder / "superset.db", timeout=60, isolation_level=None)) as own:
+                own.execute("UPDATE tables SET table_name = ? WHERE table_name = 'orders'", [name])
     assert seen["ours"] == seen["theirs"]
     assert {"customers", "paid", "revenue"} <= {text.strip() for text in seen["ours"][0]}
     assert [row["paid"] for row in seen["ours"][1]] == [12.5, None, None]
