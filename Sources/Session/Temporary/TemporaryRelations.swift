@@ -31,6 +31,10 @@ struct TemporaryRelations: Sendable {
         for var relation in all {
             relation.dependencies = relation.dependencies.map(present)
             relation.bindings = relation.bindings?.mapValues(present)
+            if var table: TableSchema = relation.schema, !relation.dependencies.isEmpty {
+                table.columns = table.columns.map(given.withPresentLabels)
+                (relation.kind, relation.columns) = (.table(table), table.columns)
+            }
             catalog.restore(relations: [relation])
         }
         return catalog
