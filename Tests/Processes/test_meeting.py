@@ -11,7 +11,7 @@ import psycopg
 import pytest
 from events import Events
 from node import Refused, binary
-from postgres_client import connect
+from postgres_client import address, connect
 from snapshots import order
 from support import succeed, until
 from users import User
@@ -452,6 +452,45 @@ def users(bare):
     bare.start().sql("CREATE USER ada; CREATE USER bob; GRANT CREATE ON SCHEMA public TO ada")
     admin = User.keeper(bare)
     return admin, admin.token("FOR ada"), admin.token("FOR bob")
+
+
+def test_an_owner_whose_amendment_comes_second_is_told_to_try_again(bare):
+    url = address(bare.start(), "token")
+    bare.sql("CREATE USER ada; GRANT CREATE ON SCHEMA public TO ada")
+    admin = User.keeper(bare)
+    ada = admin.token("FOR ada")
+    ada.sql("CREATE TABLE o (id int, v int); INSERT INTO o VALUES (1, 1), (2, 2)")
+    with psycopg.connect(url, autocommit=True, password=admin.sql("CREATE TOKEN FOR ada")[0]["token"]) as first:
+        first.execute("BEGIN; UPDATE o SET v = 5 WHERE id = 1")
+        ada.sql("UPDATE o SET v = 6 WHERE id = 2")
+        until("the end of the old version", lambda: not admin.sql("SELECT 1 FROM dataprism.releases WHERE kept_until IS NOT NULL"))
+        assert state_of(first, "COMMIT") == "40001"
+
+
+def test_two_changes_in_one_transaction_say_why_they_have_no_rollback(db):
+    db.execute("CREATE TABLE p (id int PRIMARY KEY)")
+    db.execute("BEGIN; ALTER TABLE p ADD q int; ALTER TABLE p ADD r int; COMMIT")
+    note = until("the end of the first release", lambda: column(db, "SELECT note FROM dataprism.releases WHERE number = 1")[0])
+    with pytest.raises(psycopg.Error, match='changed "p" more than once'):
+        db.execute("ROLLBACK RELEASE")
+    assert note == '"p" was changed again by release 2'
+
+
+@pytest.mark.parametrize(("change", "update", "told"), [
+    ("ALTER e TYPE bigint", "e = 9999999999", ['"w" now refuses 1 record that it had not refused before: see w.dead']),
+    ("DROP COLUMN more", "e = 2", ['rows of "w" that were written since the switch may lack their values of "more"']),
+    ("RENAME more TO other", "e = 2", []),
+])
+def test_a_rollback_tells_what_a_table_lacks(bare, db, change, update, told):
+    db.execute("CREATE TABLE w (id int PRIMARY KEY, e int, more int); INSERT INTO w VALUES (1, 1, 1)")
+    bare.append("w", [{"id": "refused by both"}])
+    until("the dead letter", lambda: column(db, "TABLE w.dead"))
+    db.execute(f"ALTER TABLE w {change}")
+    db.execute(f"UPDATE w SET {update}")
+    notices = []
+    db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    db.execute("ROLLBACK RELEASE")
+    assert notices == told
 
 
 def test_a_dropped_view_comes_back_with_its_rights_after_an_amendment(bare):

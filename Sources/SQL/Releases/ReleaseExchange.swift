@@ -163,6 +163,15 @@ package struct ReleaseExchange: Sendable {
         return unborn
     }
 
+    /// Whether a version that is gone came from the same transaction. An older release would have been ended without a note.
+    private func wasPassedOver(_ id: RelationID) -> Bool {
+        release.switched == release.staged
+            && catalog.releases.all.contains { other in
+                other.switched == other.staged && (other.isKept || other.note != nil)
+                    && other.members.contains { $0.new?.id == id }
+            }
+    }
+
     /// Others may have changed the catalog since the release was planned.
     private func check(_ pairs: [Pair], toNew: Bool, created: Set<RelationID>) throws(SQLError) {
         func refusal(_ reason: String, hint: String? = nil) -> SQLError {
@@ -188,6 +197,13 @@ package struct ReleaseExchange: Sendable {
             }
             guard let to else { continue }
             if let id: RelationID = to.id, catalog[id] == nil, !created.contains(id) {
+                guard toNew || !wasPassedOver(id) else {
+                    throw refusal(
+                        "its transaction changed \"\(to.name)\" more than once, and the version in between never ran",
+                        hint:
+                            "Undo the changes with new statements. To keep a rollback, make them in one statement or one APPLY RELEASE."
+                    )
+                }
                 throw refusal("its version of \"\(to.name)\" was dropped meanwhile")
             }
             if let type: RelationID = to.id.flatMap({ catalog[$0] })?.dependencies.first(where: { catalog[$0] == nil })

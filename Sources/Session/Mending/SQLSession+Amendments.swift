@@ -68,6 +68,10 @@ extension Action.Context {
         let catalog: Catalog = await coordinator.catalog().0
         let emptied: [RelationID] = all.filter { $0.kind == .truncate }.map(\.table.id)
         for own in all {
+            // A version that is gone has no owner.
+            guard catalog[own.table.id] != nil else {
+                throw Self.changedMeanwhile("\"\(own.table.name)\"")
+            }
             try await caller.require([.own(own.table.id)], rights, in: catalog, for: "amend \(own.table.name)")
             try checkLosses(below: [own.table.id], catalog, accepted: acceptsLoss, emptied: emptied)
             _ = try await numbered(Amendment(own.kind, void: own.void), of: own.table)

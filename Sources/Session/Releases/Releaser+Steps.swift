@@ -181,9 +181,12 @@ extension Releaser {
     }
 
     package func rollBack(_ number: Int?) async throws(SessionError) -> ReleaseOutcome {
-        let release: Release = try await kept(number, lack: "there is nothing to roll back") { $0.state == .switched }.0
+        let (release, catalog): (Release, Catalog) = try await kept(number, lack: "there is nothing to roll back") {
+            $0.state == .switched
+        }
+        let losses: RollbackLosses = await RollbackLosses(before: release, catalog, platform)
         _ = try await exchange(release.number, toNew: false)
-        return try await outcome(release.number, notes: await sinkNotes(of: release))
+        return try await outcome(release.number, notes: await sinkNotes(of: release) + losses.notes())
     }
 
     /// Drops the new version, which does not serve.

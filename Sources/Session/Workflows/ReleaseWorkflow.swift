@@ -70,7 +70,14 @@ package struct ReleaseWorkflow: Workflow {
         let serving: [Release.Version] = release.members.filter { $0.change != .follows }.compactMap {
             release.sides(of: $0).serving
         }
-        return serving.first { $0.id.map { catalog[$0] == nil } == true }.map { "\"\($0.name)\" was dropped meanwhile" }
+        guard let gone: Release.Version = serving.first(where: { $0.id.map { catalog[$0] == nil } == true }) else {
+            return nil
+        }
+        let next: Release? = catalog.releases.all.first { other in
+            other.number > release.number && other.state == .switched
+                && other.members.contains { $0.old?.id == gone.id && $0.new != nil && $0.change != .renamed }
+        }
+        return "\"\(gone.name)\" was " + (next.map { "changed again by release \($0.number)" } ?? "dropped meanwhile")
     }
 
     /// The version that is built must have what amendments and erasures are about to do. An erasure with a note may take days.
