@@ -73,7 +73,7 @@ final class ColdDownload: ColdSource {
                 (error.file, error.number) = (name, failure.isTemporary ? ETIMEDOUT : 0)
                 throw error
             }
-            usleep(500)
+            usleep(500)  // tidy: allow, readers have threads of their own
         }
     }
 
@@ -85,7 +85,7 @@ final class ColdDownload: ColdSource {
             let bytes: Range<Int> = piece * Self.pieceBytes..<min((piece + 1) * Self.pieceBytes, size)
             let pause: Duration = state.failure == nil ? .zero : .seconds(1)
             // It ends with the run's last user.
-            Task.detached { [weak self, bucket, name] in
+            Task { [weak self, bucket, name] in
                 do {
                     if pause > .zero { try await Task.sleep(for: pause) }
                     ColdDownload.requests.add(1, ordering: .relaxed)
