@@ -16,6 +16,9 @@ extension SQLSession {
             // Over HTTP, it holds for the rest of the request if no transaction is open.
             let isLocal: Bool = saysLocal && (beginsImplicitly || isInTransaction)
             try set(name, to: text, isLocal: isLocal)
+            if name.lowercased() == "default_text_search_config", text?.hasSuffix("english") == false {
+                return StatementResult(.session("SET"), notice: "it has no effect: name the language in each call")
+            }
             let isIdle: Bool = isLocal && !isInTransaction
             return StatementResult(
                 .session("SET"), notice: isIdle ? "SET LOCAL can only be used in transaction blocks" : nil)

@@ -83,7 +83,7 @@ struct CreateSink: OwnStatement {
     private static func rows(of input: NameSyntax, _ lowering: Lowering) throws(Failure) -> SinkSource {
         let binder = QueryBinder(catalog: lowering.catalog, mode: .maintained)
         let (plan, columns) = try binder.relation(input)
-        let visible = columns.indices.filter { !columns[$0].isHidden }
+        let visible = columns.indices.filter { !columns[$0].isHidden || columns[$0].isKey }
         let result = try lowering.lower(
             try Optimiser.optimise(
                 ArrivalOrder(mode: .maintained).apply(.selecting(plan, visible)), for: .maintained))

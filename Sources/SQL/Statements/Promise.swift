@@ -55,7 +55,7 @@ struct PromiseSink: OwnStatement {
         if let other: OptionSyntax = options.first(where: { $0.name != Promise.option }) {
             throw Failure(
                 .invalidParameterValue, "option \"\(other.name)\" of a sink cannot be set", at: other.location,
-                hint: "Only freshness = '5 seconds' can. CREATE OR REPLACE SINK changes the others.")
+                hint: "Only freshness = '5 seconds' can. A release changes the others.")
         }
         return .change([.promise(sink.id, freshness: try options.last.map(Promise.length))], tag: "ALTER SINK")
     }

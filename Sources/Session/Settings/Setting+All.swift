@@ -198,8 +198,6 @@ extension Setting {
             choice(
                 "synchronous_commit", ["on", "off", "local", "remote_write", "remote_apply"],
                 "Has no effect: a commit is always durable."),
-            choice(
-                "default_text_search_config", ["pg_catalog.english", "english"], "Name another language in the call."),
             choice("default_with_oids", ["off"], "Rows have no OIDs."),
             choice("transform_null_equals", ["off"], "A comparison with NULL is never true."),
             choice("array_nulls", ["on"], "NULL in the text of an array is no value."),
@@ -214,5 +212,6 @@ extension Setting {
             ("backslash_quote", "safe_encoding"), ("tcp_keepalives_idle", "0"), ("tcp_keepalives_interval", "0"),
             ("tcp_keepalives_count", "0"), ("tcp_user_timeout", "0"), ("log_statement", "none"),
             ("log_min_duration_statement", "-1"), ("ssl_renegotiation_limit", "0"), ("deadlock_timeout", "1s"),
+            ("default_text_search_config", "pg_catalog.english"),
         ].map { inert($0.0, $0.1) }
 }

@@ -409,7 +409,11 @@ final class QueryBinder {
             let columns = relation.columns + TableSchema.metadataColumns
             var scope = columns.map(Self.scopeColumn)
             for index in relation.columns.count..<columns.count { scope[index].isHidden = true }
-            for index in relation.key { scope[index].isKey = true }
+            for index in relation.key {
+                scope[index].isKey = true
+                // The database's table has no such column.
+                scope[index].isHidden = scope[index].name == "_row" && ["postgres", "mysql"].contains(schema.connector)
+            }
             scope[relation.columns.count + 1].anchor = .record(oid: relation.numberedOID ?? 0)
             let rows: Plan = .selecting(leaf(relation.id, schema.sourceColumns, relation), Array(scope.indices))
             // A version that the transaction has made has only that one's own rows.
