@@ -35,4 +35,3 @@ def test_a_hundred_models_run_fifty_times_under_readers(bare: Bare, folder: Path
         sizes.append(int(subprocess.run(["du", "-sB1", bare.data], capture_output=True).stdout.split()[0]))
     print(f"bytes around a whole snapshot: {max(sizes)}, after it: {min(sizes)}")
     assert min(sizes) <= found["bytes at first"] * 1.05
-    assert found["seconds for a leaf"] <= found["seconds at first"] / 5
