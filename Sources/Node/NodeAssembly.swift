@@ -71,7 +71,7 @@ struct NodeAssembly {
         if case .embedded(let folder) = settings.log { configuration.logFolder = folder }
         configuration.memory = memory
         // Some operators can go to disk only between two epochs.
-        configuration.epochBytesMax = min(configuration.epochBytesMax, max(settings.memory / 8, 16 << 20))
+        configuration.epochBytesMax = min(configuration.epochBytesMax, max(Int64(settings.memory) / 8, 16 << 20))
         configuration.snapshots = try opening.snapshots()
         configuration.holds = opening.home.holds(settings.log)
         isHeld = opening.home.held != nil
