@@ -43,7 +43,7 @@ SCRIPTS = [
     # Snapshots
     script("snapshots", 20, "chaos/snapshots.py --rounds 3 --cluster-rounds 1"),
     script("snapshots-long", 45, "chaos/snapshots.py --rounds 6 --cluster-rounds 3", LONG),
-    script("snapshots-in-a-bucket", 90, "chaos/bucket.py"),
+    script("snapshots-in-a-bucket", 90, "chaos/bucket.py", LONG),
     # Sinks
     script("sinks", 15, "chaos/sinks.py --rounds 3"),
     script("sinks-long", 30, "chaos/sinks.py --rounds 6", LONG),
