@@ -172,3 +172,15 @@ def test_a_table_equals_the_model_of_its_folder(bare, folder, first):
             for history in histories:
                 until(f"{history.name} after {history.done}", lambda history=history: agrees(bare, history))
     assert bare.sql("SELECT name, error FROM dataprism.tasks WHERE state = 'stopped'") == []
+
+
+def test_a_copy_that_gets_the_former_inode_of_its_original_is_no_rename(bare, folder):
+    log = Log(folder, 429)
+    bare.start().sql(log.statement)
+    until("the first rows", lambda: agrees(bare, log))
+    bare.kill()
+    (copy := log.shift()).hardlink_to(log.path)
+    log.save_with_more()
+    until("a later time", lambda: copy.write_bytes(log.path.read_bytes()) and copy.stat().st_ctime_ns > log.path.stat().st_ctime_ns)
+    bare.start()
+    until("a word about the copy", lambda: agrees(bare, log) and "it is a copy" in bare.tail())

@@ -280,6 +280,7 @@ package final class FileSet {
             if positions[place].inode == 0, let file = found.first(where: { $0.path == positions[place].path }) {
                 positions[place].id = file.id
             }
+            if let file: FoundFile = original(of: place) { positions[place].id = file.id }
             if let file: FoundFile = listing[positions[place].id] {
                 (silentSince[place], positions[place].pattern) = (nil, pattern)
                 if try !follow(place, to: file) { forget(place) }
@@ -298,6 +299,21 @@ package final class FileSet {
             if since < now, cursors[place]?.isAtEnd == true, cursors[place]?.isDeleted == true { deleted.append(place) }
         }
         for place in deleted.dropLast(Self.deletedMax) { forget(place) }
+    }
+
+    /// A file that was not open may have been saved anew, and a later copy may have got its former inode. That looks like
+    /// a rename, but the text is still at its path, and is older than the copy.
+    private func original(of place: Int) -> FoundFile? {
+        guard cursors[place] == nil, let copy: FoundFile = listing[positions[place].id],
+            copy.path != positions[place].path,
+            positions[place].mark.records > 0, let layout: InputLayout = positions[place].layout,
+            let file: FoundFile = FoundFile(positions[place].path), listing[file.id] != nil, file.time < copy.time,
+            !positions.contains(where: { !$0.isPast && $0.id == file.id })
+        else { return nil }
+        // The error comes again when the file is added.
+        do { return try text(file.path, layout).open().pass(to: positions[place].mark) == .same ? file : nil } catch {
+            return nil
+        }
     }
 
     /// Returns false if the file has another text. The inode of a file that is not open may have gone to a new one.
