@@ -99,9 +99,11 @@ def test_one_row_of_many_moves_few_bytes(bare: Bare) -> None:
         capture(bare, "t")
         bare.sql("CREATE SINK back FROM t WITH (connection = 'shop', table = 'u')")
         # One batch may have most rows, so the bytes show the progress.
-        for part in range(1, 21):
-            until("more rows on their way", lambda part=part: tally.bytes >= size * part // 10)
-        until("the sink's rows", lambda: (status(bare, "back")["records"] or 0) >= count)
+        def has_all() -> bool:
+            time.sleep(1)
+            return (status(bare, "back")["records"] or 0) >= count
+        while not has_all():
+            until("more rows on their way", lambda before=tally.bytes: has_all() or tally.bytes >= before + size // 50)
         copied(bare, "t")
         change_unseen(db)
         db("UPDATE u SET n = 5 WHERE id = 9")
