@@ -72,9 +72,9 @@ def differences(db, oracle, relation):
             if (ours := db.execute(query.format(t=relation)).fetchall()) != (theirs := oracle.execute(query.format(t="t")).fetchall())]
 
 
-def scan(db, query):
+def scan(db, query, name="[tv]"):
     """How the query finds its rows, and at how many it looks."""
-    line = next(line for line, in db.execute(f"EXPLAIN ANALYZE {query}") if re.search(r"Scan \w", line))
+    line = next(line for line, in db.execute(f"EXPLAIN ANALYZE {query}") if re.search(rf"Scan {name}\b", line))
     return line.split(" (")[0].strip(), int(re.findall(r"rows in (\d+)", line)[0])
 
 
