@@ -92,6 +92,9 @@ let package = Package(
             name: "Dataflow", dependencies: ["Values", "Functions", "Plans", "CMalloc", "CXXHash"],
             swiftSettings: strict + unchecked),
         .target(name: "Reading", dependencies: ["Dataflow", "CRecords"], swiftSettings: strict + unchecked),
+        .target(
+            name: "Lake", dependencies: ["Log", "Dataflow", "Reading", "CParquet", "CXXHash", "CZstd"],
+            swiftSettings: strict + unchecked),
         .target(name: "SQL", dependencies: ["Dataflow", "CPgQuery"], swiftSettings: strict),
         .target(
             name: "Cluster",
@@ -107,7 +110,7 @@ let package = Package(
         .target(
             name: "Actors",
             dependencies: [
-                "Log", "Dataflow", "Reading", "CZstd", "CZlib", .product(name: "Logging", package: "swift-log"),
+                "Log", "Dataflow", "Reading", "Lake", "CZstd", "CZlib", .product(name: "Logging", package: "swift-log"),
             ],
             swiftSettings: strict
         ),
@@ -277,6 +280,11 @@ for target in package.targets {
     for case .byNameItem(name: "Dataflow", condition: _) in target.dependencies {
         target.dependencies += ["Values", "Functions", "Plans"]
     }
+}
+
+// The types of Actors hold those of Lake.
+for target in package.targets {
+    for case .byNameItem(name: "Actors", condition: _) in target.dependencies { target.dependencies.append("Lake") }
 }
 
 // SwiftPM links all test targets into one program. scripts/quick names the only ones that it wants built.

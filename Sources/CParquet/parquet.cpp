@@ -249,6 +249,8 @@ struct dp_parquet_reader {
     std::unique_ptr<parquet::arrow::FileReader> file;
     std::unique_ptr<RecordBatchReader> batches;
     std::shared_ptr<RecordBatch> batch;
+    // What the columns are called in rows. Empty for their own names.
+    FieldVector names;
     int64_t row = 0;
     std::string out, failure;
 
@@ -280,7 +282,7 @@ struct dp_parquet_reader {
         out.clear();
         while (out.size() < lines_bytes) {
             if (batch && row < batch->num_rows()) {
-                object(out, batch->schema()->fields(), batch->columns(), row++);
+                object(out, names.empty() ? batch->schema()->fields() : names, batch->columns(), row++);
                 out += '\n';
                 continue;
             }
@@ -373,3 +375,5 @@ const dp_parquet dp_parquet_1 = {
         },
     .free_writer = [](dp_parquet_writer *writer) { delete writer; },
 };
+
+#include "column_files.h"

@@ -235,10 +235,10 @@ private:
 
     // A value of json or jsonb. As json, an object or an array keeps the blanks behind it.
     const char *read_document(Column &column, const char *start) {
-        const bool is_built = column.detail == DP_JSONB && column.need.extent != DP_NOTHING;
+        const bool is_built = column.detail == DP_JSONB && column.need.extent != DP_NOTHING && column.need.extent != DP_WRITTEN;
         const char *at = is_built ? scanner.build(start, column.need, column.text) : scanner.skip(start);
         if (!at) return nullptr;
-        if (column.detail == DP_JSONB) return column.end_text(), at;
+        if (column.detail == DP_JSONB && column.need.extent != DP_WRITTEN) return column.end_text(), at;
         if (*start == '{' || *start == '[') at = Scanner::blanks(at);
         return put_padded_text(column, std::string_view(start, size_t(at - start))), at;
     }

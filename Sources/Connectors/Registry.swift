@@ -37,6 +37,7 @@ extension ConnectorRegistry {
                 StoreConnector<ClickHouseTable>(reach: reach),
                 StoreConnector<OpenSearchIndex>(reach: reach),
                 BucketConnector(reach: reach),
+                IcebergConnector(reach: reach, folders: folders),
                 BlackholeConnector(),
             ] + added,
             formats: [

@@ -45,6 +45,9 @@ package struct CoordinatorConfiguration: Sendable {
     /// Where snapshots are, and how often one is made. nil for none.
     package var snapshots: SnapshotSettings?
 
+    /// nil for none.
+    package var archive: (any ArchivePlace)?
+
     /// The folder of an embedded log.
     package var logFolder: String?
 

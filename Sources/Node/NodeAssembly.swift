@@ -71,6 +71,10 @@ struct NodeAssembly {
         if case .embedded(let folder) = settings.log { configuration.logFolder = folder }
         configuration.memory = memory
         configuration.snapshots = try opening.snapshots()
+        if var archive: IcebergArchive = settings.archive {
+            archive.home = try await opening.log.identity() + opening.home.ending
+            configuration.archive = archive
+        }
         configuration.holds = opening.home.holds(settings.log)
         isHeld = opening.home.held != nil
         configuration.trap = TrapFile.watch(path: settings.data + "/trap")

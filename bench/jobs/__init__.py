@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from . import (
     apis,
+    archive,
     buses,
     cases,
     clients,
@@ -28,7 +29,7 @@ from .job import Job
 
 OVER_FILES = {"shop": shop, "site": site, "flat": flat, "tpch": tpch, "others": others}
 SERVED = {"cases": cases, "pushes": pushes, "views": views, "sharing": sharing, "postgres": clients, "subscribers": subscribers, "switches": switches, "buses": buses, "apis": apis,
-          "databases": databases, "processors": processors, "functions": functions}
+          "databases": databases, "processors": processors, "functions": functions, "archive": archive}
 GROUPS = [*OVER_FILES, *SERVED]
 
 

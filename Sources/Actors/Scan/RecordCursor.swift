@@ -1,4 +1,5 @@
 package import Dataflow
+internal import Lake
 package import Log
 package import Reading
 
@@ -39,7 +40,9 @@ package struct TableLog: Sendable {
     }
 
     /// Records from an offset on. There may be none for the moment.
-    fileprivate func read(_ partition: Int, from offset: Int64, bytes: Int) async throws(QueryError) -> [RecordBatch] {
+    fileprivate func read(_ partition: Int, from offset: Int64, bytes: Int, _ columns: WantedColumns?)
+        async throws(QueryError) -> FetchResult
+    {
         func failure(_ reason: String) -> QueryError {
             Task.isCancelled
                 ? .cancelled
@@ -48,14 +51,14 @@ package struct TableLog: Sendable {
         }
         if let reader {
             do throws(ConnectorError) {
-                return try await reader.read(partition: partition, from: offset, bytesMax: bytes, lane: lane)
+                return .batches(try await reader.read(partition: partition, from: offset, bytesMax: bytes, lane: lane))
             } catch { throw failure(error.message) }
         }
         do throws(LogError) {
-            return try await log.read(TopicPartition(name, partition), from: offset, bytesMax: bytes)
+            return try await log.fetch(TopicPartition(name, partition), from: offset, bytesMax: bytes, columns)
         } catch {
             guard error.code == .busy else { throw failure(error.description) }
-            return []
+            return .batches([])
         }
     }
 }
@@ -71,6 +74,11 @@ final class RecordCursor {
     /// Records that were read and not decoded. In the first batch, so many records and bytes are done.
     private var held: ArraySlice<RecordBatch> = []
     private var done: (records: Int, bytes: Int) = (0, 0)
+    /// Instead of these, records from the archive. Below `rawBelow`, their columns will not do.
+    private var parsed: ParsedRecords?
+    private var rawBelow: Int64 = 0
+    private lazy var columns: WantedColumns? =
+        table.schema.isArchived ? WantedColumns(table.schema, form: table.schema.form, needs: decoder?.needs) : nil
     /// The first read is small, because the query may need little.
     private var readBytes: Int = 32 << 10
     private let readBytesMax: Int
@@ -97,7 +105,7 @@ final class RecordCursor {
 
     var isAtEnd: Bool { position >= part.offsets.upperBound }
     var highestEventTime: Int64? { decoder?.highestEventTime }
-    var byteCount: Int { held.reduce(0) { $0 + $1.records.bytes.count } }
+    var byteCount: Int { held.reduce(parsed?.byteCount ?? 0) { $0 + $1.records.bytes.count } }
 
     /// The rows of the next records. nil if these give none.
     func next() async throws(QueryError) -> Delta? {
@@ -107,10 +115,14 @@ final class RecordCursor {
             defer { position += Int64(most) }
             return generator?.rows(in: part.partition, from: position, count: most, for: [table.schema])[0]
         }
+        if let parsed { return withoutLate(decode(most, of: parsed, with: decoder)) }
         guard let batch: RecordBatch = held.first else {
-            held = try await table.read(part.partition, from: position, bytes: readBytes)[...]
+            let found: FetchResult = try await table.read(
+                part.partition, from: position, bytes: readBytes, position < rawBelow ? nil : columns)
+            if case .batches(let batches) = found { held = batches[...] }
+            if case .parsed(let records) = found { parsed = records }
             readBytes = min(4 * readBytes, readBytesMax)
-            if held.isEmpty {
+            if held.isEmpty, parsed == nil {
                 do { try await Task.sleep(for: .milliseconds(5)) } catch { throw .cancelled }
             }
             return nil
@@ -128,6 +140,28 @@ final class RecordCursor {
         pass(count, of: batch)
         position += Int64(count)
         if done.records == batch.records.count { (held, done) = (Array(held.dropFirst())[...], (0, 0)) }
+        return withoutLate(rows)
+    }
+
+    private func decode(_ most: Int, of records: ParsedRecords, with decoder: SourceDecoder) -> Delta? {
+        let end: Int64 = min(
+            position + Int64(most), records.offsets.upperBound, table.schema.endOfEra(at: position, in: part.partition))
+        let made: ParsedRecords.Decoded = records.decode(position..<end, with: decoder)
+        (firstTime, position) = (firstTime ?? records.appendTime(from: position), made.end)
+        if position < end || position == records.offsets.upperBound {
+            (parsed, rawBelow) = (nil, records.offsets.upperBound)
+        }
+        for batch in made.batches { judged?(batch) }
+        let parts: [Delta] = made.batches.map(\.rows).filter { $0.count > 0 }
+        guard parts.count > 1 else { return parts.first }
+        let hasWeights: Bool = parts.contains { $0.weights != nil }
+        return Delta(
+            columns: parts[0].columns.indices.map { place in Column.concatenating(parts.map { $0.columns[place] }) },
+            weights: hasWeights ? .bigints(parts.flatMap { (0..<$0.count).map($0.weight) }) : nil,
+            count: parts.reduce(0) { $0 + $1.count })
+    }
+
+    private func withoutLate(_ rows: Delta?) -> Delta? {
         guard let rows, rows.count > 0, !part.late.isEmpty else { return rows }
         return rows.columns[table.schema.columns.count + 1].withValues(as: Int64.self) { offsets in
             rows.kept { !part.late.contains(offsets[$0]) }

@@ -1,9 +1,12 @@
+package import Lake
 package import Log
 internal import Synchronization
 
 /// The result of a read that a source reader requested.
 package enum FetchResult: Sendable {
     case batches([RecordBatch])
+    /// Only for a reader that has named its columns.
+    case parsed(ParsedRecords)
     /// The read failed for good. With `alone`, this affects only this source's readers.
     case failed(String, alone: Bool)
 }
@@ -21,6 +24,7 @@ package final class ReadService: Sendable {
         var mailbox: Mailbox
         /// nil for a topic of the log.
         var outside: (any OutsideTopic)?
+        var columns: WantedColumns?
     }
 
     private struct State {
@@ -35,10 +39,16 @@ package final class ReadService: Sendable {
     private static let patience = Duration.seconds(60)
 
     private let log: any EventLog
+    private let archive: ArchiveIndex?
     private let state = Mutex(State())
     private let doorbell = Doorbell()
 
-    package init(log: any EventLog) { self.log = log }
+    package init(log: any EventLog) { (self.log, archive) = (log, (log as? ArchivedLog)?.index) }
+
+    /// As far as this node knows. It learns more when the log no longer has a record.
+    func mayBeArchived(_ partition: TopicPartition, _ offset: Int64) -> Bool {
+        offset < archive?.state[partition.topic]?.stretches[partition.partition]?.last?.offsets.upperBound ?? 0
+    }
 
     /// The errors of reads that are being repeated.
     package var lastErrors: [TopicPartition: String] { state.withLock { $0.lastErrors } }
@@ -106,7 +116,8 @@ package final class ReadService: Sendable {
             let outcome: Try = request.outside == nil ? await readLog(request) : await readOutside(request)
             switch outcome {
             case .done(let result):
-                if case .batches = result { state.withLock { $0.lastErrors[request.partition] = nil } }
+                if case .failed = result { return answer(request, result) }
+                state.withLock { $0.lastErrors[request.partition] = nil }
                 return answer(request, result)
             case .again(let reason):
                 // All views wait for the log. But a virtual topic must not hold up the others for long.
@@ -159,7 +170,8 @@ package final class ReadService: Sendable {
     private func readLog(_ request: Request) async -> Try {
         do throws(LogError) {
             return .done(
-                .batches(try await log.read(request.partition, from: request.offset, bytesMax: request.bytesMax)))
+                try await log.fetch(
+                    request.partition, from: request.offset, bytesMax: request.bytesMax, request.columns))
         } catch {
             switch error.code {
             case .busy, .storage, .diskFull, .indefinite, .recordTooLarge, .fenced: return .again(error.description)

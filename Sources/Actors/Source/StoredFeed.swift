@@ -1,4 +1,5 @@
 internal import Dataflow
+internal import Lake
 internal import Log
 internal import Reading
 
@@ -31,6 +32,10 @@ final class StoredFeed: SourceFeed {
         var inheritedBelow: Int64 = 0
         /// When a batch is decoded with all columns again, to count their NULLs. In nanoseconds.
         private var samplesAt: Int64 = 0
+        lazy var form: UInt64 = table.schema.form
+        /// Rows from the archive's columns have caused errors, whose messages need all columns. This decoder reads their
+        /// records once more, up to ``start``.
+        var reporter: SourceDecoder?
 
         init(_ table: SourceTable, partition: Int) {
             self.table = table
@@ -56,7 +61,39 @@ final class StoredFeed: SourceFeed {
             )
             map?.note(decoder.times, of: records.firstOffset..<records.firstOffset + Int64(records.count))
             decoded += Int64(records.count)
-            let isNew: Bool = records.firstOffset >= inheritedBelow
+            push(batch, from: records.firstOffset, into: worker) { decoder.wholeRows(records) }
+        }
+
+        /// Moves ``start`` behind the records that it could take.
+        func decode(_ offsets: Range<Int64>, of records: ParsedRecords, into worker: Worker) {
+            let (began, before): (Int64, Origins) = (MonotonicClock.nanoseconds, decoder.origins)
+            map?.begin(at: offsets.lowerBound, before)
+            let made: ParsedRecords.Decoded = records.decode(offsets, with: decoder)
+            worker.noteDecoding(
+                of: table.node, nanoseconds: MonotonicClock.nanoseconds - began, whole: nil,
+                width: table.schema.columns.count)
+            map?.note(made.times, of: offsets)
+            (start, decoded) = (made.end, decoded + made.end - offsets.lowerBound)
+            for batch in made.batches {
+                push(batch, from: offsets.lowerBound, into: worker) {
+                    reporter =
+                        reporter
+                        ?? SourceDecoder(
+                            schema: table.schema, partition: decoder.partition, origins: before, isAmended: true)
+                    return batch.rows.slice(0..<0)
+                }
+            }
+        }
+
+        /// What it needs of the next records. nil if columns will not do.
+        func columns(for worker: Worker) -> WantedColumns? {
+            decoder.addsWatermarks = !decoder.schema.primaryKey.isEmpty && worker.readsRecords(of: table.node)
+            decoder.needs = worker.needs(of: table.node)
+            return decoder.addsWatermarks ? nil : WantedColumns(table.schema, form: form, needs: decoder.needs)
+        }
+
+        private func push(_ batch: SourceBatch, from offset: Int64, into worker: Worker, whole: () -> Delta) {
+            let isNew: Bool = offset >= inheritedBelow
             if isNew {
                 counters.read += Int64(batch.read)
                 counters.applied += Int64(batch.applied)
@@ -72,7 +109,7 @@ final class StoredFeed: SourceFeed {
             } else if decoder.needs == nil {
                 worker.push(batch.rows, source: table.node)
             } else {
-                worker.push(batch.rows, source: table.node) { decoder.wholeRows(records) }
+                worker.push(batch.rows, source: table.node, whole: whole)
             }
             guard batch.dead.count > 0, isNew else { return }
             let open: Delta = decoder.amendments?.counting(batch.dead, at: 1) ?? batch.dead
@@ -98,6 +135,12 @@ final class StoredFeed: SourceFeed {
     private var headBytes = 0
     /// All records below this offset are held or done.
     private var fetchOffset: Int64
+    /// Records from the archive that are not finished, oldest first. Held batches may lie between them.
+    private var parsed: [ParsedRecords] = []
+    /// Below this offset, it needs the records as they came.
+    private var rawBelow: Int64 = 0
+    /// Whether the pending request was made before it went back.
+    private var isFetchStale: Bool = false
     private var hasGaps: Bool = false
     private var isFetching = false
     private(set) var failure: String?
@@ -124,29 +167,27 @@ final class StoredFeed: SourceFeed {
     }
 
     func advance(to bound: SourceBound, into worker: Worker) -> FeedProgress {
-        if hasGaps { passGaps() }
+        for input in inputs where input.start <= position { input.reporter = nil }
+        if hasGaps, inputs.allSatisfy({ $0.reporter == nil }) { passGaps() }
+        parsed.removeAll { $0.offsets.upperBound <= position }
         guard position < bound.end else { return .done }
-        fetch(below: bound.readAheadEnd)
+        fetch(below: bound.readAheadEnd, for: worker)
         // There may be no records before the next one.
-        let next = min(held.first?.firstOffset ?? fetchOffset, bound.end)
+        let next = min(held.first?.firstOffset ?? fetchOffset, parsed.first?.offsets.lowerBound ?? .max, bound.end)
         if next > position {
             position = next
-            guard position < bound.end else { return .done }
+            return advance(to: bound, into: worker)
+        }
+        if let records: ParsedRecords = parsed.first, records.offsets.contains(position) {
+            decode(records, below: bound.end, into: worker)
+            return .advanced
         }
         guard let batch = held.first else {
             if let failure { return .failed(failure, alone: failsAlone) }
             return .waiting
         }
         let first = Int(position - batch.firstOffset)
-        var count = min(batch.records.count - first, Delta.rowsMax, Int(bound.end - position))
-        for input in inputs where input.start > position { count = min(count, Int(input.start - position)) }
-        for input in inputs where hasGaps {
-            if input.inheritedBelow > position { count = min(count, Int(input.inheritedBelow - position)) }
-            if let gap = input.gaps.first { count = min(count, Int(max(gap.offsets.lowerBound - position, 1))) }
-        }
-        for input in inputs where input.table.schema.lineage != nil {
-            count = min(count, Int(input.table.schema.endOfEra(at: position, in: partition.partition) - position))
-        }
+        var count = count(below: min(batch.end, bound.end))
         for range in suspects where position < range.upperBound {
             count = min(count, max(1, Int(range.lowerBound - position)))
         }
@@ -160,9 +201,48 @@ final class StoredFeed: SourceFeed {
             heldBytes -= batch.records.bytes.count
             headBytes = 0
             held.removeFirst()
-            fetch(below: bound.readAheadEnd)
+            fetch(below: bound.readAheadEnd, for: worker)
         }
         return .advanced
+    }
+
+    /// How many of the next records all tables can take at once.
+    private func count(below end: Int64) -> Int {
+        var count: Int = min(Delta.rowsMax, Int(end - position))
+        for input in inputs where input.start > position { count = min(count, Int(input.start - position)) }
+        for input in inputs where hasGaps {
+            if input.inheritedBelow > position { count = min(count, Int(input.inheritedBelow - position)) }
+            if let gap = input.gaps.first { count = min(count, Int(max(gap.offsets.lowerBound - position, 1))) }
+        }
+        for input in inputs where input.table.schema.lineage != nil {
+            count = min(count, Int(input.table.schema.endOfEra(at: position, in: partition.partition) - position))
+        }
+        return count
+    }
+
+    /// Where columns will not do for a table, it goes back and reads the rest of these records as they came.
+    private func decode(_ records: ParsedRecords, below end: Int64, into worker: Worker) {
+        decoding = position..<position + Int64(count(below: min(end, records.offsets.upperBound)))
+        firstRead = firstRead ?? records.appendTime(from: position).map { ReadRecord(offset: position, appendTime: $0) }
+        for input in inputs where input.start <= position && input.columns(for: worker).map(records.has) == true {
+            input.decode(decoding, of: records, into: worker)
+        }
+        guard inputs.allSatisfy({ $0.start >= decoding.upperBound && $0.reporter == nil }) else {
+            (held, heldBytes, headBytes, parsed) = ([], 0, 0, [])
+            (fetchOffset, rawBelow, isFetchStale) = (position, records.offsets.upperBound, isFetching)
+            return
+        }
+        position = decoding.upperBound
+        bytesRead += decoding.count * records.recordBytes
+    }
+
+    /// What all tables need, if the next records may come from the archive as columns.
+    private func columns(for worker: Worker) -> WantedColumns? {
+        guard fetchOffset >= rawBelow, suspects.isEmpty, service.mayBeArchived(partition, fetchOffset) else {
+            return nil
+        }
+        let all: [WantedColumns?] = inputs.map { $0.columns(for: worker) }
+        return all.dropFirst().reduce(all.first ?? nil) { both, own in own.flatMap { both?.union($0) } }
     }
 
     /// Decodes a batch's records for every table. Their packed bytes begin at `headBytes`. Returns how many bytes they
@@ -184,30 +264,42 @@ final class StoredFeed: SourceFeed {
                         places: places.isEmpty ? nil : places.baseAddress.map { $0 + first }, count: count,
                         firstOffset: batch.firstOffset + Int64(first), appendTime: batch.appendTime)
                     for input in inputs where input.start <= position { input.decode(records, into: worker) }
+                    for input in inputs {
+                        if let rows: Delta = input.reporter?.decode(records).rows {
+                            worker.reportErrors(in: rows, source: input.table.node)
+                        }
+                    }
                 }
             }
         }
         return length
     }
 
-    private func fetch(below end: Int64) {
-        guard !isFetching, failure == nil, fetchOffset < end, heldBytes < Self.heldBytesMax else { return }
+    private func fetch(below end: Int64, for worker: Worker) {
+        guard !isFetching, failure == nil, fetchOffset < end, heldBytes < Self.heldBytesMax, parsed.count < 2 else {
+            return
+        }
         isFetching = true
         service.request(
             ReadService.Request(
                 lane: lane, partition: partition, offset: fetchOffset, bytesMax: Self.fetchBytes, mailbox: mailbox,
-                outside: outside))
+                outside: outside, columns: columns(for: worker)))
     }
 
     func receive(_ result: FetchResult) {
         isFetching = false
+        guard !exchange(&isFetchStale, with: false) else { return }
         switch result {
+        case .parsed(let records):
+            parsed.append(records)
+            fetchOffset = max(fetchOffset, records.offsets.upperBound)
         case .failed(let message, let alone):
             failure = message
             failsAlone = alone
         case .batches(let batches):
-            for batch in batches {
+            for var batch in batches {
                 guard batch.end > fetchOffset else { continue }
+                if !parsed.isEmpty || !held.isEmpty { batch = batch.slice(fetchOffset..<batch.end) ?? batch }
                 fetchOffset = batch.end
                 guard batch.records.count > 0 else { continue }
                 if held.isEmpty { skip(to: position, in: batch) }
@@ -310,6 +402,7 @@ final class StoredFeed: SourceFeed {
         precondition(other.position >= position, "adopting tables at \(other.position), behind \(position)")
         for input in other.inputs where tables.contains(input.table.schema.id) {
             input.start = max(input.start, other.position)
+            input.reporter = nil
             inputs.append(input)
         }
     }
@@ -321,6 +414,6 @@ final class StoredFeed: SourceFeed {
 
     func move(to lane: LaneID) {
         self.lane = lane
-        isFetching = false
+        (isFetching, isFetchStale) = (false, false)
     }
 }

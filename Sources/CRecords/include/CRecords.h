@@ -69,7 +69,8 @@ void dp_decoder_begin(dp_decoder *decoder);
 
 // What somebody reads of a value. All of a record is checked, but the rest need not be built. Of a jsonb value, parts are
 // members of an object or the elements of an array; an object or an array may then lack all others.
-typedef enum { DP_WHOLE, DP_NOTHING, DP_PARTS } dp_extent;
+// With DP_WRITTEN, a jsonb value is whole, and may be its text.
+typedef enum { DP_WHOLE, DP_NOTHING, DP_PARTS, DP_WRITTEN } dp_extent;
 typedef struct dp_need dp_need;
 
 // These belong to the decoder. Each is DP_WHOLE until it is set, which also removes its parts.

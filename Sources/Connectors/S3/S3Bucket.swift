@@ -13,7 +13,7 @@ package struct S3Bucket: SnapshotBucket {
     private let prefix: String
 
     /// S3 takes at most 10 000 parts. Files that would have more get larger ones.
-    private static let (partBytes, partsMax) = (8 << 20, 10_000)
+    static let (partBytes, partsMax) = (8 << 20, 10_000)
     /// A request is made so many times. The waits between them take six seconds together.
     private static let triesMax = 6
     /// A list that brings no new name in so many pages has no end.
@@ -149,17 +149,21 @@ package struct S3Bucket: SnapshotBucket {
 
     package func delete(_ name: String) async throws(SnapshotError) { try await send(.DELETE, name) }
 
-    private struct Answer {
+    struct Answer {
+        var status: UInt
         var headers: HTTPHeaders
         var body: ByteBuffer
         var xml: XMLTree? { XMLTree.root(of: body.readableBytesView) }
     }
 
     /// Makes a request until it succeeds, is refused, or has failed too often.
+    ///
+    /// - Parameter isNew: whether the object must not exist yet.
+    /// - Parameter expected: the statuses that are answers, too.
     @discardableResult @concurrent
-    private func send(
+    func send(
         _ method: HTTPMethod, _ name: String?, _ query: [String: String] = [:], body: ByteBuffer = ByteBuffer(),
-        range: String? = nil
+        range: String? = nil, isNew: Bool = false, expecting expected: [UInt] = []
     ) async throws(SnapshotError) -> Answer {
         var backoff = Backoff(first: .milliseconds(200), most: .seconds(4))
         var (problem, isTemporary) = ("it is no longer needed", true)
@@ -176,15 +180,17 @@ package struct S3Bucket: SnapshotBucket {
                 var request = HTTPClientRequest(url: signed.url)
                 (request.method, request.headers) = (method, HTTPHeaders(signed.headers))
                 if let range { request.headers.add(name: "range", value: range) }
+                if isNew { request.headers.add(name: "if-none-match", value: "*") }
                 if body.readableBytes > 0 { request.body = .bytes(body) }
                 let response = try await (client ?? location.route.client(for: location.server)).execute(
                     request, timeout: Self.requestLimit)
                 let answer = Answer(
-                    headers: response.headers, body: try await response.body.collect(upTo: Self.partBytes))
+                    status: response.status.code, headers: response.headers,
+                    body: try await response.body.collect(upTo: Self.partBytes))
                 let status = response.status.code
                 // The end of an upload can still fail after its status was sent.
                 if status < 300, method != .POST || answer.xml?.name != "Error" { return answer }
-                if status == 404, method == .DELETE { return answer }
+                if status == 404 && method == .DELETE || expected.contains(status) { return answer }
                 let xml = answer.xml
                 let code = xml?["Code"] ?? response.status.reasonPhrase
                 problem = "\(status) \(code)" + (xml?["Message"].map { ": " + $0 } ?? "")

@@ -102,7 +102,7 @@ package struct S3Location: Sendable {
             ? Data(sum).base64EncodedString() : nil
     }
 
-    private static func escaped(_ text: Substring) -> String {
+    static func escaped(_ text: Substring) -> String {
         text.utf8.map { byte in
             let sign = Character(Unicode.Scalar(byte))
             let isPlain = sign.isASCII && (sign.isLetter || sign.isNumber || "-._~".contains(sign))

@@ -52,9 +52,11 @@ struct S3Route: Hashable, Sendable {
             var tls = TLSConfiguration.makeClientConfiguration()
             if let onlyAuthorities { tls.trustRoots = .file(onlyAuthorities) }
             if let moreAuthorities { tls.additionalTrustRoots = [.file(moreAuthorities)] }
-            let configuration = HTTPClient.Configuration(
+            var configuration = HTTPClient.Configuration(
                 tlsConfiguration: tls, redirectConfiguration: .disallow,
                 timeout: .init(connect: .seconds(5), read: .seconds(30)), proxy: proxy)
+            // Replays read far ahead in the archive.
+            configuration.connectionPool.concurrentHTTP1ConnectionsPerHostSoftLimit = 64
             let client: HostClients = HostClients(configuration)
             clients[self] = client
             return client

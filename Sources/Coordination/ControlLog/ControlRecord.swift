@@ -67,6 +67,7 @@ package enum ControlRecord: Hashable, Sendable {
             if operations.needUnreadTopics { wire = WireVersions.unreadTopics }
             if operations.needWholeDatabases { wire = WireVersions.wholeDatabases }
             if operations.needWorkflows { wire = WireVersions.workflows }
+            if operations.needArchive { wire = WireVersions.archive }
             if operations.deployments.contains(where: { $0.relation.schema?.needsExactRules == true }) {
                 wire = WireVersions.exactRules
             }

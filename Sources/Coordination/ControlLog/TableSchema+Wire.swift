@@ -14,7 +14,7 @@ extension [CatalogOperation] {
     var needWholeDatabases: Bool {
         func isNew(_ connector: String, _ options: [String: String], isNumbered: Bool = false) -> Bool {
             guard ["postgres", "mysql"].contains(connector) else {
-                return ["clickhouse", "opensearch"].contains(connector)
+                return ["clickhouse", "opensearch", "iceberg"].contains(connector)
             }
             return isNumbered
                 || ["family", "slot", "skip_tables", "follow_columns", "verify"].contains { options[$0] != nil }

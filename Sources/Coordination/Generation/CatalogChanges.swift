@@ -98,6 +98,7 @@ internal import Log
             await awaitEpochs { generation.isSwitching }
         }
         try checkVersion(request.after)
+        try request.operations.checkArchives(in: state, context.configuration)
         try await keepHistory(through: request.operations)
         var change: ControlRecord.Change = record(of: request)
         if !deployments.isEmpty {

@@ -178,7 +178,9 @@ internal import Synchronization
             if part.leads, context.cluster != nil { group.addTask { await self.tellNodesWithoutPlugins(part) } }
             if current.runsEpochs {
                 group.addTask {
+                    async let archiving: Void = self.retention.archiver.run()
                     await self.retention.run()
+                    await archiving
                     return .background
                 }
                 group.addTask {

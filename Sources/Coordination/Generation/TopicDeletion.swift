@@ -207,6 +207,13 @@ internal import Logging
             try await control.readOn()
             let names: [String] = control.state.catalog.deletedTopics.sorted()
             guard !names.isEmpty else { return hasShrunk }
+            try await context.dropArchives(of: names) { name async throws(CoordinationError) in
+                try await context.once { () async throws(LogError) in
+                    try await log.confirmEnd(of: PlatformTopic.control)
+                }
+                try await control.readOn()
+                return control.state.catalog.deletedTopics.contains(name)
+            }
             var identities: [String: String] = [:]
             for name in names { identities[name] = try await identity(of: name, log) }
             let writers: [String] = try await context.once { () async throws(LogError) in try await log.writers() }

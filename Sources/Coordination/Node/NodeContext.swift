@@ -1,12 +1,13 @@
 internal import Actors
 internal import Cluster
+internal import Dataflow
 internal import Log
 internal import Logging
 
 /// What all parts of a node need: its settings, its log and the way to other nodes.
 struct NodeContext: Sendable {
     let log: any EventLog
-    /// The same, if it has an identity.
+    /// The same without its archive, if it has an identity.
     let stored: (any StoredLog)?
     /// Whether the log works.
     let health: LogHealth
@@ -20,8 +21,13 @@ struct NodeContext: Sendable {
         log: any EventLog, configuration: CoordinatorConfiguration, logger: Logger, cluster: ClusterSeat?
     ) {
         health = LogHealth(logger)
-        self.log = WatchedLog(log: log, health: health)
         stored = log as? any StoredLog
+        let watched: WatchedLog = WatchedLog(log: log, health: health)
+        let reader: ArchiveReader? = configuration.archive.map {
+            ArchiveReader(
+                $0, threads: configuration.workers, aheadBytes: min(configuration.memory.others / 8, 256 << 20))
+        }
+        self.log = stored == nil ? watched : ArchivedLog(watched, reader: reader)
         self.configuration = configuration
         self.logger = logger
         self.cluster = cluster

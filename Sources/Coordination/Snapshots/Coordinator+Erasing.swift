@@ -203,21 +203,22 @@ extension Coordinator {
     /// Whether the log can overwrite records.
     package var canOverwrite: Bool { context.stored is EmbeddedLog }
 
-    /// Overwrites records, if the log can do that.
+    /// Overwrites records in the log, if that can do it, and in the archive.
     package nonisolated func overwrite(_ erased: OffsetSet, of topic: String, readBy table: TableSchema?) async throws {
+        try await overwriteInLog(erased, of: topic, readBy: table)
+        try await retention.archiver.erase(erased, of: topic)
+    }
+
+    private nonisolated func overwriteInLog(_ erased: OffsetSet, of topic: String, readBy table: TableSchema?)
+        async throws
+    {
         guard let log = context.stored as? EmbeddedLog else { return }
-        let tables: [TableSchema] = table.map { [$0] } ?? []
-        try await forEachBatch(of: topic, at: erased) { batch, number in
-            var blanked: RecordSet = RecordSet()
-            for (index, (key, value)) in batch.records.records.enumerated() {
-                let isErased: Bool = erased.contains(batch.firstOffset + Int64(index), in: number)
-                blanked.append(
-                    key: isErased
-                        ? ErasedRecord.key(replacing: key, value, appendTime: batch.appendTime, tables: tables) : key,
-                    value: isErased ? nil : value)
-            }
-            var new: RecordBatch = batch
-            new.records = RecordSet(bytes: blanked.bytes, lengths: blanked.lengths, places: batch.records.places)
+        var left: [Int: [Range<Int64>]] = [:]
+        for (partition, bounds) in try await log.bounds(erased.ranges.keys.map { TopicPartition(topic, $0) }) {
+            left[partition.partition] = erased.ranges[partition.partition]?.filter { $0.upperBound > bounds.earliest }
+        }
+        try await forEachBatch(of: topic, at: OffsetSet(left)) { batch, number in
+            let new: RecordBatch = batch.erasing(erased, in: number, readBy: table)
             guard new != batch else { return }
             try await context.retrying { [new] () async throws(LogError) in
                 try await log.overwrite(new, of: TopicPartition(topic, number))
@@ -229,6 +230,23 @@ extension Coordinator {
     package nonisolated func scrubLog() async throws {
         guard let log = context.stored as? EmbeddedLog else { return }
         try await context.retrying { () async throws(LogError) in try await log.scrub() }
+    }
+}
+
+extension RecordBatch {
+    func erasing(_ erased: OffsetSet, in partition: Int, readBy table: TableSchema?) -> RecordBatch {
+        guard erased.ranges[partition]?.overlapping(firstOffset..<end).isEmpty == false else { return self }
+        let tables: [TableSchema] = table.map { [$0] } ?? []
+        var blanked: RecordSet = RecordSet()
+        for (index, (key, value)) in records.records.enumerated() {
+            let isErased: Bool = erased.contains(firstOffset + Int64(index), in: partition)
+            blanked.append(
+                key: isErased ? ErasedRecord.key(replacing: key, value, appendTime: appendTime, tables: tables) : key,
+                value: isErased ? nil : value)
+        }
+        var new: RecordBatch = self
+        new.records = RecordSet(bytes: blanked.bytes, lengths: blanked.lengths, places: records.places)
+        return new
     }
 }
 

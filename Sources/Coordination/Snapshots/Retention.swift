@@ -17,6 +17,8 @@ internal import Logging
     private let snapshots: Snapshots
     private let checks: SnapshotChecks
     private let replays: Replays
+    /// Moves records from the log to the archive, where they still count as kept.
+    nonisolated let archiver: Archiver
     /// When this node last looked at each topic, and what kept it from deleting records then.
     private var looked: [String: (time: Instant, problem: String?)] = [:]
     /// The topics with a retention.
@@ -35,6 +37,7 @@ internal import Logging
         self.snapshots = snapshots
         self.checks = checks
         self.replays = replays
+        archiver = Archiver(context, control: control, generation: generation, holds: holds, snapshots: snapshots)
     }
 
     private var state: ControlState { control.state }
@@ -198,6 +201,12 @@ internal import Logging
     func trim(_ topic: String, below: [TopicPartition: Int64]) async throws(CoordinationError) {
         guard !topic.hasPrefix(PlatformTopic.prefix) else {
             throw CoordinationError(.refused, "topic \"\(topic)\" belongs to Dataprism itself")
+        }
+        if state.topics[topic] == nil, let index: ArchiveIndex = context.archived?.index,
+            try await context.once({ () async throws(LogError) in try await index.read() })[topic] != nil
+        {
+            throw CoordinationError(
+                .refused, "topic \"\(topic)\" has an archive, and no table; DROP TOPIC deletes both")
         }
         do throws(CoordinationError) {
             try await decide(topic, Frontier(below))

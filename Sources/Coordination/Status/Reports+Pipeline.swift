@@ -66,7 +66,7 @@ extension Reports {
             found.append(text)
         }
         if let (_, reason) = snapshots.unwritten { found.append("the last snapshot was not written: \(reason)") }
-        return found + move.warnings
+        return found + retention.archiver.warnings + move.warnings
     }
 
     /// How the last start or change of nodes went, step by step.

@@ -54,6 +54,12 @@ extension Worker {
         passPartialRows(of: node, { push(delta, source: source) }, whole: whole)
     }
 
+    /// Takes the whole rows later in the same epoch, if `whole` could not give them.
+    package func reportErrors(in whole: Delta, source: OperatorID) {
+        guard let node: Node = nodes[source] else { return }
+        whole.forEachBatch { reportErrors($0, behind: node) }
+    }
+
     private func passPartialRows(of node: Node, _ pass: () -> Void, whole: () -> Delta) {
         let demand: Demand = demand(of: node)
         for reader in demand.readers { reader.operation.heldErrors = 0 }

@@ -28,6 +28,12 @@ struct BackupReport {
                 "notCovered", .array(tables.map { JSON($0) }),
                 "it lacks the files and Kafka topics that these tables read: " + tables.joined(separator: ", "))
         }
+        if let topics = check?.archivedTopics, !topics.isEmpty {
+            add(
+                "archived", .array(topics.map { JSON($0) }),
+                "it names the archive's files, and has no copy of them. Keep these safe, too: "
+                    + topics.joined(separator: ", "))
+        }
         warnings = findings.map { $0.damages + $0.warnings + [$0.lack].compactMap(\.self) } ?? []
     }
 

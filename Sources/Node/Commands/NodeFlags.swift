@@ -62,6 +62,12 @@ struct NodeFlags: ParsableArguments {
     var snapshots: String?
 
     @Option(
+        help: ArgumentHelp(
+            "Where all nodes keep the history of tables with archive = true: a shared folder, or s3://BUCKET/PREFIX.",
+            valueName: "place"))
+    var archive: String?
+
+    @Option(
         parsing: .unconditional,
         help: ArgumentHelp("Seconds between two snapshots while there is input (default: 10).", valueName: "seconds"))
     var snapshotInterval: Int?
@@ -156,7 +162,7 @@ extension NodeFlags {
     func settings(_ serve: ServeFlags? = nil, _ cluster: ClusterFlags? = nil) async throws -> NodeSettings {
         var flags: NodeSettings.Flags = NodeSettings.Flags(
             data: data, log: log, workers: workers, memory: memory, stateMemory: stateMemory, stateDisk: stateDisk,
-            backlogDisk: backlogDisk, files: files, postTo: postTo, snapshots: snapshots,
+            backlogDisk: backlogDisk, files: files, postTo: postTo, snapshots: snapshots, archive: archive,
             snapshotInterval: snapshotInterval, snapshotsKept: snapshotsKept, verifyInterval: verifyInterval,
             configuration: config)
         flags.plugins = plugins.plugins

@@ -51,6 +51,7 @@ struct NodeSettings: Sendable {
     var snapshots: String?
     /// Set if that is the address of a bucket.
     var snapshotBucket: S3Location?
+    var archive: IcebergArchive?
     /// Seconds between two snapshots. nil to make none.
     var snapshotInterval: Int? = 10
     var snapshotsKept = SnapshotSettings.keptDefault
@@ -86,6 +87,7 @@ struct NodeSettings: Sendable {
         var plugins: [String] = []
         var postTo: [String] = []
         var snapshots: String?
+        var archive: String?
         var snapshotInterval: Int?
         var snapshotsKept: Int?
         var verifyInterval: Int?
@@ -95,7 +97,7 @@ struct NodeSettings: Sendable {
 
     static let keys = [
         "data", "log", "http", "postgres", "workers", "memory", "insecure", "allow-origin", "files", "post-to",
-        "snapshots",
+        "snapshots", "archive",
         "snapshot-interval", "snapshots-kept", "state-memory", "state-disk", "backlog-disk", "safe",
         "admin-token-file", "proxy", "http-cert", "http-key", "http-client-ca", "name", "listen", "advertise", "join",
         "zone", "vnodes", "verify-interval", "plugins",
@@ -219,6 +221,14 @@ struct NodeSettings: Sendable {
         settings.state = try StateLimit(memory: stateMemory, disk: stateDisk, all: settings.memory)
         let backlogDisk: String? = try await places.text("backlog-disk", flags.backlogDisk)
         if let backlogDisk { settings.backlogDisk = try MemoryLimit.bytes(backlogDisk, for: "backlog-disk") }
+        if let address: String = try await places.text("archive", flags.archive) {
+            guard !address.isEmpty else {
+                throw ConfigurationFailure("archive: the name of the folder is empty; leave it out")
+            }
+            settings.archive = try ConfigurationFailure.of("archive: ") {
+                try IcebergArchive(address, environment: environment)
+            }
+        }
         guard settings.snapshots != "" else {
             throw ConfigurationFailure("snapshots: the name of the folder is empty; leave it out, or say none")
         }

@@ -180,8 +180,12 @@ package struct TableSchema: Hashable, Sendable, Codable {
         return table
     }
 
-    /// How long the log keeps a record, in microseconds. nil for ever.
-    package var retention: Int64? { options["retention"].flatMap(OptionType.microseconds) }
+    /// How long a record is kept, in the log or in the archive, in microseconds. nil for ever.
+    package var retention: Int64? {
+        options[isArchived ? "archive_retention" : "retention"].flatMap(OptionType.microseconds)
+    }
+
+    package var isArchived: Bool { options["archive"] == "true" }
 
     /// Its event time, if records can be late. Upsert tables take records of any age.
     package var lateTime: EventTime? { primaryKey.isEmpty ? eventTime : nil }

@@ -55,6 +55,15 @@ package struct ConnectorOption: Sendable {
             "retention", .interval(orNone: false),
             "How long the log keeps a record. Views keep what they have made of it. Without it, records stay for ever."),
         ConnectorOption(
+            "archive", .boolean,
+            "Whether its records also go to the [archive](archive.md). Then `retention` loses nothing.",
+            standard: "false"),
+        ConnectorOption(
+            "archive_retention", .interval(orNone: false), "How long the archive keeps a record. Without it, for ever."),
+        ConnectorOption(
+            "archive_interval", .interval(orNone: false), "How long a record may wait for the archive.",
+            standard: "10 minutes"),
+        ConnectorOption(
             "dead_letters", .oneOf(["retention", "forever"]),
             "How long dead letters stay: as long as their records, or for ever. `ALTER TABLE … SET` changes it.",
             standard: "retention"

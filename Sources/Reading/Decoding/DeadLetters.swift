@@ -40,7 +40,7 @@ final class DeadLetters {
 
     func noteWithoutEventTime() { withoutEventTime += 1 }
 
-    private static let none: Delta = Delta(
+    static let none: Delta = Delta(
         columns: TableSchema.deadLetterColumns.map { Column(nulls: 0, of: $0.type) }, count: 0)
 
     func finish() -> Delta { count == 0 ? Self.none : Delta(columns: builders.map { $0.finish() }, count: count) }

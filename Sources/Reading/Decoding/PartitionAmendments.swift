@@ -23,7 +23,9 @@ package struct PartitionAmendments: Sendable {
         if void.isEmpty, admitted.isEmpty { return nil }
     }
 
-    func admits(_ offset: Int64) -> Bool { !admitted.overlapping(offset..<offset + 1).isEmpty }
+    func admits(_ offset: Int64) -> Bool { admits(anyOf: offset..<offset + 1) }
+
+    func admits(anyOf offsets: Range<Int64>) -> Bool { !admitted.overlapping(offsets).isEmpty }
 
     /// For each record of a batch by its number, whether it is admitted. Empty if none is.
     func admitted(_ numbers: [Int32], from first: Int64) -> [Bool] {

@@ -156,6 +156,13 @@ final class TextRecordParser: RecordParser {
         }
     }
 
+    /// See ``SourceDecoder/keepDocumentsAsWritten()``.
+    func keepDocumentsAsWritten() {
+        for index in columns.indices where columns[index].type == .jsonb {
+            dp_need_set(dp_decoder_need(decoder, index), DP_WRITTEN)
+        }
+    }
+
     private static func set(_ target: OpaquePointer?, to need: Need) {
         switch need {
         case .nothing: dp_need_set(target, DP_NOTHING)

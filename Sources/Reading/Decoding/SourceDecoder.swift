@@ -7,7 +7,7 @@
 /// letters. Tombstones are never too early or late, and upsert tables accept late records.
 package final class SourceDecoder {
     package let schema: TableSchema
-    private let partition: Int
+    package let partition: Int
     private let parser: any RecordParser
     /// For the records that former versions of the table have written, oldest first.
     private let eras: [EraReader]
@@ -323,7 +323,7 @@ package final class SourceDecoder {
     }
 
     /// Whether both keys are the same ``RecordMark/only(_:)``.
-    private static func isSameSender(_ a: UnsafeRawBufferPointer, _ b: UnsafeRawBufferPointer) -> Bool {
+    package static func isSameSender(_ a: UnsafeRawBufferPointer, _ b: UnsafeRawBufferPointer) -> Bool {
         a.count == 11 && b.count == 11 && a[2] == UInt8(ascii: "o") && b[2] == a[2]
             && a.loadUnaligned(fromByteOffset: 3, as: UInt64.self)
                 == b.loadUnaligned(fromByteOffset: 3, as: UInt64.self)
@@ -460,5 +460,53 @@ package final class SourceDecoder {
             Column(type: .integer, count: count) { (out: UnsafeMutableBufferPointer<Int32>) in
                 for row in 0..<count { out[row] = records.places?[Int(numbers[row])] ?? 0 }
             })
+    }
+}
+
+/// For the archive, which keeps the values of records, so that they are parsed once.
+extension SourceDecoder {
+    /// From now on, a value of jsonb may be its text. Its first byte tells.
+    package func keepDocumentsAsWritten() { (parser as? TextRecordParser)?.keepDocumentsAsWritten() }
+
+    package func admits(anyOf offsets: Range<Int64>) -> Bool { amendments?.admits(anyOf: offsets) == true }
+
+    /// Judges the rows of valid records with one key, as ``decode(_:)`` would. If it would refuse any, it takes none.
+    ///
+    /// - Parameter column: that of the event time.
+    package func accept(_ rows: Range<Int>, of column: Column?, key: UnsafeRawBufferPointer, appendTime: Int64) -> Bool
+    {
+        guard let eventTime: TableSchema.EventTime = schema.eventTime, let column else { return true }
+        guard column.validity == nil || !rows.contains(where: column.isNull) else { return false }
+        let before: Origins = origins
+        if RecordBasis.offset(in: key) == nil, readsMarks ? RecordMark.isMarked(key) : RecordMark.isErased(key) {
+            RecordMark.forEach(in: key) { apply($0, appendTime) }
+            origins.settle()
+        } else {
+            origins.passUnmarked()
+        }
+        let seenMax: Int64 = schema.highestTimeMax(at: appendTime)
+        var (least, most, highest, isLate): (Int64, Int64, Int64, Bool) = (.max, .min, origins.highest, false)
+        column.withValues(as: Int64.self) { values in
+            for time in UnsafeBufferPointer(rebasing: values[rows]) {
+                if time < eventTime.earliest(after: highest) { isLate = true }
+                (least, most, highest) = (min(least, time), max(most, time), max(highest, min(time, seenMax)))
+            }
+        }
+        let isAhead: Bool = eventTime.skew.map { Int128(most) > Int128(appendTime) + Int128($0) } == true
+        guard !isAhead, !isLate || !schema.primaryKey.isEmpty || !judgesLateness else {
+            origins = before
+            return false
+        }
+        origins.accept(highest: highest, least: min(least, seenMax), appendTime: appendTime)
+        origins.settle()
+        times = (least, most)
+        return true
+    }
+
+    /// What comes of rows that were accepted.
+    package func batch(ofAccepted all: Delta) -> SourceBatch {
+        let rows: Delta = amendments?.counting(all, at: schema.columns.count + 1) ?? all
+        return SourceBatch(
+            rows: rows, dead: DeadLetters.none, read: all.count, applied: rows.count, skipped: all.count - rows.count)
     }
 }

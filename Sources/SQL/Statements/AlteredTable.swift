@@ -136,7 +136,9 @@ struct AlteredTable {
                 .invalidParameterValue, "option \"\(fixed)\" cannot be changed", hint: "Create another table.")
         }
         options.removeAll { names.contains($0.0) }
-        if names.contains(where: { $0 != "retention" && $0 != "idle_timeout" }) { changesRows = true }
+        if names.contains(where: { $0 != "retention" && $0 != "idle_timeout" && !$0.hasPrefix("archive") }) {
+            changesRows = true
+        }
     }
 
     private mutating func drop(_ origin: Int, _ cascades: Bool) throws(Failure) {

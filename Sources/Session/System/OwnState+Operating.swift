@@ -6,7 +6,7 @@ internal import Log
 /// Vnodes, decisions, backups and unread topics; what the client may do; and what a new source can be.
 extension OwnState {
     static let ofOperating: [SystemTable] = [
-        vnodes, decisions, backups, unreadTopics, session, privileges, sourceOptions,
+        vnodes, decisions, backups, archives, unreadTopics, session, privileges, sourceOptions,
     ]
 
     private static let vnodes: SystemTable = table(
@@ -30,6 +30,15 @@ extension OwnState {
             .number("epoch") { $0.epoch }, .count("bytes") { $0.bytes },
         ]
     ) { context async throws(CoordinationError) in try await context.coordinator.backupNotes() }
+
+    private static let archives: SystemTable = table(
+        "archives", of: ArchiveLine.self, needs: .right(.monitor),
+        [
+            .text("topic") { $0.topic }, .text("location") { $0.location }, .count("files") { $0.files },
+            .count("bytes") { $0.bytes }, .count("rows") { $0.rows }, .time("newest") { $0.newest },
+            .number("moved_records") { $0.moved }, .count("borrowed_files") { $0.borrowedFiles },
+        ]
+    ) { context async throws(CoordinationError) in try await context.coordinator.archiveLines() }
 
     private static let unreadTopics: SystemTable = table(
         "unread_topics", of: UnreadTopic.self, needs: .right(.monitor),

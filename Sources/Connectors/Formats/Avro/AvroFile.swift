@@ -126,8 +126,9 @@ final class AvroPacker: RowPacker {
         0xD4, 0x7A, 0x9B, 0x15, 0xE2, 0x60, 0x3C, 0xAF, 0x81, 0x5E, 0xC7, 0x29, 0xF3, 0x4D, 0x96, 0xB8,
     ]
 
-    init(schema: String) {
-        header.append(signed: 2)
+    init(schema: String, notes: [String: String] = [:]) {
+        header.append(signed: 2 + notes.count)
+        for text in notes.sorted(by: <).flatMap({ [$0.key, $0.value] }) { header.append(counted: text.utf8) }
         for text in ["avro.schema", schema, "avro.codec", "deflate"] { header.append(counted: text.utf8) }
         header += [0] + Self.marker
     }

@@ -74,6 +74,9 @@ struct StatusRoutes {
         metrics.gauge(
             "snapshot_failing", "1 if this node could not write a snapshot, and none was made since.",
             await coordinator.snapshotsFail ? 1 : 0)
+        metrics.gauge(
+            "archive_failing", "1 if this node cannot keep the archive up to date; the status says why.",
+            await coordinator.archiveFails ? 1 : 0)
         certificates?.append(to: &metrics)
         metrics.gauge("postgres_sessions", "Open sessions of PostgreSQL's clients.", sessions.connected.all.count)
         let subscribers: Int = await coordinator.subscriptionLines().reduce(0) { $0 + $1.subscribers }

@@ -1,0 +1,169 @@
+package import Lake
+package import Log
+internal import Synchronization
+
+/// The archive of one topic.
+package struct ArchivedTopic: Sendable {
+    /// This is a stored format.
+    package struct Head: Sendable, Codable, Equatable {
+        /// Its name below a log's folder. No other topic ever has it.
+        package let folder: String
+        /// nil once the topic was dropped. Its files are deleted then.
+        package var topic: String?
+        /// The columns of its Iceberg table, and the highest number that one has ever had.
+        package var fields: [LakeField] = []
+        package var lastID: Int = 0
+
+        package init(folder: String, topic: String) { (self.folder, self.topic) = (folder, topic) }
+    }
+
+    package var head: Head
+    /// By partition. Each begins where the one before it ends.
+    package var stretches: [Int: [Stretch]] = [:]
+    /// It changes whenever anything else does.
+    package var version: Int64 = 0
+
+    /// The stretch that has an offset, and those behind it. Empty if none has it.
+    package func stretches(of partition: Int, from offset: Int64) -> ArraySlice<Stretch> {
+        let all: [Stretch] = stretches[partition] ?? []
+        var (low, high): (Int, Int) = (0, all.count)
+        while low < high {
+            if all[(low + high) / 2].offsets.upperBound <= offset {
+                low = (low + high) / 2 + 1
+            } else {
+                high = (low + high) / 2
+            }
+        }
+        return all[low...].first?.offsets.contains(offset) == true ? all[low...] : []
+    }
+}
+
+/// Which files the archive has. It is the fold of the topic `_dataprism.archive`, so backups of the log have it.
+package final class ArchiveIndex: Sendable {
+    /// A record of that topic. This is a stored format.
+    package enum Change: Sendable, Codable {
+        /// All that came before no longer counts. The same append says it again, in fewer records.
+        case restart
+        case head(ArchivedTopic.Head)
+        /// Consecutive stretches of a partition. They take the place of those that they overlap.
+        case put(folder: String, stretches: [Stretch])
+        case expire(folder: String, partition: Int, below: Int64)
+        case forget(folder: String)
+    }
+
+    package struct State: Sendable {
+        /// By folder.
+        package fileprivate(set) var all: [String: ArchivedTopic] = [:]
+        fileprivate var folders: [String: String] = [:]
+        fileprivate var next: Int64 = 0
+        /// Since the last restart.
+        fileprivate var changes: Int = 0
+
+        package subscript(topic: String) -> ArchivedTopic? { folders[topic].flatMap { all[$0] } }
+
+        fileprivate mutating func apply(_ change: Change, at offset: Int64) {
+            changes += 1
+            switch change {
+            case .restart: (all, folders, changes) = ([:], [:], 0)
+            case .head(let head):
+                if let former: String = all[head.folder]?.head.topic { folders[former] = nil }
+                if let topic: String = head.topic { folders[topic] = head.folder }
+                all[head.folder] = ArchivedTopic(
+                    head: head, stretches: all[head.folder]?.stretches ?? [:], version: offset)
+            case .put(let folder, let new):
+                guard let first: Stretch = new.first, let last: Stretch = new.last else { break }
+                var own: [Stretch] = all[folder]?.stretches.removeValue(forKey: first.partition) ?? []
+                let start: Int = 1 + (own.lastIndex { $0.offsets.upperBound <= first.offsets.lowerBound } ?? -1)
+                own.replaceSubrange(
+                    own[start...].prefix { $0.offsets.lowerBound < last.offsets.upperBound }.indices, with: new)
+                all[folder]?.stretches[first.partition] = own
+                all[folder]?.version = offset
+            case .expire(let folder, let partition, let end):
+                all[folder]?.stretches[partition]?.removeAll { $0.offsets.upperBound <= end }
+                all[folder]?.version = offset
+            case .forget(let folder): all[folder] = nil
+            }
+        }
+    }
+
+    package static let partition: TopicPartition = TopicPartition("_dataprism.archive", 0)
+    /// So many stretches fit well into one record, and so many records are not worth a restart.
+    private static let countMax: Int = 256
+
+    private let log: any EventLog
+    private let known: Mutex<State> = Mutex(State())
+
+    package init(_ log: any EventLog) { self.log = log }
+
+    /// As far as it was read.
+    package var state: State { known.withLock { $0 } }
+
+    /// Reads all that any process has appended.
+    @discardableResult
+    package func read() async throws(LogError) -> State {
+        if state.next == 0, try await !log.topics().contains(where: { $0.name == Self.partition.topic }) {
+            return state
+        }
+        try await log.confirmEnd(of: Self.partition)
+        do throws(LogError) { try await readOn() } catch  where error.code == .offsetOutOfRange {
+            // A restart has come meanwhile.
+            try await readOn()
+        }
+        return state
+    }
+
+    private func readOn() async throws(LogError) {
+        var new: State = state
+        guard let bounds: PartitionBounds = try await log.bounds([Self.partition])[Self.partition] else { return }
+        new.next = max(new.next, bounds.earliest)
+        while new.next < bounds.end {
+            let batches: [RecordBatch] = try await log.read(Self.partition, from: new.next, bytesMax: 1 << 20)
+            guard let last: RecordBatch = batches.last else {
+                throw LogError(.busy, "\(Self.partition) cannot be read to its end")
+            }
+            for batch in batches.compactMap({ $0.slice(new.next..<bounds.end) }) {
+                for (offset, record) in zip(batch.firstOffset..., batch.records.records) {
+                    do { new.apply(try StoredJSON.decode(record.value ?? []), at: offset) } catch {
+                        throw LogError(.formatUnknown, "record \(offset) of \(Self.partition): \(error)")
+                    }
+                }
+            }
+            new.next = min(last.end, bounds.end)
+        }
+        known.withLock { if new.next > $0.next { $0 = new } }
+    }
+
+    /// Shuts out all earlier writers. So whatever is appended was decided on the whole index.
+    package func openWriter() async throws(LogError) -> any LogWriter {
+        try await log.createTopic(Self.partition.topic, TopicConfiguration(partitions: 1))
+        let writer: any LogWriter = try await log.openWriter(Self.partition.topic)
+        try await read()
+        return writer
+    }
+
+    /// After an error, the writer must not be used again.
+    package func append(_ change: Change, with writer: any LogWriter) async throws(LogError) {
+        let before: State = state
+        let restarts: Bool =
+            before.changes
+            > before.all.values.reduce(Self.countMax) { $1.stretches.values.reduce($0 + 2) { $0 + $1.count + 1 } }
+        var changes: [Change] = restarts ? [.restart] : []
+        for (folder, topic) in before.all where restarts {
+            changes.append(.head(topic.head))
+            for own in topic.stretches.values {
+                changes += stride(from: 0, to: own.count, by: Self.countMax).map {
+                    .put(folder: folder, stretches: Array(own[$0...].prefix(Self.countMax)))
+                }
+            }
+        }
+        var records: RecordSet = RecordSet()
+        for each in changes + [change] { records.append(value: StoredJSON.encode(each)) }
+        let first: Int64 = try await writer.append(
+            [PartitionAppend(partition: Self.partition, records: records)], idempotency: nil
+        ).firstOffsets[0]
+        guard try await read().next > first else {
+            throw LogError(.busy, "\(Self.partition) does not show its last record yet")
+        }
+        if restarts { try await log.trim(Self.partition, below: first) }
+    }
+}

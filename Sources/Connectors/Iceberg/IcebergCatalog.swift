@@ -1,0 +1,125 @@
+internal import Foundation
+internal import Lake
+internal import Log
+
+/// Knows the present metadata of one table, and replaces it atomically. Each call returns that metadata.
+protocol IcebergCatalog: AnyObject {
+    /// nil if there is no such table.
+    func load() async throws -> JSONTree?
+    func create(_ fields: [LakeField]) async throws -> JSONTree
+
+    /// It is a `conflict` if the table has changed since `base`. After any error, the commit may have happened.
+    ///
+    /// - Parameter updates: as Iceberg's REST protocol has them.
+    func commit(_ updates: [JSONTree], on base: JSONTree) async throws -> JSONTree
+
+    /// Where a table with this location may have files.
+    func files(at location: String) async throws -> any FileStore
+}
+
+/// A table without a server. Whoever first makes `metadata/vN.metadata.json` has made version N, as in Iceberg's Hadoop tables.
+final class FolderCatalog: IcebergCatalog {
+    private let store: any FileStore
+    private var known: (version: Int, metadata: JSONTree)?
+    private let writes: Bool
+
+    private static let hint: String = "metadata/version-hint.text"
+    /// So many former versions stay for readers that have just found one.
+    private static let formerMax: Int = 5
+
+    init(_ store: any FileStore, writes: Bool) { (self.store, self.writes) = (store, writes) }
+
+    func files(at location: String) -> any FileStore { store }
+
+    private static func name(_ version: Int) -> String { "metadata/v\(version).metadata.json" }
+
+    private static func version(of name: String) -> Int? {
+        Int32(name.dropFirst("metadata/v".count).prefix(while: \.isNumber)).map(Int.init)
+    }
+
+    private static func newest(among names: some Sequence<String>) -> Int? {
+        names.compactMap { own in version(of: own).flatMap { name($0) == own ? $0 : nil } }.max()
+    }
+
+    func load() async throws -> JSONTree? {
+        guard let version: Int = Self.newest(among: try await store.list("metadata/v").keys) else {
+            known = nil
+            guard try await store.list("metadata/").keys.contains(where: { $0.hasSuffix(".metadata.json") }) else {
+                return nil
+            }
+            throw LakeError(
+                .lasting,
+                "the table in \(store.address) belongs to a catalog; set the options \"catalog\" and \"table\"")
+        }
+        let bytes: [UInt8] = try await store.read(Self.name(version), nil)
+        // A crash may have come between a version and its hint.
+        if writes, known?.version != version {
+            try await store.write(Array("\(version)".utf8), as: Self.hint, isNew: false)
+        }
+        known = (version, try LakeError.naming(store.address + Self.name(version)) { try JSONTree(parsing: bytes) })
+        return known?.metadata
+    }
+
+    func create(_ fields: [LakeField]) async throws -> JSONTree {
+        let zero: JSONTree = .number(0)
+        var table: JSONTree = [
+            "format-version": .number(2), "table-uuid": .text(UUID().uuidString.lowercased()),
+            "location": .text(String(store.address.dropLast())),
+            "last-partition-id": .number(999), "current-snapshot-id": .number(-1), "properties": [:], "snapshots": [],
+            "refs": [:],
+        ]
+        for name in ["last-sequence-number", "default-spec-id", "default-sort-order-id"] { table[name] = zero }
+        table["partition-specs"] = [["spec-id": zero, "fields": []]]
+        table["sort-orders"] = [["order-id": zero, "fields": []]]
+        return try await commit(IcebergTable.schemaUpdates(to: fields, in: table).updates, on: table)
+    }
+
+    func commit(_ updates: [JSONTree], on base: JSONTree) async throws -> JSONTree {
+        var table: JSONTree = base
+        table["last-updated-ms"] = .number(
+            max(Int(WallClock.microseconds / 1000), base["last-updated-ms"].integer ?? 0))
+        table["metadata-log"] = []
+        for update in updates { Self.apply(update, to: &table) }
+        let version: Int = (known?.version ?? 0) + 1
+        try await store.write(Array(table.json.utf8), as: Self.name(version), isNew: true)
+        // The number may have been free only because it is so old.
+        let names: [String] = Array(try await store.list("metadata/v").keys)
+        guard Self.newest(among: names) == version else {
+            throw LakeError(.conflict, "another writer has changed the table")
+        }
+        try await store.write(Array("\(version)".utf8), as: Self.hint, isNew: false)
+        known = (version, table)
+        for name in names
+        where name.hasPrefix(Self.hint + ".") || Self.version(of: name) ?? version < version - Self.formerMax {
+            try await store.delete(name)
+        }
+        return table
+    }
+
+    private static func apply(_ update: JSONTree, to table: inout JSONTree) {
+        switch update["action"].string {
+        case "add-schema":
+            table["schemas"].elements.append(update["schema"])
+            table["last-column-id"] = update["last-column-id"]
+        case "set-current-schema":
+            table["current-schema-id"] =
+                (update["schema-id"].integer == -1 ? table["schemas"].elements.last ?? update : update)["schema-id"]
+        case "add-snapshot":
+            table["snapshots"].elements.append(update["snapshot"])
+            table["last-sequence-number"] = update["snapshot"]["sequence-number"]
+        case "set-snapshot-ref":
+            let (id, time): (JSONTree, JSONTree) = (update["snapshot-id"], table["last-updated-ms"])
+            table["current-snapshot-id"] = id
+            table["refs"]["main"] = ["snapshot-id": id, "type": "branch"]
+            table["snapshot-log"].elements.append(["snapshot-id": id, "timestamp-ms": time])
+        case "remove-snapshots":
+            for list in ["snapshots", "snapshot-log"] {
+                table[list].elements.removeAll { update["snapshot-ids"].elements.contains($0["snapshot-id"]) }
+            }
+            let used: [JSONTree] = table["snapshots"].elements.map { $0["schema-id"] } + [table["current-schema-id"]]
+            table["schemas"].elements.removeAll { !used.contains($0["schema-id"]) }
+        case "set-properties": for (name, value) in update["updates"].members { table["properties"][name] = value }
+        default: preconditionFailure("an unknown update: \(update.json)")
+        }
+    }
+}

@@ -1,0 +1,148 @@
+internal import Actors
+internal import Dataflow
+internal import Lake
+
+/// Reads and writes tables of Apache Iceberg.
+struct IcebergConnector: ConnectorKind {
+    let reach: Reach
+    let folders: FileFolders
+
+    let description: ConnectorDescription = ConnectorDescription(
+        name: "iceberg", connects: false,
+        source: .init(
+            help: "Copies an [Iceberg](iceberg.md) table, and then follows its snapshots.",
+            options: IcebergAccess.places + [
+                ConnectorOption(
+                    "interval", .interval(orNone: false), "How often it looks for new snapshots.",
+                    standard: "10 seconds")
+            ],
+            hasFormat: false, rules: ReadingRules.origins,
+            complete: { (options, _) throws(OptionProblem) in try IcebergAccess.check(options) }),
+        sink: .init(
+            help: "Keeps an [Iceberg](iceberg.md) table equal to its input, exactly once.",
+            options: IcebergAccess.places + [
+                ConnectorOption(
+                    "snapshots_kept", .integer(1...10_000), "How many of the table's snapshots stay at least.",
+                    standard: "10"),
+                ConnectorOption(
+                    "rows_max", .integer(1...Int64(Int32.max)),
+                    "The most rows of a table whose rows change. Each takes up to 32 bytes of memory.",
+                    standard: "30000000"),
+                .interval("1 minute"),
+            ], hasFormat: false, check: IcebergAccess.check),
+        connection: IcebergAccess.logIn + BucketAccess.options)
+
+    func source(for tables: [FedTable]) throws(OptionError) -> any SplitSource {
+        try IcebergSource(tables[0], IcebergAccess(options: tables[0].context.options, reach: reach, folders: folders))
+    }
+
+    func target(_ sink: SinkDefinition, _ context: SinkContext) throws(OptionError) -> any SinkTarget {
+        try IcebergSink(sink, IcebergAccess(options: context.options, reach: reach, folders: folders))
+    }
+
+    func probe(_ probe: Probe) async throws(ConnectorError) -> Findings {
+        var findings: Findings = Findings()
+        if case .connection = probe.subject {
+            findings.notes = ["only a source or a sink names a table, so check one of these"]
+            return findings
+        }
+        let access: IcebergAccess = IcebergAccess(options: probe.options, reach: reach, folders: folders)
+        do {
+            _ = try ParquetLibrary()
+            guard let table = try await IcebergTable(access.catalog(writes: false)) else {
+                guard probe.table == nil else { throw access.absence }
+                findings.notes = ["the sink will create the table"]
+                return findings
+            }
+            let (fields, key): ([JSONTree], [JSONTree]) = (
+                table.schema["fields"].elements, table.schema["identifier-field-ids"].elements
+            )
+            findings.columns = FoundColumns(
+                fields.map(IcebergSchema.column),
+                key: fields.filter { key.contains($0["id"]) }.compactMap { $0["name"].string })
+            findings.notes = [
+                "the table at \(table.location) has \(try await table.files(of: table.current).count) files"
+            ]
+            return findings
+        } catch { throw ConnectorError(ofLake: error) }
+    }
+}
+
+/// The table that a statement names, and the way there.
+struct IcebergAccess: Sendable {
+    let options: OptionValues
+    let reach: Reach
+    let folders: FileFolders
+
+    static let places: [ConnectorOption] = [
+        ConnectorOption("folder", .path, "The table's folder. With a catalog, a folder that has all its files."),
+        ConnectorOption("path", .address, "The same in a bucket: `s3://BUCKET/FOLDER`."),
+        ConnectorOption("table", .text, "Its name in the catalog, with the namespace: `shop.orders`."),
+    ]
+    static let logIn: [ConnectorOption] = [
+        ConnectorOption("catalog", .address, "The URL of a REST catalog, without `/v1`."),
+        ConnectorOption("warehouse", .text, "The catalog's warehouse."),
+        ConnectorOption("token", .secret, "Where the catalog's bearer token is."),
+        ConnectorOption("client_id", .text, "Instead of a token: the client's id for OAuth 2."),
+        ConnectorOption("client_secret", .secret, "Where that client's secret is."),
+        ConnectorOption("scope", .text, "The scope that it asks for.", standard: "catalog"),
+        ConnectorOption("token_url", .address, "Where it asks, unless that is the catalog."),
+    ]
+
+    @Sendable static func check(_ options: [String: String]) throws(OptionProblem) {
+        let places: Int = ["folder", "path"].count { options[$0] != nil }
+        guard places == 1 || places == 0 && options["catalog"] != nil else {
+            throw OptionProblem(
+                "an Iceberg table needs one of the options \"folder\", \"path\" and \"catalog\"",
+                hint: "folder = '/lake/orders'")
+        }
+        if options["path"]?.hasPrefix("s3://") == false || options["folder"]?.contains("://") == true {
+            throw OptionProblem("option \"path\" is for s3://BUCKET/FOLDER, and \"folder\" for the node's own folders")
+        }
+        try BucketAccess.check(options.merging(["path": "s3://any"]) { given, _ in given })
+        guard
+            options["catalog"] == nil ? options["table"] == nil : options["table"]?.split(separator: ".").count ?? 0 > 1
+        else {
+            throw OptionProblem(
+                "the options \"catalog\" and \"table\" need each other, and the table needs its namespace",
+                hint: "table = 'shop.orders'")
+        }
+        for name in ["catalog", "token_url"] {
+            do { try options[name].map { url throws(OptionProblem) in try HTTPConnector.check(["url": url]) } } catch {
+                throw OptionProblem(
+                    "option \"\(name)\" must be like https://HOST/PATH, without a password", option: name)
+            }
+        }
+    }
+
+    var name: String { options.text("table") ?? options.text("folder") ?? options.text("path") ?? "" }
+    var absence: ConnectorError { ConnectorError("there is no Iceberg table \"\(name)\"", isMissing: true) }
+
+    func catalog(writes: Bool) async throws -> any IcebergCatalog {
+        if let url: String = options.text("catalog") { return RESTCatalog(url, self) }
+        return FolderCatalog(try await files(or: ""), writes: writes)
+    }
+
+    /// The place that the statement names. A catalog alone can name only a bucket, because files need a right of their own.
+    func files(or location: String) async throws -> any FileStore {
+        if let folder: String = options.text("folder") { return FolderStore(folder, in: folders) }
+        var given: [String: String] = ["path": options.text("path") ?? location]
+        for option in BucketAccess.options { given[option.name] = options.text(option.name) }
+        do { try BucketAccess.check(given) } catch {
+            throw LakeError(
+                .lasting,
+                "the catalog has the table at \(location), which is not in S3; if that is a folder of the nodes, set \"folder\""
+            )
+        }
+        return BucketStore(bucket: try await BucketAccess(OptionValues(name, given, []), reach).open())
+    }
+}
+
+extension ConnectorError {
+    init(ofLake error: any Error) {
+        self =
+            Task.isCancelled
+            ? .cancelled
+            : error as? ConnectorError ?? ConnectorError("\(error)", isFinal: LakeError(error).kind == .lasting)
+    }
+}

@@ -1,0 +1,217 @@
+internal import Actors
+internal import Dataflow
+internal import Lake
+
+/// A data file or a delete file, as a manifest lists it.
+struct IcebergFile: Sendable {
+    enum Content: Int { case data, positionDeletes, equalityDeletes }
+
+    var content: Content = .data
+    var path: String
+    var format: String = "PARQUET"
+    var rows, bytes: Int
+    /// The bounds of columns in Iceberg's binary form, by their ids.
+    var (lower, upper): ([Int: [UInt8]], [Int: [UInt8]]) = ([:], [:])
+    /// The snapshot that has added it, and its two sequence numbers.
+    var (snapshot, sequence, fileSequence): (Int, Int, Int) = (0, 0, 0)
+
+    mutating func set(_ bounds: [Int: ClosedRange<Int64>], of fields: [LakeField]) {
+        for field in fields {
+            func bytes(_ value: Int64?) -> [UInt8]? {
+                value.map { withUnsafeBytes(of: $0) { Array($0.prefix(field.type.storage.size)) } }
+            }
+            (lower[field.id], upper[field.id]) = (
+                bytes(bounds[field.id]?.lowerBound), bytes(bounds[field.id]?.upperBound)
+            )
+        }
+    }
+}
+
+/// A manifest, as the list of a snapshot names it. Both are Avro files, which are written in Iceberg's format 2.
+struct IcebergManifest: Sendable {
+    enum Status: Int { case existing, added, deleted }
+
+    let path: String
+    /// In the order of ``numberFields``.
+    private let numbers: [Int]
+
+    private static let numberFields: [(name: String, id: Int, type: JSONTree)] = [
+        ("manifest_length", 501, "long"), ("partition_spec_id", 502, "int"), ("content", 517, "int"),
+        ("sequence_number", 515, "long"),
+        ("min_sequence_number", 516, "long"), ("added_snapshot_id", 503, "long"), ("added_files_count", 504, "int"),
+        ("existing_files_count", 505, "int"), ("deleted_files_count", 506, "int"), ("added_rows_count", 512, "long"),
+        ("existing_rows_count", 513, "long"), ("deleted_rows_count", 514, "long"),
+    ]
+
+    // MARK: Reading
+
+    private static func forEachRecord(in bytes: [UInt8], _ body: (JSONB) -> Void) throws {
+        var rest: ArraySlice<UInt8> = bytes[...]
+        let input: PackedInput = PackedInput(whole: .memory(bytes)) { buffer in
+            let next: ArraySlice<UInt8> = exchange(&rest, with: rest.dropFirst(buffer.count)).prefix(buffer.count)
+            next.withUnsafeBytes { buffer.copyMemory(from: $0) }
+            return next.count
+        }
+        let file: AvroFile = AvroFile(
+            input, for: TableSchema(name: "", topic: "", columns: [], format: .json, connector: ""))
+        var lines: [UInt8] = []
+        while try file.unpack(to: &lines) {
+            for line in exchange(&lines, with: []).split(separator: 0x0A) where JSONB.reading(Array(line), body) == nil
+            {
+                throw LakeError(.lasting, "it has a record that cannot be read")
+            }
+        }
+        guard file.isWhole, !bytes.isEmpty else { throw LakeError(.lasting, "it is cut") }
+    }
+
+    static func list(in bytes: [UInt8]) throws -> [IcebergManifest] {
+        var all: [IcebergManifest] = []
+        try forEachRecord(in: bytes) { record in
+            // Older writers have other names for the counts.
+            let numbers: [Int] = numberFields.map {
+                (record[$0.name] ?? record[$0.name.replacing("_files", with: "_data_files")])?.integer ?? 0
+            }
+            all.append(IcebergManifest(path: record["manifest_path"]?.string ?? "", numbers: numbers))
+        }
+        return all
+    }
+
+    /// The files that it has not deleted.
+    func files(in bytes: [UInt8]) throws -> [IcebergFile] {
+        guard bytes.count >= numbers[0] else { throw LakeError(.lasting, "it is cut") }
+        func bounds(_ pairs: JSONB?) -> [Int: [UInt8]] {
+            var found: [Int: [UInt8]] = [:]
+            for pair in pairs?.elements ?? [] {
+                let digits: [UInt8] = (pair["value"]?.string ?? "").utf8.dropFirst(2).map { $0 & 15 + ($0 >> 6) * 9 }
+                found[pair["key"]?.integer ?? 0] = (0..<digits.count / 2).map {
+                    digits[2 * $0] << 4 | digits[2 * $0 + 1]
+                }
+            }
+            return found
+        }
+        var all: [IcebergFile] = []
+        try Self.forEachRecord(in: bytes) { entry in
+            guard entry["status"]?.integer != Status.deleted.rawValue, let own: JSONB = entry["data_file"] else {
+                return
+            }
+            func count(_ name: String) -> Int { min(max(own[name]?.integer ?? 0, 0), 1 << 42) }
+            var file: IcebergFile = IcebergFile(
+                path: own["file_path"]?.string ?? "", rows: count("record_count"), bytes: count("file_size_in_bytes"))
+            file.content = IcebergFile.Content(rawValue: count("content")) ?? .equalityDeletes
+            file.format = own["file_format"]?.string?.uppercased() ?? ""
+            (file.lower, file.upper) = (bounds(own["lower_bounds"]), bounds(own["upper_bounds"]))
+            file.snapshot = entry["snapshot_id"]?.integer ?? numbers[5]
+            file.sequence = entry["sequence_number"]?.integer ?? numbers[3]
+            file.fileSequence = entry["file_sequence_number"]?.integer ?? numbers[3]
+            all.append(file)
+        }
+        return all
+    }
+
+    // MARK: Writing
+
+    private static func record(_ name: String, _ fields: [(name: String, id: Int, type: JSONTree)]) -> JSONTree {
+        let all: [JSONTree] = fields.map { field in
+            var members: [String: JSONTree] = [
+                "name": .text(field.name), "field-id": .number(field.id), "type": field.type,
+            ]
+            if !field.type.elements.isEmpty { members["default"] = JSONTree.null }
+            return .object(members)
+        }
+        return ["type": "record", "name": .text(name), "fields": .list(all)]
+    }
+
+    private static let entrySchema: String = {
+        func map(_ key: Int) -> JSONTree {
+            [
+                "null",
+                [
+                    "type": "array", "logicalType": "map",
+                    "items": record("k\(key)_v\(key + 1)", [("key", key, "int"), ("value", key + 1, "bytes")]),
+                ],
+            ]
+        }
+        let file: JSONTree = record(
+            "r2",
+            [
+                ("content", 134, "int"), ("file_path", 100, "string"), ("file_format", 101, "string"),
+                ("partition", 102, record("r102", [])),
+                ("record_count", 103, "long"), ("file_size_in_bytes", 104, "long"), ("lower_bounds", 125, map(126)),
+                ("upper_bounds", 128, map(129)),
+            ])
+        let number: JSONTree = ["null", "long"]
+        return record(
+            "manifest_entry",
+            [
+                ("status", 0, "int"), ("snapshot_id", 1, number), ("sequence_number", 3, number),
+                ("file_sequence_number", 4, number), ("data_file", 2, file),
+            ]
+        ).json
+    }()
+
+    private static let listSchema: String = record("manifest_file", [("manifest_path", 500, "string")] + numberFields)
+        .json
+
+    private static func packed(_ records: [[UInt8]], _ schema: String, _ notes: [String: String]) throws -> [UInt8] {
+        let packer: AvroPacker = AvroPacker(schema: schema, notes: notes.merging(["format-version": "2"]) { $1 })
+        var all: [UInt8] = []
+        for record in records { all += record }
+        return records.isEmpty ? packer.finish() : try packer.pack(all, count: records.count)
+    }
+
+    static func list(_ manifests: [IcebergManifest], snapshot: Int, sequence: Int) throws -> [UInt8] {
+        let records: [[UInt8]] = manifests.map { manifest in
+            var bytes: [UInt8] = []
+            bytes.append(counted: manifest.path.utf8)
+            for number in manifest.numbers { bytes.append(signed: number) }
+            return bytes
+        }
+        return try packed(records, listSchema, ["snapshot-id": "\(snapshot)", "sequence-number": "\(sequence)"])
+    }
+
+    /// - Parameter entries: only data files, or only delete files.
+    static func make(
+        _ entries: [(status: Status, file: IcebergFile)], at path: String, snapshot: Int, sequence: Int,
+        schema: JSONTree, spec: Int
+    )
+        throws -> (IcebergManifest, [UInt8])
+    {
+        let records: [[UInt8]] = entries.map { status, file in
+            var bytes: [UInt8] = []
+            // A 1 chooses the branch of a union that is not null.
+            for number in [
+                status.rawValue, 1, status == .deleted ? snapshot : file.snapshot, 1, file.sequence, 1,
+                file.fileSequence, file.content.rawValue,
+            ] {
+                bytes.append(signed: number)
+            }
+            for text in [file.path, file.format] { bytes.append(counted: text.utf8) }
+            for number in [file.rows, file.bytes] { bytes.append(signed: number) }
+            for bounds in [file.lower, file.upper] {
+                for number in [1, bounds.count] { bytes.append(signed: number) }
+                for (id, value) in bounds {
+                    bytes.append(signed: id)
+                    bytes.append(counted: value)
+                }
+                if !bounds.isEmpty { bytes.append(0) }
+            }
+            return bytes
+        }
+        let isData: Bool = entries[0].file.content == .data
+        let bytes: [UInt8] = try packed(
+            records, entrySchema,
+            [
+                "schema": schema.json, "schema-id": schema["schema-id"].json, "partition-spec": "[]",
+                "partition-spec-id": "\(spec)", "content": isData ? "data" : "deletes",
+            ])
+        let kinds: [[IcebergFile]] = [Status.added, .existing, .deleted].map { status in
+            entries.filter { $0.status == status }.map(\.file)
+        }
+        var numbers: [Int] = [
+            bytes.count, spec, isData ? 0 : 1, sequence, kinds[1].map(\.sequence).min() ?? sequence, snapshot,
+        ]
+        numbers += kinds.map(\.count)
+        numbers += kinds.map { $0.map(\.rows).reduce(0, +) }
+        return (IcebergManifest(path: path, numbers: numbers), bytes)
+    }
+}

@@ -1,0 +1,170 @@
+internal import Actors
+internal import Dataflow
+internal import Lake
+
+/// The rows of a sink's table. It finds those that go by reading their files' keys, so any engine may rewrite the files.
+final class IcebergRows {
+    let table: IcebergTable
+    private let sink: SinkDefinition
+    /// Without a key, all columns.
+    private let key: [Int]
+    private let rowsMax: Int
+    /// By data file. It stays empty while no row goes.
+    private var index: [String: FileRows] = [:]
+    /// The snapshot whose deletes the index has. nil while a commit is in doubt.
+    private var indexed: JSONTree?
+
+    private static let group: (rows: Int, bytes: Int) = (1 << 17, 16 << 20)
+
+    init(_ table: IcebergTable, of sink: SinkDefinition, rowsMax: Int) {
+        (self.table, self.sink, self.rowsMax) = (table, sink, rowsMax)
+        key = sink.key.isEmpty ? Array(sink.columns.indices) : sink.key
+    }
+
+    /// - Parameter former: the sink's columns before this batch.
+    func fields(keepingRows: Bool = true, former: [ColumnSchema] = []) throws -> [LakeField] {
+        var renamed: [String: String] = [:]
+        for (column, place) in zip(sink.columns, ColumnMap(from: former, to: sink.columns).places) {
+            renamed[column.name] = place.map { former[$0].name }
+        }
+        let last: Int = Int(Int32(clamping: table.metadata["last-column-id"].integer ?? 0))
+        return try IcebergSchema.fields(
+            for: sink.columns, after: table.schema, lastID: last, keepsRows: keepingRows, renamed: renamed)
+    }
+
+    /// Refuses values that the table cannot hold.
+    func check(_ changes: [Delta]) throws {
+        try NetChange.check(changes, fields: sink.columns.map { LakeField($0, id: 0) })
+    }
+
+    func commit(_ batch: SinkBatch, marks: [String: JSONTree]) async throws {
+        let files: [IcebergFile] = try await table.files(of: table.current)
+        let hasNewInput: Bool = batch.record.from?.input != batch.record.to.input
+        let shape: SinkShape? = sink.shapes.first { hasNewInput && $0.lastInput >= batch.record.from?.input ?? sink.id }
+        // With a key, a batch in new columns has all rows.
+        let isWhole: Bool = !sink.key.isEmpty && shape.map { $0.lastInput < batch.record.to.input ?? sink.id } == true
+        let fields: [LakeField] = try fields(keepingRows: !isWhole && !files.isEmpty, former: shape?.columns ?? [])
+        guard
+            hasNewInput || files.isEmpty
+                || fields.allSatisfy({ $0.id <= table.metadata["last-column-id"].integer ?? 0 }) || !sink.shapes.isEmpty
+        else {
+            throw LakeError(
+                .lasting,
+                "somebody has dropped or renamed a column of \(table.location); ALTER SINK … RESYNC writes the table anew"
+            )
+        }
+        let net: NetChange = NetChange(batch.changes, fields: fields, key: key)
+        var change: IcebergTable.Change = .init(removed: isWhole ? Set(files.map(\.path)) : [], marks: marks)
+        var isIndexed: Bool = indexed.take() == table.metadata["current-snapshot-id"]
+        if !isWhole, !net.removed.isEmpty {
+            try await updateIndex(files, fields, hasDeletes: exchange(&isIndexed, with: true))
+            change.added = try await table.put(find(net.removed, in: files))
+        }
+        change.added += try await write(fields) { add in for delta in net.added { try await add(delta) } }
+        try await table.commit(change, as: fields)
+        if isIndexed { indexed = table.metadata["current-snapshot-id"] }
+    }
+
+    /// - Parameter hasDeletes: whether the files that it knows are up to date.
+    private func updateIndex(_ files: [IcebergFile], _ fields: [LakeField], hasDeletes: Bool) async throws {
+        let data: [IcebergFile] = files.filter { $0.content == .data }
+        let (paths, count): (Set<String>, Int) = (Set(data.map(\.path)), data.map(\.rows).reduce(0, +))
+        guard count <= rowsMax else {
+            throw LakeError(
+                .lasting,
+                "the table's files have \(count) rows, and rows_max is \(rowsMax); raise it if the node has \(count >> 15) MiB to spare"
+            )
+        }
+        index = index.filter { paths.contains($0.key) }
+        let stale: Set<String> = hasDeletes ? paths.subtracting(index.keys) : paths
+        let deleted: PositionDeletes = try await table.deleted(from: stale, by: files)
+        for file in data where stale.contains(file.path) {
+            if index[file.path] == nil {
+                var hashes: [RowHash] = []
+                hashes.reserveCapacity(file.rows)
+                try await table.forEachGroup(of: file, key.map { fields[$0] }) {
+                    hashes += RowHash.of($0, count: $1.count)
+                }
+                index[file.path] = FileRows(hashes)
+            }
+            index[file.path]?.reset(without: deleted.positions[file.path] ?? [])
+        }
+    }
+
+    private func find(_ hashes: [RowHash], in files: [IcebergFile]) throws -> PositionDeletes {
+        var (wanted, found): ([RowHash], PositionDeletes) = (hashes, PositionDeletes())
+        for file in files.sorted(by: { $0.rows > $1.rows }) {
+            found.add(index[file.path]?.take(&wanted) ?? [], of: file.path)
+        }
+        guard !wanted.isEmpty else { return found }
+        throw LakeError(
+            .lasting,
+            "\(wanted.count) rows that the sink has written are no longer in \(table.location); ALTER SINK … RESYNC writes the table anew"
+        )
+    }
+
+    /// Makes data files of the rows that `fill` adds.
+    private func write(_ fields: [LakeField], _ fill: ((Delta) async throws -> Void) async throws -> Void) async throws
+        -> [IcebergFile]
+    {
+        var (files, writer, waiting): ([IcebergFile], ParquetWriter, [Delta]) = ([], try ParquetWriter(fields), [])
+        func flush(isLast: Bool) async throws {
+            if !waiting.isEmpty {
+                try writer.write(
+                    fields.indices.map { place in Column.concatenating(waiting.map { $0.columns[place] }) })
+            }
+            waiting = []
+            guard writer.rowCount > 0, isLast || writer.byteCount >= ParquetWriter.fullBytes else { return }
+            files.append(try await table.put(exchange(&writer, with: ParquetWriter(fields)), fields))
+        }
+        var size: (rows: Int, bytes: Int) = (0, 0)
+        try await fill { delta in
+            if delta.count > 0 { waiting.append(delta) }
+            size = (size.rows + delta.count, size.bytes + delta.byteCount)
+            guard size.rows >= Self.group.rows || size.bytes >= Self.group.bytes else { return }
+            size = (0, 0)
+            try await flush(isLast: false)
+        }
+        try await flush(isLast: true)
+        return files
+    }
+
+    /// Merges small files, and rewrites those that have lost a third of their rows.
+    func compact() async throws {
+        let files: [IcebergFile] = try await table.files(of: table.current).sorted { $0.bytes > $1.bytes }
+        let (data, deletes): ([IcebergFile], [IcebergFile]) = (
+            files.filter { $0.content == .data }, files.filter { $0.content != .data }
+        )
+        try await table.readDeletes(deletes)
+        func counts(_ file: IcebergFile) -> [String: Int] {
+            table.deletes[file.path]?.positions.mapValues(\.count) ?? [:]
+        }
+        func small(_ files: [IcebergFile]) -> Set<String> {
+            Set(files.suffix(SmallFiles.due(files.map(\.bytes))).map(\.path))
+        }
+        let gone: [String: Int] = deletes.reduce(into: [:]) { $0.merge(counts($1), uniquingKeysWith: +) }
+        let old: Set<String> = small(data).union(data.filter { 3 * (gone[$0.path] ?? 0) > $0.rows }.map(\.path))
+        let (staying, merged): (Set<String>, Set<String>) = (Set(data.map(\.path)).subtracting(old), small(deletes))
+        let spent: [IcebergFile] = deletes.filter { file in
+            merged.contains(file.path)
+                || 2 * counts(file).filter { staying.contains($0.key) }.values.reduce(0, +) < file.rows
+        }
+        guard !old.isEmpty || !spent.isEmpty else { return }
+        let (fields, deleted): ([LakeField], PositionDeletes) = (
+            try fields(), try await table.deleted(from: old, by: deletes)
+        )
+        var change: IcebergTable.Change = .init(removed: old.union(spent.map(\.path)), isCompaction: true)
+        change.added = try await write(fields) { add in
+            for file in data where old.contains(file.path) && deleted.positions[file.path]?.count != file.rows {
+                try await table.forEachGroup(of: file, fields) { columns, positions in
+                    let kept: [Int32] = FileRows.positions(positions, without: deleted.positions[file.path] ?? [])
+                    try await add(kept.withUnsafeBufferPointer(Delta(columns: columns, count: positions.count).gather))
+                }
+            }
+        }
+        change.added += try await table.put(table.deleted(from: staying, by: spent))
+        let isIndexed: Bool = indexed == table.metadata["current-snapshot-id"]
+        try await table.commit(change, as: fields)
+        if isIndexed { indexed = table.metadata["current-snapshot-id"] }
+    }
+}

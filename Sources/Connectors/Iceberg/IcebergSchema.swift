@@ -1,0 +1,70 @@
+internal import Dataflow
+internal import Lake
+
+/// Between the schemas in a table's metadata and our columns.
+enum IcebergSchema {
+    static func tree(_ fields: [LakeField], id: Int) -> JSONTree {
+        let all: [JSONTree] = fields.map { field in
+            let list: JSONTree = [
+                "type": "list", "element-id": .number(field.elementID), "element": .text(field.typeName),
+                "element-required": .word("false"),
+            ]
+            return [
+                "id": .number(field.id), "name": .text(field.name), "required": .word("false"),
+                "type": field.elementID == 0 ? .text(field.typeName) : list,
+            ]
+        }
+        return ["type": "struct", "schema-id": .number(id), "fields": .list(all)]
+    }
+
+    /// Structs and maps are jsonb.
+    static func column(_ field: JSONTree) -> ColumnSchema {
+        let (name, element): (String, String?) = (field["name"].string ?? "", field["type"]["element"].string)
+        guard var column: ColumnSchema = LakeField.column(name, type: field["type"].string ?? element ?? "") else {
+            return ColumnSchema(name: name, type: .jsonb)
+        }
+        if element != nil { column.type = .array(of: column.type) }
+        return column
+    }
+
+    /// Whether a schema has just these fields.
+    static func isSame(_ schema: JSONTree, _ fields: [LakeField]) -> Bool {
+        schema["fields"].elements.elementsEqual(tree(fields, id: 0)["fields"].elements) {
+            $0["id"] == $1["id"] && $0["required"] == $1["required"] && column($0) == column($1)
+        }
+    }
+
+    /// The fields for a sink's columns. Those that the table has keep their numbers, also if they were renamed or widened.
+    ///
+    /// - Parameter keepsRows: whether rows stay in the table. Otherwise a column may get any other type.
+    /// - Parameter renamed: the former names of columns.
+    static func fields(
+        for columns: [ColumnSchema], after schema: JSONTree, lastID: Int, keepsRows: Bool,
+        renamed: [String: String] = [:]
+    ) throws -> [LakeField] {
+        var last: Int = lastID
+        return try columns.map { wanted in
+            var field: LakeField = LakeField(wanted, id: last + 1)
+            let own: JSONTree? = [wanted.name, renamed[wanted.name]].compactMap { name in
+                schema["fields"].elements.first { $0["name"].string == name }
+            }.first
+            if let own, widens(column(own), to: field) {
+                (field.id, field.elementID) = (own["id"].integer ?? 0, own["type"]["element-id"].integer ?? 0)
+            } else if let own, keepsRows {
+                throw LakeError(
+                    .lasting,
+                    "column \"\(field.name)\" is \(own["type"].json) in the table, and Iceberg cannot make \(field.typeName) of that; ALTER SINK … RESYNC writes the table anew"
+                )
+            }
+            last = max(last, field.id, field.elementID)
+            return field
+        }
+    }
+
+    private static func widens(_ old: ColumnSchema, to new: LakeField) -> Bool {
+        let pair: [DataType] = [old.type.element ?? old.type, new.type.element ?? new.type]
+        guard (old.type.element == nil) == (new.type.element == nil) else { return false }
+        guard pair[0] == pair[1] else { return pair == [.integer, .bigint] || pair == [.real, .double] }
+        return old.numeric?.scale == new.digits?.scale && (old.numeric?.precision ?? 0) <= (new.digits?.precision ?? 0)
+    }
+}

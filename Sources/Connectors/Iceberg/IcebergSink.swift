@@ -1,0 +1,144 @@
+internal import Actors
+internal import Dataflow
+internal import Lake
+
+/// Writes each batch as one snapshot of a table, exactly once.
+///
+/// Each commit leaves a random mark in the table. A batch's note has the mark that it follows, and its own. So a batch is committed
+/// only on top of the one before it, whoever tries and however late.
+actor IcebergSink: SinkTarget {
+    private let sink: SinkDefinition
+    private let access: IcebergAccess
+    private let snapshotsKept, rowsMax: Int
+    private var rows: IcebergRows?
+    /// The mark that the table must have. nil until that is known.
+    private var expected: String?
+    private var mayHaveLeftovers: Bool = true
+    private lazy var thread: OwnThread = OwnThread()
+
+    private static let (ownerName, markName): (String, String) = ("dataprism.sink", "dataprism.batch")
+    private static let conflictsMax: Int = 5
+    /// So many snapshots expire together.
+    private static let expiredAtOnce: Int = 4
+
+    init(_ sink: SinkDefinition, _ access: IcebergAccess) throws(OptionError) {
+        (self.sink, self.access) = (sink, access)
+        snapshotsKept = Int(try access.options.integer("snapshots_kept") ?? 1)
+        rowsMax = Int(try access.options.integer("rows_max") ?? 0)
+    }
+
+    /// It changes with each RESYNC.
+    private var owner: String { "\(sink.plainName) \(sink.id) \(sink.forgetsUpTo ?? 0)" }
+
+    private func refusal(_ reason: String) -> LakeError {
+        LakeError(
+            .lasting,
+            "the Iceberg table \"\(access.name)\" \(reason). Name another one, or say ALTER SINK … RESYNC to replace all its rows"
+        )
+    }
+
+    /// A rollback of the table shows only in its snapshots, and another engine may have expired all of ours.
+    private static func mark(_ name: String, of table: IcebergTable) -> String? {
+        table.ancestors.compactMap { $0["summary"][name].string }.first ?? table.metadata["properties"][name].string
+    }
+
+    private static func marks(of record: SinkRecord) -> [String] {
+        (record.note ?? "").split(separator: ".").map(String.init)
+    }
+
+    private static var newMark: String { String(UInt64.random(in: 0 ... .max), radix: 36) }
+
+    func notes() -> [String] {
+        sink.columns.filter { $0.type == .numeric && LakeField($0, id: 0).digits == nil }.map {
+            "column \"\($0.name)\" is a string in the table; for a decimal, cast it to a type such as numeric(38, 2)"
+        }
+    }
+
+    /// Runs a step on the table as it is now, and again if another engine was first.
+    private func step<Value: Sendable>(
+        creates: Bool = false, _ body: @escaping @Sendable (isolated IcebergSink, IcebergRows) async throws -> Value
+    ) async throws(ConnectorError) -> Value {
+        var conflicts: Int = 0
+        while true {
+            do { return try await thread.perform { try await self.once(creates, body) } } catch {
+                (conflicts, mayHaveLeftovers) = (conflicts + 1, true)
+                if LakeError(error).kind != .conflict { rows = nil }
+                guard rows != nil, conflicts < Self.conflictsMax else { throw ConnectorError(ofLake: error) }
+            }
+        }
+    }
+
+    private func once<Value: Sendable>(
+        _ creates: Bool, _ body: @Sendable (isolated IcebergSink, IcebergRows) async throws -> Value
+    ) async throws -> Value {
+        try await rows?.table.refresh()
+        if rows == nil {
+            let fields: [LakeField]? =
+                creates ? try IcebergSchema.fields(for: sink.columns, after: .null, lastID: 0, keepsRows: false) : nil
+            rows = try await IcebergTable(access.catalog(writes: true), creating: fields).map {
+                IcebergRows($0, of: sink, rowsMax: rowsMax)
+            }
+        }
+        guard let rows else { throw refusal("is gone") }
+        return try await body(self, rows)
+    }
+
+    func open(_ last: SinkRecord?) async throws(ConnectorError) -> Bool {
+        try await step(creates: last == nil) { own, rows in
+            if last == nil, Self.mark(Self.ownerName, of: rows.table) != own.owner { try await own.claim(rows) }
+            let hasArrived: Bool = try last.map { try own.hasArrived($0, in: rows.table) } ?? true
+            own.expected = Self.mark(Self.markName, of: rows.table)
+            return hasArrived
+        }
+    }
+
+    /// Makes the table this sink's, and empty.
+    private func claim(_ rows: IcebergRows) async throws {
+        let files: [IcebergFile] = try await rows.table.files(of: rows.table.current)
+        guard files.isEmpty || sink.forgetsUpTo != nil else { throw refusal("has rows that this sink has not written") }
+        let marks: [String: JSONTree] = [Self.ownerName: .text(owner), Self.markName: .text(Self.newMark)]
+        try await rows.table.commit(
+            .init(removed: Set(files.map(\.path)), marks: marks), as: rows.fields(keepingRows: false))
+    }
+
+    private func hasArrived(_ record: SinkRecord, in table: IcebergTable) throws -> Bool {
+        let (marks, found): ([String], String?) = (Self.marks(of: record), Self.mark(Self.markName, of: table))
+        guard let found, marks.contains(found) else {
+            throw refusal("was replaced or rolled back, or another sink writes it")
+        }
+        return found == marks.last
+    }
+
+    func prepare(_ batch: SinkBatch) async throws(ConnectorError) -> String? {
+        if let note: String = batch.record.note { return note }
+        return try await step { own, rows in
+            // Another cluster may have had a sink with this name and number.
+            if batch.record.from == nil, try await !rows.table.files(of: rows.table.current).isEmpty {
+                try await own.claim(rows)
+                own.expected = Self.mark(Self.markName, of: rows.table)
+            }
+            // What fails here is not recorded, so the next try has the corrections since.
+            try rows.check(batch.changes)
+            return "\(own.expected ?? "-").\(Self.newMark)"
+        }
+    }
+
+    func publish(_ batch: SinkBatch) async throws(ConnectorError) {
+        try await step { own, rows in
+            let mark: String = Self.marks(of: batch.record).last ?? ""
+            if try !own.hasArrived(batch.record, in: rows.table) {
+                try await rows.commit(
+                    batch, marks: [Self.markName: .text(mark), "dataprism.epoch": .text("\(batch.record.to.epoch)")])
+            }
+            own.expected = mark
+            try await rows.compact()
+            guard own.mayHaveLeftovers || rows.table.snapshots.count >= own.snapshotsKept + Self.expiredAtOnce else {
+                return
+            }
+            try await rows.table.expire(
+                allBut: Array(rows.table.ancestors.prefix(own.snapshotsKept)), in: ["data/", "metadata/"],
+                sweeps: own.mayHaveLeftovers)
+            own.mayHaveLeftovers = false
+        }
+    }
+}

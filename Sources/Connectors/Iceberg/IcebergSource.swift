@@ -1,0 +1,237 @@
+internal import Actors
+internal import Dataflow
+internal import Lake
+internal import Log
+internal import Reading
+
+/// Copies a table's current snapshot, and then appends the difference that each later one makes.
+struct IcebergSource: SplitSource {
+    /// This is a stored format.
+    private struct Position: Codable {
+        /// The table's UUID.
+        var table: String?
+        /// The snapshot that the log has whole, and the one that is being read.
+        var done, next: Int?
+        /// Where that goes on: the number of a ``Part``, and a position in its file.
+        var part: Int = 0
+        var row: Int = 0
+        /// For a copy into a table with a key: where its partitions ended before. Older rows go when it is complete.
+        var ends: [Int64]?
+        /// The numbers of the fields that columns were first read from, so that they may be renamed.
+        var ids: [String: Int] = [:]
+    }
+
+    /// Rows of one file that come or go.
+    private struct Part {
+        let file: IcebergFile
+        let isRemoved: Bool
+        /// nil for all.
+        var only: Set<Int64>?
+        var except: Set<Int64> = []
+    }
+
+    private let fed: FedTable
+    private let access: IcebergAccess
+    private let interval: Duration
+
+    private static let split: String = "snapshot"
+    /// A snapshot with fewer bytes of records is one append, so no view sees half of it.
+    private static let batchBytes: Int = 16 << 20
+
+    init(_ table: FedTable, _ access: IcebergAccess) throws(OptionError) {
+        (fed, self.access, interval) = (table, access, try access.options.interval("interval") ?? .zero)
+    }
+
+    private var hasKey: Bool { !fed.schema.primaryKey.isEmpty }
+
+    func run(_ task: SourceTask) async throws(ConnectorError) {
+        do {
+            guard let table = try await IcebergTable(access.catalog(writes: false)) else { throw access.absence }
+            var position: Position =
+                try await task.positions()[Self.split].map { try StoredJSON.decode($0) } ?? Position()
+            while true {
+                if try await choose(&position, in: table, task) {
+                    try await read(&position, table, task)
+                    table.forget(allBut: try await table.paths(of: table.snapshot(position.done).map { [$0] } ?? []))
+                } else {
+                    task.report(SourceLag(microseconds: 0))
+                    try await ConnectorError.sleep(for: max(interval, .milliseconds(10)))
+                    try await table.refresh()
+                }
+            }
+        } catch { throw ConnectorError(ofLake: error) }
+    }
+
+    /// Sets the snapshot to read next. Returns false if there is none.
+    private func choose(_ position: inout Position, in table: IcebergTable, _ task: SourceTask) async throws -> Bool {
+        let (line, uuid): ([JSONTree], String) = (table.ancestors, table.metadata["table-uuid"].string ?? "")
+        let child: JSONTree? = line.first { position.done != nil && $0["parent-snapshot-id"].integer == position.done }
+        // What an append has added is known without the snapshot before it.
+        let hasBase: Bool =
+            position.done == nil || table.snapshot(position.done) != nil || child.map(Self.needsParent) == false
+        if position.table != uuid || !hasBase || position.next != nil && table.snapshot(position.next) == nil {
+            if position.table != nil {
+                let reason: String = "\"\(access.name)\" was replaced, or has expired snapshots that were not read"
+                guard hasKey || position.done == nil && position.next == nil else {
+                    throw LakeError(
+                        .lasting,
+                        "\(reason). Without a primary key, a new copy would repeat rows: TRUNCATE the table and say ALTER SOURCE … RESET"
+                    )
+                }
+                task.note("\(reason), so it is copied again")
+            }
+            position = Position(
+                table: uuid, ends: hasKey ? try await task.ends(of: fed) : nil,
+                ids: position.table == uuid ? position.ids : [:])
+            position.next = line.first?["snapshot-id"].integer
+            return true
+        }
+        position.next = position.next ?? (child ?? line.first)?["snapshot-id"].integer
+        if position.next == position.done { position.next = nil }
+        return position.next != nil
+    }
+
+    private static func needsParent(_ snapshot: JSONTree) -> Bool {
+        !["append", "replace"].contains(snapshot["summary"]["operation"].string)
+    }
+
+    /// The same snapshots always give the same parts. Those that go come first.
+    private func parts(from done: Int?, to next: JSONTree?, _ table: IcebergTable) async throws -> [Part] {
+        let new: [IcebergFile] = try await table.files(of: next)
+        if let next, done != nil, next["parent-snapshot-id"].integer == done, !Self.needsParent(next) {
+            guard next["summary"]["operation"].string == "append" else { return [] }
+            return new.filter { $0.content == .data && $0.snapshot == next["snapshot-id"].integer }.map {
+                Part(file: $0, isRemoved: false)
+            }
+        }
+        let old: [IcebergFile] = try await table.files(of: table.snapshot(done))
+        let paths: [Set<String>] = [Set(old.map(\.path)), Set(new.map(\.path))]
+        let deleted: [PositionDeletes] = [
+            try await table.deleted(from: paths[0], by: old), try await table.deleted(from: paths[1], by: new),
+        ]
+        var parts: [Part] = []
+        for (side, files) in [old, new].enumerated() {
+            for file in files where file.content == .data {
+                let (own, other): ([Int64], [Int64]) = (
+                    deleted[side].positions[file.path] ?? [], deleted[1 - side].positions[file.path] ?? []
+                )
+                if !paths[1 - side].contains(file.path) {
+                    parts.append(Part(file: file, isRemoved: side == 0, except: Set(own)))
+                } else if own != other, case let only = Set(other).subtracting(own), !only.isEmpty {
+                    parts.append(Part(file: file, isRemoved: side == 0, only: only))
+                }
+            }
+        }
+        guard !hasKey, parts.first?.isRemoved == true else { return parts }
+        throw LakeError(
+            .lasting, "a snapshot of \"\(access.name)\" deletes or changes rows; create the source with a primary key")
+    }
+
+    /// Appends the rest of the snapshot that is being read.
+    private func read(_ position: inout Position, _ table: IcebergTable, _ task: SourceTask) async throws {
+        let next: JSONTree? = table.snapshot(position.next)
+        let parts: [Part] = try await parts(from: position.done, to: next, table)
+        let fields: [String: JSONTree] = try fields(of: table, &position.ids)
+        task.report(
+            SourceLag(
+                microseconds: next?["timestamp-ms"].integer.map { max(0, WallClock.microseconds &- Int64($0) &* 1000) })
+        )
+        // Files are in no order. So each is an origin, and the watermark waits for the whole snapshot.
+        var batch: TaskBatch = TaskBatch()
+        let (whole, held): (Origin, Range<Int>) = (
+            Origin(name: Self.split), 0..<(parts.isEmpty ? 0 : fed.partitionCount)
+        )
+        for partition in held { batch.mark(RecordMark.begin, whole, in: fed, partition: partition) }
+        for (number, part) in parts.enumerated().dropFirst(position.part) {
+            task.show("reading file \(number + 1) of \(parts.count)", of: fed)
+            try await forEachRecords(of: part, from: number == position.part ? position.row : 0, fields, table) {
+                records, row in
+                batch.add(records, to: fed, from: Origin(name: part.file.path))
+                guard batch.bytes >= Self.batchBytes else { return }
+                (position.part, position.row) = (number, row)
+                batch.set(Self.split, to: StoredJSON.encode(position))
+                try await task.submit(exchange(&batch, with: TaskBatch()))
+            }
+        }
+        for partition in held { batch.mark(RecordMark.end, whole, in: fed, partition: partition) }
+        if let ends: [Int64] = position.ends { batch.sweep(fed, below: ends) }
+        position = Position(table: position.table, done: position.next, ids: position.ids)
+        batch.set(Self.split, to: StoredJSON.encode(position))
+        try await task.append(batch)
+        task.show(nil, of: fed)
+    }
+
+    /// The table's fields, by the names that they get in records. Those without a column go there too, for later versions.
+    private func fields(of table: IcebergTable, _ ids: inout [String: Int]) throws -> [String: JSONTree] {
+        var (rest, found): ([JSONTree], [String: JSONTree]) = (table.schema["fields"].elements, [:])
+        for name in fed.schema.columns.map(\.name) {
+            let names: [String] = [name] + (fed.schema.lineage?.fields.aliases ?? [:]).filter { $0.value == name }.keys
+            let known: Int? = rest.firstIndex { $0["id"].integer == ids[name] }
+            guard
+                let place: Int = known
+                    ?? rest.firstIndex(where: { field in
+                        names.contains { $0.lowercased() == field["name"].string?.lowercased() }
+                    })
+            else {
+                throw LakeError(.passing, "\"\(access.name)\" has no column \"\(name)\"; drop it from the source")
+            }
+            ids[name] = rest[place]["id"].integer
+            found[name] = rest.remove(at: place)
+        }
+        return found.merging(rest.map { ($0["name"].string ?? "", $0) }) { own, _ in own }
+    }
+
+    /// Passes on records, and the position behind them.
+    private func forEachRecords(
+        of part: Part, from start: Int, _ fields: [String: JSONTree], _ table: IcebergTable,
+        _ body: (RecordSet, Int) async throws -> Void
+    ) async throws {
+        let (footer, key): (ParquetFooter, [String]) = (
+            try await table.footer(of: part.file), fed.schema.primaryKey.map { fed.schema.columns[$0].name }
+        )
+        var names: [Int: String] = [:]
+        for (name, field) in fields where !part.isRemoved || key.contains(name) {
+            if let place: Int = footer.place(of: field["id"].integer ?? 0, named: field["name"].string ?? "") {
+                names[place] = name
+            } else if field["initial-default"] != .null || footer.outline.fields.contains(where: { $0.id < 0 }),
+                fed.schema.columns.contains(where: { $0.name == name })
+            {
+                throw LakeError(
+                    .lasting,
+                    "\(part.file.path) lacks the column \"\(name)\", whose values may be in the table's metadata; let the table's writer compact it"
+                )
+            }
+        }
+        let input: FormatInput = FormatInput(messagesOf: fed.schema)
+        let reader: UnpackedReader = UnpackedReader(input)
+        var end: Int = 0
+        for (number, group) in footer.outline.groups.enumerated() {
+            var row: Int = exchange(&end, with: end + group.rows)
+            guard end > max(start, row), part.only?.contains(where: { $0 >= row && $0 < end }) != false else {
+                continue
+            }
+            let pieces: [FilePiece] = try await table.store.pieces(
+                of: table.store.name(of: part.file.path), names.keys.map { group.chunks[$0] })
+            do {
+                try await footer.forEachLines(of: number, names: names, pieces) { lines in
+                    try Task.checkCancellation()
+                    var (builder, lengths): (RecordBuilder, [RecordSet.Lengths]) = (RecordBuilder(input), [])
+                    lines.withUnsafeBytes { all in
+                        for line in all.split(separator: 0x0A).map({ UnsafeRawBufferPointer(rebasing: $0) }) {
+                            defer { row += 1 }
+                            guard row >= start, part.only?.contains(Int64(row)) ?? !part.except.contains(Int64(row))
+                            else { continue }
+                            lengths.append(
+                                .init(
+                                    reading: part.isRemoved ? nil : line, key: part.isRemoved ? line : nil,
+                                    with: reader, into: &builder))
+                        }
+                    }
+                    try await body(RecordSet(bytes: builder.bytes, lengths: lengths), max(row, start))
+                }
+            } catch let error as LakeError {
+                throw LakeError(error.kind, "\(part.file.path): \(error)")
+            }
+        }
+    }
+}

@@ -1,0 +1,193 @@
+internal import Dataflow
+internal import Lake
+internal import Log
+
+extension IcebergTable {
+    /// What one snapshot does.
+    struct Change {
+        var added: [IcebergFile] = []
+        var removed: Set<String> = []
+        /// Whether all rows stay as they are.
+        var isCompaction: Bool = false
+        /// They go into the table's properties, and into the snapshot's summary.
+        var marks: [String: JSONTree] = [:]
+    }
+
+    /// A manifest with fewer files is merged into the next snapshot's. None gets more than the second number.
+    private static let manifestFiles: (least: Int, most: Int) = (128, 1024)
+    /// Some stores take only names that look like UUIDs.
+    private static let ownPrefix: String = "da7a9215-"
+
+    private var nextSequence: Int { (metadata["last-sequence-number"].integer ?? 0) &+ 1 }
+
+    /// For a file of the next snapshot. Its name has that snapshot's sequence number, and no other snapshot ever adds it.
+    private func newPath(in folder: String, _ ending: String) -> String {
+        func digits(_ number: Int, _ count: Int) -> Substring {
+            String(number & (1 << 48 - 1) | 1 << 48, radix: 16).suffix(count)
+        }
+        let parts: [Substring] =
+            [32, 16, 0].map { digits(nextSequence >> $0, 4) } + [digits(.random(in: 0 ... .max), 12)]
+        return "\(location)\(folder)/\(Self.ownPrefix)\(parts.joined(separator: "-")).\(ending)"
+    }
+
+    func put(_ writer: ParquetWriter, _ fields: [LakeField]) async throws -> IcebergFile {
+        let bytes: [UInt8] = try writer.finish()
+        var file: IcebergFile = IcebergFile(
+            path: newPath(in: "data", "parquet"), rows: writer.rowCount, bytes: bytes.count)
+        file.set(writer.bounds, of: fields)
+        try await store.write(bytes, as: store.name(of: file.path), isNew: false)
+        return file
+    }
+
+    /// A delete file, or none if nothing is deleted.
+    func put(_ rows: PositionDeletes) async throws -> [IcebergFile] {
+        let paths: [[UInt8]] = rows.positions.keys.map { Array($0.utf8) }.sorted { $0.lexicographicallyPrecedes($1) }
+        guard !paths.isEmpty else { return [] }
+        let (writer, id): (ParquetWriter, Int) = (
+            try ParquetWriter(PositionDeletes.fields), PositionDeletes.fields[0].id
+        )
+        try rows.write(to: writer)
+        var file: IcebergFile = try await put(writer, [])
+        (file.content, file.lower[id], file.upper[id]) = (.positionDeletes, paths.first, paths.last)
+        deletes[file.path] = rows
+        return [file]
+    }
+
+    static func schemaUpdates(to fields: [LakeField], in metadata: JSONTree) -> (schema: JSONTree, updates: [JSONTree])
+    {
+        let all: [JSONTree] = metadata["schemas"].elements
+        let same: [JSONTree] = all.filter { IcebergSchema.isSame($0, fields) }
+        if let own: JSONTree = same.first(where: { $0["schema-id"] == metadata["current-schema-id"] }) {
+            return (own, [])
+        }
+        if let own: JSONTree = same.last {
+            return (own, [["action": "set-current-schema", "schema-id": own["schema-id"]]])
+        }
+        let new: JSONTree = IcebergSchema.tree(
+            fields, id: (all.compactMap { $0["schema-id"].integer }.max() ?? -1) &+ 1)
+        let last: Int = fields.reduce(metadata["last-column-id"].integer ?? 0) { max($0, $1.id, $1.elementID) }
+        return (
+            new,
+            [
+                ["action": "add-schema", "schema": new, "last-column-id": .number(last)],
+                ["action": "set-current-schema", "schema-id": .number(-1)],
+            ]
+        )
+    }
+
+    func commit(_ change: Change, as fields: [LakeField]) async throws {
+        guard metadata["format-version"].integer == 2,
+            metadata["partition-specs"].elements.allSatisfy({ $0["fields"].elements.isEmpty })
+        else {
+            throw LakeError(
+                .lasting, "the table at \(location) has partitions, or another format than 2; name a new table")
+        }
+        let (id, sequence): (Int, Int) = (.random(in: 1 ... .max), nextSequence)
+        var (schema, updates): (JSONTree, [JSONTree]) = Self.schemaUpdates(to: fields, in: metadata)
+        let all: [IcebergManifest] = try await manifests(after: change, snapshot: id, schema)
+        let path: String = newPath(in: "metadata", "avro")
+        try await store.write(
+            IcebergManifest.list(all, snapshot: id, sequence: sequence), as: store.name(of: path), isNew: false)
+        lists[path] = all
+        var snapshot: JSONTree = [
+            "snapshot-id": .number(id), "sequence-number": .number(sequence), "manifest-list": .text(path),
+            "schema-id": schema["schema-id"],
+            "timestamp-ms": .number(max(Int(WallClock.microseconds / 1000), metadata["last-updated-ms"].integer ?? 0)),
+            "summary": Self.summary(of: change, all.flatMap { manifests[$0.path] ?? [] }),
+        ]
+        snapshot["parent-snapshot-id"] = current?["snapshot-id"] ?? .null
+        updates.append(["action": "add-snapshot", "snapshot": snapshot])
+        updates.append(["action": "set-snapshot-ref", "ref-name": "main", "type": "branch", "snapshot-id": .number(id)])
+        if !change.marks.isEmpty { updates.append(["action": "set-properties", "updates": .object(change.marks)]) }
+        metadata = try await catalog.commit(updates, on: metadata)
+        guard current?["snapshot-id"].integer == id else {
+            throw LakeError(.conflict, "another writer has changed the table")
+        }
+    }
+
+    private static func summary(of change: Change, _ files: [IcebergFile]) -> JSONTree {
+        let (data, new): ([IcebergFile], [IcebergFile]) = (
+            files.filter { $0.content == .data }, change.added.filter { $0.content == .data }
+        )
+        func rows(_ files: [IcebergFile]) -> Int { files.map(\.rows).reduce(0, +) }
+        let counts: [String: Int] = [
+            "total-data-files": data.count, "total-delete-files": files.count - data.count, "total-records": rows(data),
+            "total-position-deletes": rows(files) - rows(data), "total-equality-deletes": 0,
+            "total-files-size": files.map(\.bytes).reduce(0, +),
+            "added-data-files": new.count, "added-records": rows(new),
+        ]
+        var summary: JSONTree = .object(change.marks.merging(counts.mapValues { .text("\($0)") }) { $1 })
+        let onlyAdds: Bool = change.removed.isEmpty && new.count == change.added.count
+        summary["operation"] = .text(
+            change.isCompaction ? "replace" : onlyAdds ? "append" : new.isEmpty ? "delete" : "overwrite")
+        return summary
+    }
+
+    private func manifests(after change: Change, snapshot: Int, _ schema: JSONTree) async throws -> [IcebergManifest] {
+        var (all, entries): ([IcebergManifest], [(status: IcebergManifest.Status, file: IcebergFile)]) = ([], [])
+        for manifest in try await manifests(of: current) {
+            let own: [IcebergFile] = try await files(in: manifest)
+            if own.count >= Self.manifestFiles.least, !own.contains(where: { change.removed.contains($0.path) }) {
+                all.append(manifest)
+            } else {
+                entries += own.map { (change.removed.contains($0.path) ? .deleted : .existing, $0) }
+            }
+        }
+        for var file in change.added {
+            (file.snapshot, file.sequence, file.fileSequence) = (snapshot, nextSequence, nextSequence)
+            entries.append((.added, file))
+        }
+        for own in [entries.filter { $0.file.content == .data }, entries.filter { $0.file.content != .data }] {
+            for first in stride(from: 0, to: own.count, by: Self.manifestFiles.most) {
+                let (part, path) = (
+                    Array(own[first...].prefix(Self.manifestFiles.most)), newPath(in: "metadata", "avro")
+                )
+                let (manifest, bytes) = try IcebergManifest.make(
+                    part, at: path, snapshot: snapshot, sequence: nextSequence, schema: schema,
+                    spec: metadata["default-spec-id"].integer ?? 0)
+                try await store.write(bytes, as: store.name(of: path), isNew: false)
+                manifests[path] = part.filter { $0.status != .deleted }.map(\.file)
+                all.append(manifest)
+            }
+        }
+        return all
+    }
+
+    /// Removes all other snapshots, except those of tags and branches, and deletes the files that only they have needed.
+    /// Returns the addresses of all that is still needed.
+    ///
+    /// - Parameters:
+    ///   - folders: it deletes nothing outside these folders of the table.
+    ///   - sweeps: whether it also looks for the files of commits that have failed.
+    @discardableResult
+    func expire(allBut kept: [JSONTree], in folders: [String], sweeps: Bool) async throws -> Set<String> {
+        let named: [JSONTree] = (kept + metadata["refs"].members.values).map { $0["snapshot-id"] }
+        let mayDelete: Bool = metadata["properties"]["gc.enabled"].string != "false"
+        // Another engine may be about to publish a newer one.
+        let oldest: Int = kept.last?["sequence-number"].integer ?? 0
+        let old: [JSONTree] = snapshots.filter {
+            mayDelete && !named.contains($0["snapshot-id"]) && $0["sequence-number"].integer ?? 0 < oldest
+        }
+        var unneeded: Set<String> = Set(try await paths(of: old).map(Self.plain))
+        if !old.isEmpty {
+            metadata = try await catalog.commit(
+                [["action": "remove-snapshots", "snapshot-ids": .list(old.map { $0["snapshot-id"] })]], on: metadata)
+        }
+        let (needed, root): (Set<String>, String) = (try await paths(of: snapshots), Self.plain(location))
+        for folder in folders where sweeps && mayDelete {
+            let prefix: String = try store.name(of: root + folder + Self.ownPrefix)
+            for name in try await store.list(prefix).keys
+            where Int(name.dropFirst(prefix.count).split(separator: "-").prefix(3).joined(), radix: 16) ?? .max
+                < nextSequence
+            {
+                unneeded.insert(store.address + name)
+            }
+        }
+        for path in unneeded.subtracting(needed.map(Self.plain))
+        where folders.contains(where: { path.hasPrefix(root + $0) }) {
+            try await store.delete(store.name(of: path))
+        }
+        forget(allBut: needed)
+        return needed
+    }
+}

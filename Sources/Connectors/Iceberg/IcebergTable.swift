@@ -1,0 +1,167 @@
+internal import Dataflow
+internal import Lake
+
+/// An Iceberg table as it was last seen. One task at a time uses it.
+final class IcebergTable {
+    let catalog: any IcebergCatalog
+    let store: any FileStore
+    var metadata: JSONTree
+    /// Files never change, so each is read once. By their addresses.
+    var lists: [String: [IcebergManifest]] = [:]
+    var manifests: [String: [IcebergFile]] = [:]
+    var deletes: [String: PositionDeletes] = [:]
+
+    /// nil if there is no table, and no `fields` to make one with.
+    init?(_ catalog: any IcebergCatalog, creating fields: [LakeField]? = nil) async throws {
+        var found: JSONTree? = try await catalog.load()
+        if found == nil, let fields { found = try await catalog.create(fields) }
+        guard let found else { return nil }
+        (self.catalog, metadata, store) = (
+            catalog, found, try await catalog.files(at: Self.plain(found["location"].string ?? ""))
+        )
+    }
+
+    /// An address as a ``FileStore`` spells it.
+    static func plain(_ path: String) -> String {
+        if path.hasPrefix("file:") { return "/" + path.dropFirst(5).drop { $0 == "/" } }
+        return path.hasPrefix("s3a://") || path.hasPrefix("s3n://") ? "s3" + path.dropFirst(3) : path
+    }
+
+    func refresh() async throws {
+        guard let found: JSONTree = try await catalog.load(), found["table-uuid"] == metadata["table-uuid"] else {
+            throw LakeError(.missing, "the table at \(location) is gone")
+        }
+        metadata = found
+    }
+
+    /// With a slash at its end.
+    var location: String { metadata["location"].string.map { $0.hasSuffix("/") ? $0 : $0 + "/" } ?? "" }
+    var snapshots: [JSONTree] { metadata["snapshots"].elements }
+    var current: JSONTree? { snapshot(metadata["current-snapshot-id"].integer) }
+    var schema: JSONTree {
+        metadata["schemas"].elements.first { $0["schema-id"] == metadata["current-schema-id"] } ?? metadata["schema"]
+    }
+
+    func snapshot(_ id: Int?) -> JSONTree? { snapshots.last { $0["snapshot-id"].integer == id } }
+
+    /// The current snapshot, and those before it that are left.
+    var ancestors: [JSONTree] {
+        var rest: [Int?: JSONTree] = Dictionary(snapshots.map { ($0["snapshot-id"].integer, $0) }) { $1 }
+        var all: [JSONTree] = []
+        while let next: JSONTree = rest.removeValue(
+            forKey: (all.last?["parent-snapshot-id"] ?? metadata["current-snapshot-id"]).integer)
+        { all.append(next) }
+        return all
+    }
+
+    func manifests(of snapshot: JSONTree?) async throws -> [IcebergManifest] {
+        guard let snapshot else { return [] }
+        guard let path: String = snapshot["manifest-list"].string else {
+            throw LakeError(.lasting, "a snapshot of \(location) has no manifest list")
+        }
+        if lists[path] == nil {
+            let bytes: [UInt8] = try await store.read(store.name(of: path), nil)
+            lists[path] = try LakeError.naming(path) { try IcebergManifest.list(in: bytes) }
+        }
+        return lists[path] ?? []
+    }
+
+    func files(in manifest: IcebergManifest) async throws -> [IcebergFile] {
+        if manifests[manifest.path] == nil {
+            let bytes: [UInt8] = try await store.read(store.name(of: manifest.path), nil)
+            manifests[manifest.path] = try LakeError.naming(manifest.path) { try manifest.files(in: bytes) }
+        }
+        return manifests[manifest.path] ?? []
+    }
+
+    /// The oldest first.
+    func files(of snapshot: JSONTree?) async throws -> [IcebergFile] {
+        var all: [IcebergFile] = []
+        for manifest in try await manifests(of: snapshot) { all += try await files(in: manifest) }
+        if let other: IcebergFile = all.first(where: { $0.content == .equalityDeletes || $0.format != "PARQUET" }) {
+            let kind: String =
+                other.content == .data
+                ? other.format : other.content == .equalityDeletes ? "equality deletes" : "deletion vectors"
+            throw LakeError(
+                .lasting,
+                "\(other.path) has \(kind), but only Parquet and position deletes are read; let the table's writer compact it"
+            )
+        }
+        return all.sorted { ($0.sequence, $0.path) < ($1.sequence, $1.path) }
+    }
+
+    /// The addresses of all that some snapshots need.
+    func paths(of snapshots: [JSONTree]) async throws -> Set<String> {
+        var all: Set<String> = Set(snapshots.compactMap { $0["manifest-list"].string })
+        for snapshot in snapshots {
+            for manifest in try await manifests(of: snapshot) where all.insert(manifest.path).inserted {
+                all.formUnion(try await files(in: manifest).map(\.path))
+            }
+        }
+        return all
+    }
+
+    func forget(allBut paths: Set<String>) {
+        lists = lists.filter { paths.contains($0.key) }
+        manifests = manifests.filter { paths.contains($0.key) }
+        deletes = deletes.filter { paths.contains($0.key) }
+    }
+
+    // MARK: Rows
+
+    func footer(of file: IcebergFile) async throws -> ParquetFooter {
+        let name: String = try store.name(of: file.path)
+        var tail: [UInt8] = try await store.read(name, (0..<file.bytes).suffix(64 << 10))
+        let size: Int = ParquetFooter.size(endingWith: tail)
+        if size > tail.count, size < file.bytes { tail = try await store.read(name, (0..<file.bytes).suffix(size)) }
+        let footer: ParquetFooter = try LakeError.naming(file.path) {
+            try ParquetFooter(FilePiece(offset: file.bytes - tail.count, bytes: tail))
+        }
+        guard footer.outline.groups.map(\.rows).reduce(0, +) == file.rows else {
+            throw LakeError(.lasting, "\(file.path) does not have the \(file.rows) rows that its manifest says")
+        }
+        return footer
+    }
+
+    /// Passes on each row group with its positions. A field that the file lacks is NULL.
+    func forEachGroup(of file: IcebergFile, _ fields: [LakeField], _ body: ([Column], Range<Int>) async throws -> Void)
+        async throws
+    {
+        let footer: ParquetFooter = try await footer(of: file)
+        let places: [Int?] = fields.map { footer.place(of: $0.id, named: $0.name) }
+        var first: Int = 0
+        for (number, group) in footer.outline.groups.enumerated() where group.rows > 0 {
+            let pieces: [FilePiece] = try await store.pieces(
+                of: store.name(of: file.path), places.compactMap { $0.map { group.chunks[$0] } })
+            let columns: [Column] = try LakeError.naming(file.path) {
+                try zip(places, fields).map { place, field in
+                    try place.map { try footer.column($0, as: field, group: number, pieces) }
+                        ?? Column(nulls: group.rows, of: field.type)
+                }
+            }
+            try await body(columns, first..<first + group.rows)
+            first += group.rows
+        }
+    }
+
+    /// Reads the delete files among these.
+    func readDeletes(_ files: [IcebergFile]) async throws {
+        for file in files where file.content == .positionDeletes && deletes[file.path] == nil {
+            var own: PositionDeletes = PositionDeletes()
+            try await forEachGroup(of: file, PositionDeletes.fields) { columns, _ in own.add(columns) }
+            deletes[file.path] = own
+        }
+    }
+
+    /// What the delete files among `files` take from some data files.
+    func deleted(from paths: Set<String>, by files: [IcebergFile]) async throws -> PositionDeletes {
+        try await readDeletes(files)
+        var all: PositionDeletes = PositionDeletes()
+        for file in files.sorted(by: { $0.rows < $1.rows }) {
+            for (path, positions) in deletes[file.path]?.positions ?? [:] where paths.contains(path) {
+                all.add(positions, of: path)
+            }
+        }
+        return all
+    }
+}

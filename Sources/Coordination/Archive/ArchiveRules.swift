@@ -1,0 +1,73 @@
+internal import Cluster
+internal import Dataflow
+internal import Lake
+
+extension WireVersions {
+    /// What a node must speak to read the archive.
+    static let archive: Int = 10
+}
+
+extension ControlState {
+    /// The table whose rows the archive of a topic shows.
+    func archivingTable(of topic: String) -> Topic.Table? {
+        guard let own: Topic = topics[topic], own.plan.origin.isStored else { return nil }
+        let tables: [Topic.Table] = servingTables(of: own)
+        return tables.first(where: \.schema.isArchived) ?? tables.first
+    }
+}
+
+extension TableSchema {
+    /// How long the log itself keeps a record, in microseconds. nil for ever.
+    var logRetention: Int64? { options["retention"].flatMap(OptionType.microseconds) }
+
+    /// How long a record may wait for the archive, in microseconds.
+    var archiveInterval: Int64 {
+        let text: String? = OptionValues(name, options, ConnectorOption.common).text("archive_interval")
+        return min(text.flatMap(OptionType.microseconds) ?? 0, logRetention ?? .max)
+    }
+}
+
+extension [CatalogOperation] {
+    /// Whether they need ``WireVersions/archive``.
+    var needArchive: Bool {
+        var all: [[String: String]] = deployments.compactMap { $0.relation.schema?.options }
+        for case .setOptions(_, let options, _) in self { all.append(options) }
+        return all.contains { $0.keys.contains { $0.hasPrefix("archive") } }
+    }
+
+    /// Refuses options of the archive that cannot work, or that would delete its records by accident.
+    func checkArchives(in state: ControlState, _ configuration: CoordinatorConfiguration) throws(CoordinationError) {
+        var tables: [TableSchema] = deployments.compactMap(\.relation.schema)
+        for case .setOptions(let id, let options, _) in self {
+            guard var table: TableSchema = state.catalog[id]?.schema else { continue }
+            table.options = options
+            tables.append(table)
+        }
+        for table in tables {
+            func refusal(_ reason: String) -> CoordinationError {
+                CoordinationError(.refused, "table \"\(table.name)\" \(reason)")
+            }
+            guard table.isArchived else {
+                if let name: String = table.options.keys.filter({ $0.hasPrefix("archive_") }).min() {
+                    throw refusal("has the option \"\(name)\", which needs archive = true")
+                }
+                guard table.retention != nil, state.archivingTable(of: table.topic)?.schema.isArchived == true else {
+                    continue
+                }
+                throw refusal(
+                    "would lose all archived records that are older than its retention; remove the option \"retention\", too"
+                )
+            }
+            guard table.options["storage"] != "virtual" else {
+                throw refusal("has no records in the log to archive; add storage = 'stored'")
+            }
+            guard configuration.archive != nil else {
+                throw refusal("needs an archive: start the nodes with --archive")
+            }
+            if let whole: Int64 = table.retention, whole < table.logRetention ?? 0 {
+                throw refusal("has an archive_retention that is shorter than its retention; make it longer")
+            }
+            do { _ = try ParquetLibrary() } catch { throw refusal("cannot be archived. \(error)") }
+        }
+    }
+}

@@ -1,0 +1,199 @@
+internal import Actors
+internal import Dataflow
+internal import Lake
+internal import Log
+internal import Logging
+
+/// Runs a ``TopicArchiver`` for each topic with an archive, one at a time, on the node that drives the epochs.
+@NodeActor final class Archiver {
+    private let context: NodeContext
+    private let control: ControlLog
+    private let generation: CurrentGeneration
+    private let holds: SnapshotHolds
+    private let snapshots: Snapshots
+    /// nil until there is work, and after the index has refused a change.
+    private var tools: TopicArchiver.Tools?
+    /// By folder.
+    private var topics: [String: TopicArchiver] = [:]
+    /// By topic: when it was last looked at, and how that has failed.
+    private var looked: [String: (time: ContinuousClock.Instant, problem: String?)] = [:]
+    private var wanted = ByCatalog<[String]>()
+    private var isBusy: Bool = false
+    private var erasures: Int = 0
+
+    nonisolated init(
+        _ context: NodeContext, control: ControlLog, generation: CurrentGeneration, holds: SnapshotHolds,
+        snapshots: Snapshots
+    ) {
+        self.context = context
+        self.control = control
+        self.generation = generation
+        self.holds = holds
+        self.snapshots = snapshots
+    }
+
+    func problem(of topic: String) -> String? { looked[topic]?.problem }
+
+    var warnings: [String] {
+        looked.compactMap { name, own in
+            own.problem.map { "the archive of \"\(name)\" is held up, and the log keeps what it lacks: \($0)" }
+        }.sorted()
+    }
+
+    /// Runs until the task is cancelled.
+    func run() async {
+        guard let log: ArchivedLog = context.archived, !context.configuration.holds.isDrill else { return }
+        defer { (tools, topics, looked) = (nil, [:], [:]) }
+        var (version, hasMore): (Int64?, Bool) = (nil, false)
+        while true {
+            do { try await Task.sleep(for: exchange(&hasMore, with: false) ? .zero : .seconds(1)) } catch { return }
+            guard generation.progress.isCaughtUp else { continue }
+            // Another node may have dropped a topic.
+            if log.reader != nil, case let now = control.state.catalogVersion, now != version {
+                do { try await log.index.read() } catch { continue }
+                version = now
+            }
+            let heads: [ArchivedTopic.Head] = log.index.state.all.values.map(\.head)
+            let dropped: [String] = heads.filter { $0.topic == nil }.map { $0.folder + "/" }
+            let archived: [String] = wanted(control.state) { state in
+                state.topics.keys.filter { state.archivingTable(of: $0)?.schema.isArchived == true }
+            }
+            let names: Set<String> = Set(heads.compactMap(\.topic) + archived + dropped)
+            looked = looked.filter { names.contains($0.key) }
+            for name in names.sorted() where erasures == 0 && isDue(name) && !Task.isCancelled {
+                if await look(at: name, log) { hasMore = true }
+            }
+        }
+    }
+
+    /// A topic waits for a tenth of its interval, and ten seconds at most. An erasure says itself when its records may go.
+    private func isDue(_ name: String) -> Bool {
+        let pause: Int64 = min(
+            (control.state.archivingTable(of: name)?.schema.archiveInterval ?? .max) / 10, 10_000_000)
+        return looked[name].map { .now - $0.time >= .microseconds(pause) } != false
+            && !control.state.catalog.releases.all.contains { $0.erasure?.topic == name }
+    }
+
+    /// Returns whether more may be due at once.
+    ///
+    /// - Parameter name: a topic, or the folder of a dropped one with a slash.
+    private func look(at name: String, _ log: ArchivedLog) async -> Bool {
+        do {
+            let hasMore: Bool = try await alone(log) { tools in
+                guard !name.hasSuffix("/") else {
+                    try await delete(String(name.dropLast()), tools)
+                    return false
+                }
+                return try await archiver(of: name, tools)?.advance(
+                    below: generation.progress.committed.frontier,
+                    makesSnapshots: context.configuration.snapshots?.interval != nil) == true
+            }
+            looked[name] = hasMore ? nil : (.now, nil)
+            return hasMore
+        } catch {
+            if problem(of: name) == nil, !Task.isCancelled {
+                context.logger.warning("the archive is held up", metadata: ["topic": "\(name)", "reason": "\(error)"])
+            }
+            looked[name] = (.now, "\(error)")
+            return false
+        }
+    }
+
+    /// Runs `body` as the index's only writer.
+    private func alone<Value>(_ log: ArchivedLog, _ body: @NodeActor (TopicArchiver.Tools) async throws -> Value)
+        async throws -> Value
+    {
+        guard let reader: ArchiveReader = log.reader else { throw LakeError(.lasting, "start the node with --archive") }
+        while isBusy { try await context.pause(.milliseconds(20)) }
+        isBusy = true
+        defer { isBusy = false }
+        for isLast in [false, true] {
+            if tools == nil {
+                let writer: any LogWriter = try await log.index.openWriter()
+                try await control.readOn()
+                (tools, topics) = (TopicArchiver.Tools(log: log, reader: reader, writer: writer), [:])
+            }
+            do { if let tools { return try await body(tools) } } catch let error as LogError where error.code == .fenced
+            {
+                tools = nil
+                if isLast || !generation.leads { throw error }
+            }
+        }
+        throw CancellationError()
+    }
+
+    /// nil if the topic has no archive, and shall have none.
+    private func archiver(of name: String, _ tools: TopicArchiver.Tools) async throws -> TopicArchiver? {
+        if tools.log.index.state[name] == nil, let table: TableSchema = control.state.archivingTable(of: name)?.schema,
+            table.isArchived
+        {
+            let folder: String = "\(name.prefix(200))-\(control.state.topics[name]?.createdVersion ?? 0)"
+            let isTaken: Bool = tools.log.index.state.all[folder] != nil
+            try await tools.append(
+                .head(
+                    ArchivedTopic.Head(folder: folder + (isTaken ? "-\(StoredJSON.hash(name))" : ""), topic: name)
+                        .following(table)))
+        }
+        guard let folder: String = tools.log.index.state[name]?.head.folder else { return nil }
+        topics[folder] =
+            topics[folder]
+            ?? TopicArchiver(name, folder: folder, tools, control: control, holds: holds, snapshots: snapshots)
+        return topics[folder]
+    }
+
+    private func delete(_ folder: String, _ tools: TopicArchiver.Tools) async throws {
+        let place: any ArchivePlace = tools.reader.place
+        for part in ["metadata", "data"] {
+            for name in try await place.files.list("\(place.home)/\(folder)/\(part)/").keys {
+                try await place.files.delete(name)
+            }
+        }
+        try await tools.append(.forget(folder: folder))
+        topics[folder] = nil
+    }
+
+    /// Returns when no file of this log's archive has these records any more.
+    func erase(_ records: OffsetSet, of topic: String) async throws {
+        guard let log: ArchivedLog = context.archived, try await log.index.read()[topic] != nil,
+            !context.configuration.holds.isDrill
+        else { return }
+        erasures += 1
+        defer { erasures -= 1 }
+        do { try await alone(log) { try await archiver(of: topic, $0)?.erase(records) ?? () } } catch {
+            throw CoordinationError(.log, "the archive still has the records: \(error)")
+        }
+    }
+}
+
+extension NodeContext {
+    /// nil for a log that is not stored.
+    var archived: ArchivedLog? { log as? ArchivedLog }
+
+    /// Lets go of the archives of topics that are being deleted. The driver deletes their files.
+    @NodeActor func dropArchives(
+        of names: [String], if isMarked: @NodeActor (String) async throws(CoordinationError) -> Bool
+    ) async throws(CoordinationError) {
+        guard let index: ArchiveIndex = archived?.index else { return }
+        let state: ArchiveIndex.State = try await once { () async throws(LogError) in try await index.read() }
+        guard configuration.archive != nil || names.contains(where: { state[$0] != nil }) else { return }
+        while true {
+            // From here on, the driver can add no archive without shutting this writer out.
+            let writer: any LogWriter = try await retrying { () async throws(LogError) in try await index.openWriter() }
+            var heads: [ArchivedTopic.Head] = []
+            for name in names {
+                if let head: ArchivedTopic.Head = index.state[name]?.head, try await isMarked(name) {
+                    heads.append(head)
+                }
+            }
+            do throws(LogError) {
+                for var head in heads {
+                    head.topic = nil
+                    try await index.append(.head(head), with: writer)
+                }
+                return
+            } catch {
+                guard error.code == .fenced, !Task.isCancelled else { throw CoordinationError(error) }
+            }
+        }
+    }
+}

@@ -1,0 +1,96 @@
+internal import Actors
+internal import Dataflow
+internal import Lake
+internal import Log
+internal import Reading
+
+/// Writes records of one partition to the archive. They come from the log or from the archive itself, so the same work
+/// adds new records, merges files, follows a new version of the table, erases, and takes over the files of another log.
+struct Sealing: Sendable {
+    private let log: ArchivedLog
+    private let reader: ArchiveReader
+    private let head: ArchivedTopic.Head
+    let partition: TopicPartition
+    /// nil if no table reads the topic.
+    private let table: TableSchema?
+    /// Where its records have once begun, and where they begin now.
+    private let first, start: Int64
+    /// What came of the records below `start`.
+    private let origins: Origins
+    /// Besides those that the table names.
+    var erased: OffsetSet = OffsetSet()
+
+    init(
+        _ partition: TopicPartition, _ head: ArchivedTopic.Head, _ state: ControlState, _ log: ArchivedLog,
+        _ reader: ArchiveReader
+    ) {
+        let (topic, own) = (state.topics[partition.topic], state.archivingTable(of: partition.topic))
+        (self.log, self.reader, self.head, self.partition, table) = (log, reader, head, partition, own?.schema)
+        first = own?.first[partition.partition] ?? 0
+        start = own.flatMap { topic?.start(of: $0)[partition.partition] } ?? 0
+        origins = own.flatMap { topic?.known(of: $0)?[partition.partition]?.times } ?? Origins()
+    }
+
+    var stretches: [Stretch] { log.index.state.all[head.folder]?.stretches[partition.partition] ?? [] }
+
+    /// nil without a table.
+    private var editions: ((Range<Int64>) -> UInt64)? {
+        guard let own = table?.editions(in: partition.partition, start: first) else { return nil }
+        return { [fields = StoredJSON.hash(head.fields)] in own($0) ^ fields }
+    }
+
+    /// The first stretch that is another log's, or that does not have the table's present rows.
+    var outdated: Stretch? {
+        let edition: ((Range<Int64>) -> UInt64)? = editions
+        return stretches.first { $0.home != reader.place.home || edition?($0.offsets) ?? $0.edition != $0.edition }
+    }
+
+    /// Writes files, and returns what makes them count. Unless it takes `all` offsets, it ends after the first file.
+    func write(_ offsets: Range<Int64>, all: Bool) async throws -> ArchiveIndex.Change {
+        var (made, before): ([Stretch], Stretch?) = ([], stretches.last { $0.offsets.upperBound == offsets.lowerBound })
+        let blanked: OffsetSet = OffsetSet(joining: [erased, table?.erased ?? OffsetSet()])
+        var next: Int64 = offsets.lowerBound
+        repeat {
+            // This also shows that `--archive` still names the place that has the earlier files.
+            var known: Origins = origins
+            if let before, next > start { known = try await reader.file(before, in: head.folder).summary.origins }
+            let writer = try StretchWriter(
+                table, fields: head.fields, partition: partition.partition, from: next, start: start, origins: known)
+            while writer.end < offsets.upperBound, !writer.isFull {
+                try Task.checkCancellation()
+                let batches: [RecordBatch] = try await log.read(partition, from: writer.end, bytesMax: 2 << 20)
+                guard batches.last?.end ?? 0 > writer.end else {
+                    throw LogError(.busy, "\(partition) has no record at offset \(writer.end) yet")
+                }
+                for batch in batches {
+                    try writer.add(
+                        batch.erasing(blanked, in: partition.partition, readBy: table), below: offsets.upperBound)
+                }
+            }
+            var (stretch, bytes): (Stretch, [UInt8]) = try writer.finish()
+            (stretch.home, stretch.edition) = (reader.place.home, editions?(stretch.offsets) ?? 0)
+            try await reader.place.files.write(bytes, as: stretch.path(in: head.folder), isNew: false)
+            made.append(stretch)
+            (before, next) = (stretch, writer.end)
+        } while all && next < offsets.upperBound
+        return .put(folder: head.folder, stretches: made)
+    }
+}
+
+extension ArchivedTopic.Head {
+    /// With the columns of a table. Those that have kept their name and type keep their numbers.
+    func following(_ table: TableSchema) -> ArchivedTopic.Head {
+        var new: ArchivedTopic.Head = self
+        new.fields = table.archivedColumns.map { column in
+            if let same: LakeField = fields.first(where: {
+                $0.name == column.name && $0 == LakeField(column, id: $0.id)
+            }) {
+                return same
+            }
+            let field: LakeField = LakeField(column, id: new.lastID + 1)
+            new.lastID = max(field.id, field.elementID)
+            return field
+        }
+        return new
+    }
+}

@@ -1,0 +1,234 @@
+internal import Actors
+internal import Dataflow
+internal import Lake
+internal import Log
+
+/// Keeps the archive of one topic. Each step can be cut short and repeated: a file counts once the index names it.
+@NodeActor final class TopicArchiver {
+    /// What all topics share while the index has one writer.
+    struct Tools: Sendable {
+        let log: ArchivedLog
+        let reader: ArchiveReader
+        let writer: any LogWriter
+        let thread: OwnThread = OwnThread()
+
+        func append(_ change: ArchiveIndex.Change) async throws {
+            do { try await log.index.append(change, with: writer) } catch { throw LogError(.fenced, error.message) }
+        }
+    }
+
+    private let name, folder: String
+    private let tools: Tools
+    private let control: ControlLog
+    private let holds: SnapshotHolds
+    private let snapshots: Snapshots
+    private let iceberg: any ArchiveTable
+    /// The files that were read back whole, as long as the log has their records. And those that are damaged or missing.
+    private var (checked, damaged): (Set<Stretch>, Set<Stretch>) = ([], [])
+    /// The version that other engines see, when that was made sure, and the files that their snapshots have.
+    private var shown: (version: Int64, time: ContinuousClock.Instant, files: Set<String>)?
+    private var mayHaveLeftovers: Bool = true
+    private var nextTrim: ContinuousClock.Instant = .now
+
+    /// So many records do not wait for the interval.
+    private static let waitingMax: Int64 = 1 << 20
+
+    init(
+        _ name: String, folder: String, _ tools: Tools, control: ControlLog, holds: SnapshotHolds, snapshots: Snapshots
+    ) {
+        (self.name, self.folder, self.tools) = (name, folder, tools)
+        (self.control, self.holds, self.snapshots) = (control, holds, snapshots)
+        iceberg = tools.reader.place.table(in: folder)
+    }
+
+    private var table: TableSchema? { control.state.archivingTable(of: name)?.schema }
+
+    private var archived: ArchivedTopic {
+        get throws {
+            guard let own: ArchivedTopic = tools.log.index.state.all[folder], own.head.topic != nil else {
+                throw LogError(.fenced, "topic \"\(name)\" was dropped")
+            }
+            return own
+        }
+    }
+
+    /// One for each partition, with the table as it is now.
+    private func sealings() async throws -> [Sealing] {
+        let (state, old): (ControlState, ArchivedTopic) = (control.state, try archived)
+        let head: ArchivedTopic.Head = table.map(old.head.following) ?? old.head
+        if head != old.head { try await tools.append(.head(head)) }
+        let numbers: [Int] =
+            table == nil ? old.stretches.keys.sorted() : Array(0..<(state.topics[name]?.partitionCount ?? 0))
+        return numbers.map { Sealing(TopicPartition(name, $0), head, state, tools.log, tools.reader) }
+    }
+
+    /// Writes a few files at most. Returns whether more may be due at once.
+    ///
+    /// - Parameter committed: only records below it are archived.
+    func advance(below committed: Frontier, makesSnapshots: Bool) async throws -> Bool {
+        let (all, version): ([Sealing], Int64) = (try await sealings(), try archived.version)
+        let bounds: [TopicPartition: PartitionBounds] = try await tools.log.recent.bounds(all.map(\.partition))
+        var failure: (any Error)?
+        // One file that is lost must not stop all else.
+        func attempt(_ step: @NodeActor () async throws -> Void) async throws {
+            do { try await step() } catch {
+                mayHaveLeftovers = true
+                guard LakeError(error).kind != .passing || (error as? LogError)?.code == .corrupt else { throw error }
+                failure = failure ?? error
+            }
+        }
+        for own in all {
+            let earliest: Int64 = bounds[own.partition]?.earliest ?? 0
+            try await expire(own)
+            try await attempt {
+                if let bad: Stretch = own.stretches.first(where: damaged.contains) { try await write(bad.offsets, own) }
+            }
+            try await attempt { try await seal(own, inLog: earliest..<max(earliest, committed[own.partition])) }
+        }
+        try await attempt { try await trimLog(all, bounds, makesSnapshots: makesSnapshots) }
+        if all.allSatisfy({ $0.outdated == nil }) {
+            for own in all where table != nil { try await attempt { try await merge(own) } }
+            // Other engines get six intervals to finish a query.
+            try await attempt { try await show(grace: min(6 * (table?.archiveInterval ?? 600_000_000), 3_600_000_000)) }
+        }
+        guard let failure else { return try archived.version != version }
+        // The log may still have the records of the file that has failed.
+        for own in all {
+            for stretch in own.stretches.suffix(64)
+            where stretch.offsets.lowerBound >= bounds[own.partition]?.earliest ?? 0 {
+                try await attempt { try await check(stretch) }
+            }
+        }
+        throw failure
+    }
+
+    /// Returns when no file has these records any more.
+    func erase(_ records: OffsetSet) async throws {
+        for var own in try await sealings() {
+            own.erased = records
+            while let old: Stretch = own.outdated { try await write(old.offsets, own) }
+            // The records that a table names have outdated their files.
+            let rest: [Range<Int64>] = table?.erased == records ? [] : records.ranges[own.partition.partition] ?? []
+            for old in own.stretches where !rest.overlapping(old.offsets).isEmpty { try await write(old.offsets, own) }
+        }
+        mayHaveLeftovers = true
+        try await show(grace: nil)
+    }
+
+    private func write(_ offsets: Range<Int64>, _ own: Sealing, areNew: Bool = false) async throws {
+        if !areNew { mayHaveLeftovers = true }
+        try await tools.append(tools.thread.perform { try await own.write(offsets, all: !areNew) })
+        damaged = damaged.filter { $0.partition != own.partition.partition || !$0.offsets.overlaps(offsets) }
+    }
+
+    /// Verdicts depend on earlier records, so files are written in order.
+    private func seal(_ own: Sealing, inLog: Range<Int64>) async throws {
+        if let old: Stretch = own.outdated { return try await write(old.offsets, own) }
+        let next: Int64 = own.stretches.last?.offsets.upperBound ?? inLog.lowerBound
+        guard let table, table.isArchived, next < inLog.upperBound else { return }
+        let due: Int64 = try await tools.log.recent.offset(
+            own.partition, atOrAfter: WallClock.microseconds - table.archiveInterval)
+        if due > next || inLog.upperBound - next >= Self.waitingMax {
+            try await write(next..<inLog.upperBound, own, areNew: true)
+        }
+    }
+
+    private func merge(_ own: Sealing) async throws {
+        // A file expires with its newest record, so it must not span much of the retention.
+        let since: Int64 = table?.retention.map { WallClock.microseconds - $0 / 8 } ?? .min
+        let young: [Stretch] = own.stretches.suffix(256).reversed().prefix { $0.oldest >= since || $0.oldest == 0 }
+            .reversed()
+        let small: ArraySlice<Stretch> = young.suffix(SmallFiles.due(young.map(\.load)))
+        if let first: Stretch = small.first, let last: Stretch = small.last {
+            try await write(first.offsets.lowerBound..<last.offsets.upperBound, own)
+        }
+    }
+
+    /// Gives up the files whose records the control log has let go.
+    private func expire(_ own: Sealing) async throws {
+        let trimmed: Int64 = control.state.topics[name]?.trimmed[own.partition.partition] ?? 0
+        guard let first: Int64 = own.stretches.first?.offsets.upperBound, first <= trimmed else { return }
+        let end: Int64 = try await holds.all().reduce(trimmed) { min($0, $1.limit(of: own.partition)) }
+        guard first <= end else { return }
+        // Otherwise they would be archived again.
+        try await tools.log.trim(own.partition, below: end)
+        mayHaveLeftovers = true
+        try await tools.append(.expire(folder: folder, partition: own.partition.partition, below: end))
+    }
+
+    private func check(_ stretch: Stretch) async throws {
+        guard !checked.contains(stretch) else { return }
+        do {
+            try await tools.thread.perform { [tools, folder] in try await tools.reader.check(stretch, in: folder) }
+        } catch {
+            if LakeError(error).kind != .passing { damaged.insert(stretch) }
+            throw error
+        }
+        checked.insert(stretch)
+    }
+
+    /// Deletes old records from the log, once their files were read back. A start from the newest snapshot needs none of them.
+    private func trimLog(_ all: [Sealing], _ bounds: [TopicPartition: PartitionBounds], makesSnapshots: Bool)
+        async throws
+    {
+        guard let table, table.isArchived, let retention: Int64 = table.logRetention else { return }
+        let pause: Duration = .microseconds(min(retention / 10, 600_000_000))
+        guard .now >= nextTrim || nextTrim > .now + pause else { return }
+        var below: Frontier = Frontier()
+        for own in all {
+            let earliest: Int64 = bounds[own.partition]?.earliest ?? 0
+            guard let last: Int64 = own.stretches.last?.offsets.upperBound, last > earliest else { continue }
+            let end: Int64 = min(
+                last, try await tools.log.recent.offset(own.partition, atOrAfter: WallClock.microseconds - retention))
+            guard end > earliest else { continue }
+            for stretch in own.stretches where stretch.offsets.overlaps(earliest..<end) { try await check(stretch) }
+            below[own.partition] = end
+        }
+        if !below.offsets.isEmpty, try await !holds.all().contains(where: \.isAll) {
+            if makesSnapshots, control.state.snapshots.last.flatMap(control.state.frontier)?.covers(below) != true {
+                _ = try await snapshots.make()
+            }
+            for (partition, end) in below.offsets { try await tools.log.trim(partition, below: end) }
+        }
+        (checked, nextTrim) = ([], .now + pause)
+    }
+
+    /// Brings the Iceberg table up to date, and deletes the files that nobody needs.
+    ///
+    /// - Parameter grace: for how many microseconds a snapshot stays after the next one. nil for not at all.
+    private func show(grace: Int64?) async throws {
+        let own: ArchivedTopic = try archived
+        if let shown, let grace, shown.version == own.version, .now - shown.time < .microseconds(grace) { return }
+        let all: [Stretch] = Array(own.stretches.values.joined())
+        // Files that were written without a table have no rows. A part of the rows must not pass for all.
+        let visible: [Stretch] = all.contains { $0.edition == 0 } ? [] : all.filter { $0.rows > 0 }
+        let kept: Set<String> = try await tools.thread.perform { [iceberg, tools, folder] in
+            try await iceberg.show(
+                visible, as: own.head.fields, expiringBefore: grace.map { WallClock.microseconds - $0 } ?? .max
+            ) {
+                try await tools.reader.file($0, in: folder).summary.bounds
+            }
+        }
+        if mayHaveLeftovers || shown?.files.isSubset(of: kept) != true { try await sweep(all, kept: kept, own.head) }
+        (shown, mayHaveLeftovers) = ((own.version, .now, kept), false)
+    }
+
+    private func sweep(_ all: [Stretch], kept: Set<String>, _ head: ArchivedTopic.Head) async throws {
+        let (files, root): (any FileStore, String) = (tools.reader.place.files, "\(tools.reader.place.home)/\(folder)/")
+        var left: [String: Int] = try await files.list(root + "data/")
+        let missing: [Stretch] = all.filter { left.removeValue(forKey: root + $0.name) != $0.bytes }
+        // The index may be from an older image of the disk. Then the other files have these records.
+        if let first: Stretch = missing.first {
+            damaged.formUnion(missing)
+            throw LakeError(
+                .missing,
+                "\(files.address)\(root)\(first.name) is missing or cut. Put a copy of the file back, or check --archive"
+            )
+        }
+        for name in kept { left[root + name] = nil }
+        guard !left.isEmpty else { return }
+        // A later writer would have shut this one out before its first file. So the list has none of these.
+        try await tools.append(.head(head))
+        for name in left.keys { try await files.delete(name) }
+    }
+}

@@ -1,0 +1,67 @@
+internal import CXXHash
+package import Dataflow
+
+/// Stands for some values of a row. With 128 bits, no two rows have the same one by chance.
+package struct RowHash: Hashable, Sendable {
+    fileprivate var (low, high): (UInt64, UInt64) = (1, 2)
+
+    /// - Parameter columns: as ``LakeField/stored(_:lost:)`` gives them.
+    package static func of(_ columns: [Column], count: Int) -> [RowHash] {
+        var hashes: [RowHash] = Array(repeating: RowHash(), count: count)
+        for column in columns {
+            column.forEachValue { row, raw in
+                let own: XXH128_hash_t = XXH3_128bits(raw?.baseAddress, raw?.count ?? 0)
+                let words: (RowHash, UInt64, UInt64) = (hashes[row], own.low64, raw == nil ? ~own.high64 : own.high64)
+                let both: XXH128_hash_t = withUnsafeBytes(of: words) { XXH3_128bits($0.baseAddress, $0.count) }
+                (hashes[row].low, hashes[row].high) = (both.low64, both.high64)
+            }
+        }
+        return hashes
+    }
+}
+
+/// Finds the positions of rows in a data file, by their hashes. It takes at most 32 bytes for each row.
+package final class FileRows {
+    private let hashes: [RowHash]
+    /// For each slot its first position, and for each position the next one of its slot. −1 for none.
+    private var heads: [Int32] = []
+    private var links: [Int32] = []
+
+    /// Call ``reset(without:)`` next.
+    package init(_ hashes: [RowHash]) { self.hashes = hashes }
+
+    /// All rows can be found again, except those at these positions, which are sorted.
+    package func reset(without deleted: [Int64]) {
+        heads = Array(repeating: -1, count: 1 << (Int.bitWidth - hashes.count.leadingZeroBitCount))
+        links = Array(repeating: -1, count: hashes.count)
+        for position in Self.positions(0..<hashes.count, without: deleted) {
+            links[Int(position)] = exchange(&heads[slot(of: hashes[Int(position)])], with: position)
+        }
+    }
+
+    private func slot(of hash: RowHash) -> Int { Int(truncatingIfNeeded: hash.low) & (heads.count - 1) }
+
+    /// Takes one row for each of the hashes that it has, and leaves the others in `wanted`. Returns the positions, sorted.
+    package func take(_ wanted: inout [RowHash]) -> [Int64] {
+        var found: [Int64] = []
+        wanted = wanted.filter { hash in
+            var (before, position): (Int, Int) = (-1, Int(heads[slot(of: hash)]))
+            while position >= 0, hashes[position] != hash { (before, position) = (position, Int(links[position])) }
+            guard position >= 0 else { return true }
+            if before < 0 { heads[slot(of: hash)] = links[position] } else { links[before] = links[position] }
+            found.append(Int64(position))
+            return false
+        }
+        return found.sorted()
+    }
+
+    /// The positions that are not among the sorted `deleted`, counted from the range's first.
+    package static func positions(_ range: Range<Int>, without deleted: [Int64]) -> [Int32] {
+        var rest: ArraySlice<Int64> = deleted[...]
+        return (0..<Int32(range.count)).filter { index in
+            let position: Int64 = Int64(range.lowerBound) + Int64(index)
+            while let first: Int64 = rest.first, first < position { rest.removeFirst() }
+            return rest.first != position
+        }
+    }
+}

@@ -1,0 +1,66 @@
+/// Files that never change, in a folder or a bucket. Names may have slashes. Calls throw ``LakeError``.
+package protocol FileStore: Sendable {
+    /// What stands before each name for other programs. It ends with a slash.
+    var address: String { get }
+
+    /// Exactly these bytes, or with nil all.
+    func read(_ name: String, _ range: Range<Int>?) async throws -> [UInt8]
+
+    /// The file is durable when this returns, and nobody sees a part of it.
+    ///
+    /// - Parameter isNew: whether it is a `conflict` if the file exists.
+    func write(_ bytes: [UInt8], as name: String, isNew: Bool) async throws
+
+    /// The sizes of the files whose names begin so, and have no further slash.
+    func list(_ prefix: String) async throws -> [String: Int]
+
+    /// It need not exist.
+    func delete(_ name: String) async throws
+}
+
+/// The bytes of a file from an offset on.
+package struct FilePiece: Sendable {
+    package let offset: Int
+    package let bytes: [UInt8]
+
+    package init(offset: Int, bytes: [UInt8]) { (self.offset, self.bytes) = (offset, bytes) }
+
+    /// A request to a bucket costs more than so many bytes.
+    private static let gapMax: Int = 32 << 10
+
+    /// Few ranges that cover all of these.
+    package static func joined(_ ranges: [Range<Int>]) -> [Range<Int>] {
+        var all: [Range<Int>] = []
+        for range in ranges.sorted(by: { $0.lowerBound < $1.lowerBound }) {
+            if let last: Range<Int> = all.last, range.lowerBound - last.upperBound <= gapMax {
+                all[all.count - 1] = last.lowerBound..<max(last.upperBound, range.upperBound)
+            } else {
+                all.append(range)
+            }
+        }
+        return all
+    }
+}
+
+extension [FilePiece] {
+    /// One of them must have these bytes.
+    func bytes(_ range: Range<Int>) -> ArraySlice<UInt8> {
+        for piece in self where piece.offset <= range.lowerBound && range.upperBound <= piece.offset + piece.bytes.count
+        {
+            return piece.bytes[(range.lowerBound - piece.offset)..<(range.upperBound - piece.offset)]
+        }
+        preconditionFailure("the bytes \(range) were not fetched")
+    }
+}
+
+extension FileStore {
+    /// Fetches all ranges at once.
+    package func pieces(of name: String, _ ranges: [Range<Int>]) async throws -> [FilePiece] {
+        try await withThrowingTaskGroup(of: FilePiece.self) { group in
+            for range in FilePiece.joined(ranges) {
+                group.addTask { FilePiece(offset: range.lowerBound, bytes: try await read(name, range)) }
+            }
+            return try await group.reduce(into: []) { $0.append($1) }
+        }
+    }
+}

@@ -1,0 +1,110 @@
+internal import CParquet
+internal import CXXHash
+package import Dataflow
+
+/// Some bytes of a file, and their hash.
+package struct Chunk: Sendable, Codable {
+    let range: Range<Int>
+    let hash: UInt64
+
+    init(_ bytes: UnsafeRawBufferPointer, at offset: Int) {
+        (range, hash) = (offset..<offset + bytes.count, xxh3_inline(bytes.baseAddress, bytes.count))
+    }
+
+    @discardableResult
+    func checked(in pieces: [FilePiece]) throws -> ArraySlice<UInt8> {
+        let bytes: ArraySlice<UInt8> = pieces.bytes(range)
+        guard bytes.withUnsafeBytes({ Chunk($0, at: 0).hash }) == hash else {
+            throw LakeError(.lasting, "it is damaged between the bytes \(range.lowerBound) and \(range.upperBound)")
+        }
+        return bytes
+    }
+}
+
+/// Makes a Parquet file in memory.
+package final class ParquetWriter {
+    private let library: ParquetLibrary
+    private let writer: OpaquePointer?
+    private let fields: [LakeField]
+    package private(set) var byteCount: Int = 0
+    package private(set) var rowCount: Int = 0
+    /// The least and the greatest value of each column of whole numbers or times, by the field's id.
+    package private(set) var bounds: [Int: ClosedRange<Int64>] = [:]
+
+    /// A file is full with so many bytes. Larger ones take more memory, and longer to write again.
+    package static let fullBytes: Int = 32 << 20
+
+    package init(_ fields: [LakeField]) throws {
+        library = try ParquetLibrary()
+        (writer, self.fields) = (library.rows.new_writer(), fields)
+        for field in fields { library.columns.add_field(writer, field.name, field.native) }
+    }
+
+    deinit { library.rows.free_writer(writer) }
+
+    /// Writes a row group of ``LakeField/stored(_:lost:)`` columns.
+    @discardableResult
+    package func write(_ columns: [Column]) throws -> [Chunk] {
+        rowCount += columns[0].count
+        return try columns.enumerated().map { place, column in
+            note(boundsOf: column, fields[place].id)
+            let lists: Lists? = column.type.element == nil ? nil : Lists(column)
+            let flat: Column = lists?.elements ?? column
+            let values: ColumnBuffer = Self.arrowValues(flat)
+            defer { withExtendedLifetime((column, flat, values)) {} }
+            return try (lists?.offsets ?? []).withUnsafeBufferPointer { offsets in
+                let given: dp_values = dp_values(
+                    count: flat.count, valid: flat.validity?.words.base, values: values.base, bytes: flat.bytes?.base,
+                    rows: column.count, lists_valid: column.validity?.words.base,
+                    list_offsets: lists == nil ? nil : offsets.baseAddress, is_narrow: 0)
+                return try adding { library.columns.write_column(writer, Int32(place), given, &$0) }
+            }
+        }
+    }
+
+    /// Adds bytes that other readers never see.
+    func write(aside bytes: [UInt8]) throws -> Chunk {
+        try bytes.withUnsafeBytes { raw in
+            try adding { library.columns.write_aside(writer, dp_parquet_bytes(raw), &$0) }
+        }
+    }
+
+    package func finish(note: String = "") throws -> [UInt8] {
+        var file: dp_parquet_bytes = dp_parquet_bytes()
+        try library.check(library.columns.finish(writer, note, &file))
+        return withExtendedLifetime(self) { Array(file.raw) }
+    }
+
+    private func adding(_ call: (inout dp_piece) -> UnsafePointer<CChar>?) throws -> Chunk {
+        var piece: dp_piece = dp_piece()
+        try library.check(call(&piece))
+        byteCount = Int(piece.offset) + piece.bytes.count
+        return Chunk(piece.bytes.raw, at: Int(piece.offset))
+    }
+
+    private static func arrowValues(_ column: Column) -> ColumnBuffer {
+        if column.type == .boolean {
+            return column.withValues(as: UInt8.self) { values in Validity(count: values.count) { values[$0] != 0 }.words
+            }
+        }
+        guard column.type == .numeric else { return column.values }
+        var mantissas: ByteWriter = ByteWriter(capacity: 16 * column.count)
+        column.withValues(as: Decimal.self) {
+            for row in $0.indices { mantissas.append(column.isNull(row) ? 0 : $0[row].mantissa) }
+        }
+        return mantissas.buffer
+    }
+
+    private func note(boundsOf column: Column, _ id: Int) {
+        guard [.int32, .int64].contains(column.type.storage) else { return }
+        var (least, most): (Int64, Int64) = (bounds[id]?.lowerBound ?? .max, bounds[id]?.upperBound ?? .min)
+        let wide: Column =
+            column.type.storage == .int64 ? column : column.mapped(to: .bigint) { (value: Int32) in Int64(value) }
+        wide.withValues(as: Int64.self) { values in
+            for row in values.indices where !column.isNull(row) {
+                (least, most) = (min(least, values[row]), max(most, values[row]))
+            }
+        }
+        if least <= most { bounds[id] = least...most }
+    }
+}

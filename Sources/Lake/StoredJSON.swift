@@ -1,0 +1,24 @@
+internal import CXXHash
+internal import FoundationEssentials
+
+/// JSON in which equal values have equal bytes.
+package enum StoredJSON {
+    package static func encode(_ value: some Encodable) -> [UInt8] {
+        let encoder: JSONEncoder = JSONEncoder()
+        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
+        encoder.nonConformingFloatEncodingStrategy = .convertToString(
+            positiveInfinity: "+", negativeInfinity: "-", nan: "?")
+        do { return Array(try encoder.encode(value)) } catch { preconditionFailure("a value has no JSON: \(error)") }
+    }
+
+    package static func decode<Value: Decodable>(_ bytes: some Sequence<UInt8>) throws -> Value {
+        do { return try JSONDecoder().decode(Value.self, from: Data(bytes)) } catch {
+            throw LakeError(.lasting, "it is damaged, or a later release has written it")
+        }
+    }
+
+    package static func hash(_ values: any Encodable...) -> UInt64 {
+        let bytes: [UInt8] = values.flatMap { encode($0) + [0] }
+        return xxh3_inline(bytes, bytes.count)
+    }
+}
