@@ -39,6 +39,13 @@ groups:
         annotations:
           summary: "The node {{ $labels.instance }} cannot write snapshots: starts get slower, and the log grows."
 
+      - alert: DataprismArchiveFails
+        expr: dataprism_archive_failing == 1
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The node {{ $labels.instance }} cannot keep the archive up to date, so the log grows."
+
       - alert: DataprismViewsBehind
         expr: >
           sum by (instance, job) (dataprism_source_lag_records)

@@ -27,6 +27,12 @@ def test_installed_command_needs_no_swift(folder):
         CREATE MATERIALIZED VIEW revenue AS SELECT customer, sum(amount) AS total FROM orders GROUP BY customer""")
     assert "13.50" in succeed(command, "run", folder / "job.sql", "--data", folder / "data")
 
+    # It finds its own libraries for Parquet.
+    sink = f"; CREATE SINK lake FROM revenue WITH (connector = 'iceberg', folder = '{folder}/lake', interval = '1 second')"
+    (folder / "lake.sql").write_text((folder / "job.sql").read_text() + sink)
+    succeed(command, "run", folder / "lake.sql", "--data", folder / "third", environment={"LD_LIBRARY_PATH": ""})
+    assert list(folder.glob("lake/data/*.parquet"))
+
     # A plug-in in Swift has a runtime of its own.
     loaded = plugins.folder_with(folder, "Toolbox")
     assert "swift" not in succeed("ldd", f"{loaded}/libToolbox.so", environment={"LD_LIBRARY_PATH": ""})

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 SHOPS, SENSORS, ITEMS = 20, 50, 10_000
 RETENTION = "7 days"
 PIPELINE = """
-CREATE TABLE orders (id bigint, shop integer, amount bigint);
+CREATE TABLE orders (id bigint, shop integer, amount bigint) WITH (archive = true, retention = '{retention}');
 CREATE TABLE stock (item integer PRIMARY KEY, shop integer, amount bigint) WITH (retention = '{retention}');
 CREATE SOURCE readings (sensor integer, count bigint, level bigint)
     WITH (connector = 'file', path = '{folder}/inbox/*.ndjson', follow = 'true', retention = '{retention}');

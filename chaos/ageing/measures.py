@@ -21,9 +21,10 @@ from .site import PATIENCE_SECONDS
 from .team import Team
 
 GOAL = 1.5
+ARCHIVE_FILES_MAX = 160
 OWN = "_dataprism."
 # So many records of these topics are kept on purpose. A new cluster has not had as many.
-HISTORY = {"_dataprism.audit": 400_000, "_dataprism.control": 4_000, "_dataprism.epochs": 10_000}
+HISTORY = {"_dataprism.archive": 600, "_dataprism.audit": 400_000, "_dataprism.control": 4_000, "_dataprism.epochs": 10_000}
 
 
 def snapshot(team: Team) -> int:
@@ -86,6 +87,8 @@ def disk(teams: list[Team]) -> list[Line]:
     for name, records in log(teams[1], "SELECT name, sum(count) FROM topics JOIN batches ON topic = topics.id GROUP BY name"):
         if name in HISTORY and records > HISTORY[name] * 1.1:
             teams[1].site.fail(f"{name} has {records} records, but should keep {HISTORY[name]}")
+    if (files := teams[1].sql("SELECT files FROM dataprism.archives WHERE topic = 'orders'")[0]["files"]) > ARCHIVE_FILES_MAX:
+        teams[1].site.fail(f"the archive has {files} files, but should merge them into {ARCHIVE_FILES_MAX} at most")
     names = sorted({*new, *aged})
     return (group("own bytes on disk, without history", [name for name in names if name not in HISTORY], GOAL)
             + group("bytes of history, within its budgets", list(HISTORY), None))

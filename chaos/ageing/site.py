@@ -54,7 +54,7 @@ class Site:
         """Starts a node with a name that none has had."""
         self.joins += 1
         member = Member(str(self.folder / "nodes"), f"n{self.joins}", free_port(), f"127.0.0.1:{free_port()}")
-        member.extra = ["--admin-token-file", str(self.folder / "admin.token")]
+        member.extra = ["--admin-token-file", str(self.folder / "admin.token"), "--archive", str(self.folder / "archive")]
         member.environment |= self.clock.environment
         member.token = self.token
         self.members.append(member.start())

@@ -8,14 +8,14 @@ from collections.abc import Callable, Iterable
 from node import Refused
 
 from .site import Difference, Site, Subscriber
-from .world import OVER, SINK, STAGED, SWITCHED, TABLE, TEAM, USERS, Relation, Row, World
+from .world import LOG_RETENTION, OVER, SINK, STAGED, SWITCHED, TABLE, TEAM, USERS, Relation, Row, World
 
 # How long other nodes may be behind, how long sinks and subscribers, and how long an interrupted step may take to complete.
 CATALOG_SECONDS, OUTPUT_SECONDS, RECOVERY_SECONDS = 3, 15, 20
 # What is compared of a relation's definition.
 PATTERNS = {
     "definitions": r"amount >= \d+|\bx\d+ int|amount bigint|NOT NULL(?=,\s+who)|(?:FROM|JOIN) (?!stdin)\w+|(?<=sinks/)\d+",
-    "settings": r"(?:retention|memory|freshness) = '[^']*'|(?:UNIQUE )?INDEX \w+|\w+ CHECK \(amount <> \d+\)|note \d+",
+    "settings": r"(?:archive|archive_retention|retention|memory|freshness) = '[^']*'|(?:UNIQUE )?INDEX \w+|\w+ CHECK \(amount <> \d+\)|note \d+",
 }
 
 
@@ -51,6 +51,7 @@ def described(world: World, relation: Relation) -> dict[str, list[str]]:
         parts = [f"{word} {name}" for word, name in zip(["FROM", "JOIN" if relation.shape == "join" else "FROM"], inputs)]
         parts.append(str(relation.tag) if relation.kind == SINK else f"amount >= {version.least}")
     settings = [f"{name} = '{value}'" for name, value in relation.options.items()]
+    settings += [f"retention = '{LOG_RETENTION}'"] * ("archive" in relation.options)
     settings += [f"{'UNIQUE ' * is_unique}INDEX {name}" for name, is_unique in relation.indexes.items()]
     settings += [f"{name} CHECK (amount <> {amount})" for name, amount in relation.checks.items()]
     return {"definitions": parts, "settings": settings + [relation.comment] * bool(relation.comment)}

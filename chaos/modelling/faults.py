@@ -124,7 +124,8 @@ class Backup(Step):
             return Answer()
         place, folder = site.folder / "backups", site.folder / "drill"
         for words in (["create", place, "--log", log_of(site.folder / "nodes"), "--keep", "2"], ["restore", place, "--data", folder, "--drill"]):
-            ended = subprocess.run([binary(), "backup", *words], stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=PATIENCE_SECONDS)
+            ended = subprocess.run([binary(), "backup", *words], stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=PATIENCE_SECONDS,
+                                   env=os.environ | {"DATAPRISM_ARCHIVE": str(site.folder / "nodes/archive")})
             if ended.returncode:
                 raise Difference(f"backup {words[0]} fails", ended.stderr[-800:])
         with contextlib.closing(Site(site.folder, 0)) as drill:

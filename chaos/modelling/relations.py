@@ -11,6 +11,7 @@ from .world import (
     ADMIN,
     CREATE,
     FILES,
+    LOG_RETENTION,
     MATERIALIZED,
     OVER,
     QUERIES,
@@ -36,6 +37,8 @@ READABLE = (TABLE, MATERIALIZED, VIEW)
 def statement(world: World, relation: Relation, version: Version) -> str:
     """What follows CREATE for this version of a table or a view, with the settings that it has now."""
     options = ", ".join(f"{name} = '{value}'" for name, value in relation.options.items())
+    if "archive" in relation.options:
+        options += f", retention = '{LOG_RETENTION}'"
     settings = f" WITH ({options})" if options else ""
     if relation.kind != TABLE:
         return f"{relation.kind.upper()} {relation.name}{settings} AS {world.query(relation, version)}"
@@ -93,15 +96,17 @@ class CreateTable(Step):
     name: str
     tag: int
     is_keyed: bool
+    # Its records leave the log at once, and nothing else may differ.
+    is_archived: bool = False
 
     weight, is_transactional = 4, True
 
     @classmethod
     def draw(cls, dice: Dice) -> Self:
-        return cls(dice.user(), dice.name(TABLE), dice.tag(), dice.chance(0.5))
+        return cls(dice.user(), dice.name(TABLE), (tag := dice.tag()), dice.chance(0.5), tag % 2 == 1)
 
     def table(self) -> Relation:
-        return Relation(self.tag, self.name, TABLE, self.user, is_keyed=self.is_keyed)
+        return Relation(self.tag, self.name, TABLE, self.user, is_keyed=self.is_keyed, options={"archive": "true"} if self.is_archived else {})
 
     def apply(self, world: World) -> None:
         world.require_rights(self.user, CREATE)
@@ -292,10 +297,12 @@ class SetOption(Step):
     def draw(cls, dice: Dice) -> Self:
         relation = dice.relation(*OPTIONS)
         option, values = dice.choice(list(OPTIONS[relation.kind].items()))
+        option = relation.retention if option == "retention" else option
         return cls(dice.user(relation), relation.name, option, dice.choice([*values, *[None] * (option in relation.options)]))
 
     def apply(self, world: World) -> None:
         relation = adjust(world, self.user, self.name)
+        assume(relation.kind != TABLE or self.option == relation.retention)
         relation.options = {name: value for name, value in (relation.options | {self.option: self.value}).items() if value}
 
     def sql(self, world: World) -> str:

@@ -299,12 +299,12 @@ class Expire(Step):
         assume(table.rows and not any(each.is_paused for each in world.relations.values() if each.kind == SINK))
         world.disturb([table.tag], "a setting was changed")
         world.expiries += 1
-        table.options["retention"] = "30 days"
+        table.options[table.retention] = "30 days"
         table.lost[world.expiries] = [] if table.is_keyed else table.rows
         table.rows = table.rows if table.is_keyed else []
 
     def sql(self, world: World) -> str:
-        return f"ALTER TABLE {self.name} SET (retention = '1 second')"
+        return f"ALTER TABLE {self.name} SET ({world.get(self.name).retention} = '1 second')"
 
     def follow(self, site: Site, world: World, answer: Answer) -> None:
         def is_empty() -> bool:
@@ -312,8 +312,10 @@ class Expire(Step):
                 order(site.node, "snapshots/create")
             except Refused:
                 return False
+            if site.ask(f"SELECT 1 FROM dataprism.archives JOIN dataprism.sources USING (topic) WHERE name = '{self.name}' AND files > 0"):
+                return False
             return site.ask(f"SELECT oldest_age FROM dataprism.sources WHERE schema = 'public' AND name = '{self.name}'")[0]["oldest_age"] is None
 
         # It waits until the holds of killed nodes have expired.
         site.until("a retention", is_empty)
-        site.ask(f"ALTER TABLE {self.name} SET (retention = '30 days')")
+        site.ask(f"ALTER TABLE {self.name} SET ({world.get(self.name).retention} = '30 days')")

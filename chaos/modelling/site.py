@@ -84,7 +84,7 @@ class Site:
         (self.folder / folder).mkdir(parents=True, exist_ok=True)
         member = Member(str(self.folder / folder), name, http, None if is_alone else f"127.0.0.1:{listen}")
         # Snapshots are steps, so that a script repeats them.
-        member.extra = ["--admin-token-file", str(self.folder / "admin.token"), "--snapshot-interval", "3600"]
+        member.extra = ["--admin-token-file", str(self.folder / "admin.token"), "--snapshot-interval", "3600", "--archive", str(self.folder / "nodes/archive")]
         if "TEST_LOG" in os.environ:
             member.extra += ["--snapshots", str(self.folder / folder / "snapshots")]
         member.environment["DATAPRISM_POSTGRES"] = f"127.0.0.1:{postgres}"

@@ -15,6 +15,8 @@ QUERIES = {
     "join": "SELECT a.id, a.grp, b.amount, a.who FROM {0} a JOIN {1} b ON a.grp = b.id WHERE a.amount >= {least}",
     "union": "SELECT id, grp, amount, who FROM {0} WHERE amount >= {least} UNION ALL SELECT id, grp, amount, who FROM {1}",
 }
+# Of tables with an archive.
+LOG_RETENTION = "1 millisecond"
 
 
 class Forbidden(Exception):
@@ -83,6 +85,11 @@ class Relation:
     # Its other versions keep them.
     former_names: set[str] = field(default_factory=set)
     releasers: set[str] = field(default_factory=set)
+
+    @property
+    def retention(self) -> str:
+        """The option that deletes a table's records."""
+        return "archive_retention" if "archive" in self.options else "retention"
 
     def person(self, number: int) -> str:
         """No other table has this text."""

@@ -43,14 +43,14 @@ final class IcebergRows {
         let shape: SinkShape? = sink.shapes.first { hasNewInput && $0.lastInput >= batch.record.from?.input ?? sink.id }
         // With a key, a batch in new columns has all rows.
         let isWhole: Bool = !sink.key.isEmpty && shape.map { $0.lastInput < batch.record.to.input ?? sink.id } == true
-        let fields: [LakeField] = try fields(keepingRows: !isWhole && !files.isEmpty, former: shape?.columns ?? [])
-        guard
-            hasNewInput || files.isEmpty
-                || fields.allSatisfy({ $0.id <= table.metadata["last-column-id"].integer ?? 0 }) || !sink.shapes.isEmpty
-        else {
+        // A release that has changed no row had no batch. So the table itself says which columns it had.
+let names: Set<String> = Set(table.schema["fields"].elements.compactMap { $0["name"].string })
+let former: [ColumnSchema]? = (sink.shapes.map(\.columns) + [sink.columns]).last { Set($0.map(\.name)) == names }
+let fields: [LakeField] = try fields(keepingRows: !isWhole && !files.isEmpty, former: former ?? [])
+guard former != nil || isWhole || files.isEmpty else {
             throw LakeError(
                 .lasting,
-                "somebody has dropped or renamed a column of \(table.location); ALTER SINK … RESYNC writes the table anew"
+                "somebody has changed the columns of \(table.location); ALTER SINK … RESYNC writes the table anew"
             )
         }
         let net: NetChange = NetChange(batch.changes, fields: fields, key: key)
