@@ -123,7 +123,7 @@ package final class ArchiveIndex: Sendable {
             }
             for batch in batches.compactMap({ $0.slice(new.next..<bounds.end) }) {
                 for (offset, record) in zip(batch.firstOffset..., batch.records.records) {
-                    do { new.apply(try StoredJSON.decode(record.value ?? []), at: offset) } catch {
+                    do { new.apply(try StableJSON.decode(record.value ?? []), at: offset) } catch {
                         throw LogError(.formatUnknown, "record \(offset) of \(Self.partition): \(error)")
                     }
                 }
@@ -157,7 +157,7 @@ package final class ArchiveIndex: Sendable {
             }
         }
         var records: RecordSet = RecordSet()
-        for each in changes + [change] { records.append(value: StoredJSON.encode(each)) }
+        for each in changes + [change] { records.append(value: StableJSON.encode(each)) }
         let first: Int64 = try await writer.append(
             [PartitionAppend(partition: Self.partition, records: records)], idempotency: nil
         ).firstOffsets[0]

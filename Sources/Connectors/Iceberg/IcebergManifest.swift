@@ -11,9 +11,12 @@ struct IcebergFile: Sendable {
     var format: String = "PARQUET"
     var rows, bytes: Int
     /// The bounds of columns in Iceberg's binary form, by their ids.
-    var (lower, upper): ([Int: [UInt8]], [Int: [UInt8]]) = ([:], [:])
+    var lower: [Int: [UInt8]] = [:]
+    var upper: [Int: [UInt8]] = [:]
     /// The snapshot that has added it, and its two sequence numbers.
-    var (snapshot, sequence, fileSequence): (Int, Int, Int) = (0, 0, 0)
+    var snapshot: Int = 0
+    var sequence: Int = 0
+    var fileSequence: Int = 0
 
     mutating func set(_ bounds: [Int: ClosedRange<Int64>], of fields: [LakeField]) {
         for field in fields {

@@ -48,7 +48,7 @@ struct IcebergSource: SplitSource {
         do {
             guard let table = try await IcebergTable(access.catalog(writes: false)) else { throw access.absence }
             var position: Position =
-                try await task.positions()[Self.split].map { try StoredJSON.decode($0) } ?? Position()
+                try await task.positions()[Self.split].map { try StableJSON.decode($0) } ?? Position()
             while true {
                 if try await choose(&position, in: table, task) {
                     try await read(&position, table, task)
@@ -149,14 +149,14 @@ struct IcebergSource: SplitSource {
                 batch.add(records, to: fed, from: Origin(name: part.file.path))
                 guard batch.bytes >= Self.batchBytes else { return }
                 (position.part, position.row) = (number, row)
-                batch.set(Self.split, to: StoredJSON.encode(position))
+                batch.set(Self.split, to: StableJSON.encode(position))
                 try await task.submit(exchange(&batch, with: TaskBatch()))
             }
         }
         for partition in held { batch.mark(RecordMark.end, whole, in: fed, partition: partition) }
         if let ends: [Int64] = position.ends { batch.sweep(fed, below: ends) }
         position = Position(table: position.table, done: position.next, ids: position.ids)
-        batch.set(Self.split, to: StoredJSON.encode(position))
+        batch.set(Self.split, to: StableJSON.encode(position))
         try await task.append(batch)
         task.show(nil, of: fed)
     }

@@ -1,3 +1,4 @@
+internal import Actors
 internal import Cluster
 internal import Dataflow
 internal import Lake

@@ -131,7 +131,7 @@ internal import Logging
             let isTaken: Bool = tools.log.index.state.all[folder] != nil
             try await tools.append(
                 .head(
-                    ArchivedTopic.Head(folder: folder + (isTaken ? "-\(StoredJSON.hash(name))" : ""), topic: name)
+                    ArchivedTopic.Head(folder: folder + (isTaken ? "-\(StableJSON.hash(name))" : ""), topic: name)
                         .following(table)))
         }
         guard let folder: String = tools.log.index.state[name]?.head.folder else { return nil }

@@ -38,7 +38,7 @@ first = begin > topic?.trimmed[partition.partition] ?? 0 ? begin : 0
     /// nil without a table.
     private var editions: ((Range<Int64>) -> UInt64)? {
         guard let own = table?.editions(in: partition.partition, start: first) else { return nil }
-        return { [fields = StoredJSON.hash(head.fields)] in own($0) ^ fields }
+        return { [fields = StableJSON.hash(head.fields)] in own($0) ^ fields }
     }
 
     /// The first stretch that is another log's, or that does not have the table's present rows.

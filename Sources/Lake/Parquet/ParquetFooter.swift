@@ -49,7 +49,7 @@ package final class ParquetFooter: @unchecked Sendable {
             try library.check(
                 library.columns.open(dp_piece(offset: Int64(tail.offset), bytes: .init($0)), &footer.pointer, &text))
         }
-        outline = try StoredJSON.decode(text.raw)
+        outline = try StableJSON.decode(text.raw)
         (self.library, self.footer) = (library, footer)
     }
 

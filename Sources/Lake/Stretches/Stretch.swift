@@ -47,7 +47,7 @@ extension Stretch {
 extension TableSchema {
     /// Tables with the same form make the same values of each record.
     package var form: UInt64 {
-        StoredJSON.hash(
+        StableJSON.hash(
             columns, primaryKey, hasNullKeys == true, format, formatName, connector, rules, ReadingOptions(options),
             lineage?.fields ?? Lineage.Fields(), lineage?.eras ?? [])
     }
@@ -59,10 +59,10 @@ extension TableSchema {
         let all: [Amendment] = amendments ?? []
         let sets: [[OffsetSet]] = [all.map(\.void), all.map(\.admitted), all.filter { $0.kind == .erase }.map(\.void)]
         let ranges: [[Range<Int64>]] = sets.map { OffsetSet(joining: $0).ranges[partition] ?? [] }
-        let plain: UInt64 = StoredJSON.hash(form, [eventTime], start)
+        let plain: UInt64 = StableJSON.hash(form, [eventTime], start)
         return { offsets in
             let own: [[Range<Int64>]] = ranges.map { $0.overlapping(offsets).map { $0.clamped(to: offsets) } }
-            return own.allSatisfy(\.isEmpty) ? plain : StoredJSON.hash(plain, own)
+            return own.allSatisfy(\.isEmpty) ? plain : StableJSON.hash(plain, own)
         }
     }
 

@@ -67,7 +67,7 @@ package struct StretchFile: Sendable {
             throw LakeError(.lasting, "its footer is damaged")
         }
         footer = try ParquetFooter(FilePiece(offset: stretch.bytes - tail.count, bytes: tail))
-        summary = try StoredJSON.decode(footer.outline.note.utf8)
+        summary = try StableJSON.decode(footer.outline.note.utf8)
         guard summary.version == 1 else { throw LakeError(.lasting, "a later release has written it") }
     }
 

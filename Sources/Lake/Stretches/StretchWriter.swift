@@ -160,7 +160,7 @@ package final class StretchWriter {
     package func finish() throws -> (stretch: Stretch, bytes: [UInt8]) {
         try writeGroup()
         (summary.origins, summary.bounds) = (decoder?.origins ?? Origins(), file.bounds)
-        let bytes: [UInt8] = try file.finish(note: String(decoding: StoredJSON.encode(summary), as: UTF8.self))
+        let bytes: [UInt8] = try file.finish(note: String(decoding: StableJSON.encode(summary), as: UTF8.self))
         let footer: Chunk = bytes.suffix(ParquetFooter.size(endingWith: bytes)).withUnsafeBytes { Chunk($0, at: 0) }
         let stretch: Stretch = Stretch(
             partition: partition, offsets: summary.groups[0].offsets.lowerBound..<end, footerBytes: footer.range.count,

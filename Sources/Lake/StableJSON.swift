@@ -2,7 +2,7 @@ internal import CXXHash
 internal import FoundationEssentials
 
 /// JSON in which equal values have equal bytes.
-package enum StoredJSON {
+package enum StableJSON {
     package static func encode(_ value: some Encodable) -> [UInt8] {
         let encoder: JSONEncoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
