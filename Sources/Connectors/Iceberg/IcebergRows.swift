@@ -44,10 +44,12 @@ final class IcebergRows {
         // With a key, a batch in new columns has all rows.
         let isWhole: Bool = !sink.key.isEmpty && shape.map { $0.lastInput < batch.record.to.input ?? sink.id } == true
         // A release that has changed no row had no batch. So the table itself says which columns it had.
-let names: Set<String> = Set(table.schema["fields"].elements.compactMap { $0["name"].string })
-let former: [ColumnSchema]? = (sink.shapes.map(\.columns) + [sink.columns]).last { Set($0.map(\.name)) == names }
-let fields: [LakeField] = try fields(keepingRows: !isWhole && !files.isEmpty, former: former ?? [])
-guard former != nil || isWhole || files.isEmpty else {
+        let names: Set<String> = Set(table.schema["fields"].elements.compactMap { $0["name"].string })
+        let former: [ColumnSchema]? = (sink.shapes.map(\.columns) + [sink.columns]).last {
+            Set($0.map(\.name)) == names
+        }
+        let fields: [LakeField] = try fields(keepingRows: !isWhole && !files.isEmpty, former: former ?? [])
+        guard former != nil || isWhole || files.isEmpty else {
             throw LakeError(
                 .lasting,
                 "somebody has changed the columns of \(table.location); ALTER SINK … RESYNC writes the table anew"

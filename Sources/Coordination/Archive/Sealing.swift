@@ -27,8 +27,8 @@ struct Sealing: Sendable {
         let (topic, own) = (state.topics[partition.topic], state.archivingTable(of: partition.topic))
         (self.log, self.reader, self.head, self.partition, table) = (log, reader, head, partition, own?.schema)
         // Each new version begins behind the deleted records, which changes no row.
-let begin: Int64 = own?.first[partition.partition] ?? 0
-first = begin > topic?.trimmed[partition.partition] ?? 0 ? begin : 0
+        let begin: Int64 = own?.first[partition.partition] ?? 0
+        first = begin > topic?.trimmed[partition.partition] ?? 0 ? begin : 0
         start = own.flatMap { topic?.start(of: $0)[partition.partition] } ?? 0
         origins = own.flatMap { topic?.known(of: $0)?[partition.partition]?.times } ?? Origins()
     }

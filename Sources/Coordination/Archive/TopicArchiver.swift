@@ -81,7 +81,11 @@ internal import Log
             let earliest: Int64 = bounds[own.partition]?.earliest ?? 0
             try await expire(own)
             try await attempt {
-                if let bad: Stretch = own.stretches.first(where: damaged.contains), bad.offsets.lowerBound < own.outdated?.offsets.lowerBound ?? .max { try await write(bad.offsets, own) }
+                if let bad: Stretch = own.stretches.first(where: damaged.contains),
+                    bad.offsets.lowerBound < own.outdated?.offsets.lowerBound ?? .max
+                {
+                    try await write(bad.offsets, own)
+                }
             }
             try await attempt { try await seal(own, inLog: earliest..<max(earliest, committed[own.partition])) }
         }
