@@ -73,6 +73,10 @@ struct NodeAssembly {
         // Some operators can go to disk only between two epochs.
         configuration.epochBytesMax = min(configuration.epochBytesMax, max(Int64(settings.memory) / 8, 16 << 20))
         configuration.snapshots = try opening.snapshots()
+        if var archive: IcebergArchive = settings.archive {
+            archive.home = try await opening.log.identity() + opening.home.ending
+            configuration.archive = archive
+        }
         configuration.holds = opening.home.holds(settings.log)
         isHeld = opening.home.held != nil
         configuration.trap = TrapFile.watch(path: settings.data + "/trap")
