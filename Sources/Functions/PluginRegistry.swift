@@ -4,6 +4,8 @@ internal import Synchronization
 package struct PluginSignature: Hashable, Sendable {
     package enum Kind: String, Sendable {
         case scalar, table, aggregate, processor, source, sink
+        /// Code that is not pure. Only a recorded function calls it.
+        case recorded
     }
 
     /// An argument, or a column of the result.
@@ -105,10 +107,13 @@ package enum PluginRegistry {
 
     private static let loaded: Mutex<Loaded> = Mutex(Loaded())
 
-    /// Only before anything is compiled or run. Nothing is ever taken out.
+    /// It takes the place of an item with the same name, arguments and version. Operators keep the one that they have.
     package static func add(_ entry: Entry) {
         loaded.withLock { loaded in
             loaded.byKey[entry.signature.key] = entry
+            loaded.byName[entry.signature.name]?.removeAll {
+                $0.signature.kind == entry.signature.kind && $0.signature.title == entry.signature.title
+            }
             loaded.byName[entry.signature.name, default: []].append(entry)
         }
     }

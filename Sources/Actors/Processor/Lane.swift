@@ -43,6 +43,10 @@ final class Lane {
     private var hasFailed = false
     /// Views that outgrew this node's memory, and the bytes that they kept here.
     private var overgrown: [RelationID: Int] = [:]
+    /// Those of them that were given up for another reason.
+    private var faults: [RelationID: String] = [:]
+    /// Nanoseconds for which the step has waited for functions in other processes.
+    var outsideTime: Int64 = 0
     /// Views that have worked on the step for longer than they may, and when to look for such again, in nanoseconds.
     private var slow: Set<RelationID> = []
     private var looksForSlowAt = Int64.max
@@ -178,6 +182,7 @@ final class Lane {
         running = Running(plan: plan, unfinished: unfinished, bounds: bounds, bytesBefore: bytesBefore)
         looksForSlowAt = plan.viewTime.map { MonotonicClock.nanoseconds + $0 * 1_000 } ?? .max
         processorTime = ThreadClock.nanoseconds
+        outsideTime = 0
         let messages = early
         early = []
         for (sender, step, message, bytes) in messages {
@@ -247,6 +252,7 @@ final class Lane {
         for name in names {
             sinks[name] = nil
             overgrown[name] = nil
+            faults[name] = nil
             lastRows[name] = nil
         }
     }
@@ -304,6 +310,13 @@ final class Lane {
         if let copies { giveUp(copies.views.union(shards.views.keys).union(shards.sinks.keys)) }
     }
 
+    /// Gives up the relations that need the operator which is at work.
+    func suspendViewsAtWork(_ reason: String) {
+        let names: [RelationID] = Array(worker.relationsAtWork) + [copies?.payer].compactMap { $0 }
+        for name in names where overgrown[name] == nil { faults[name] = reason }
+        outgrow(Dictionary(names.map { ($0, 0) }) { $1 })
+    }
+
     /// Gives up views that work on the step for longer than they may: it goes on without them, and its report names them. Also from within the
     /// work of an operator.
     ///
@@ -315,7 +328,7 @@ final class Lane {
         // A look takes longer the more views there are.
         looksForSlowAt = MonotonicClock.nanoseconds + limit * 1_000 / 8
         // A node that others keep from working is not slow.
-        guard ThreadClock.nanoseconds - processorTime >= limit * 1_000 else { return }
+        guard ThreadClock.nanoseconds + outsideTime - processorTime >= limit * 1_000 else { return }
         let before = worker.dependents(of: slow.union(overgrown.keys))
         // The pace of epochs soon adapts to the disk. A new build would only be slower.
         let onDisk: [RelationID: Int] = diskBytesByView
@@ -479,6 +492,7 @@ final class Lane {
         var report = StepReport(worker: index, sources: sources, bytesRead: bytesRead, failures: failures)
         if id == .main, !firstRead.isEmpty { report.firstRead = firstRead }
         if !overgrown.isEmpty { report.overgrown = overgrown }
+        if !faults.isEmpty { report.faults = faults }
         if !slow.isEmpty { report.slow = slow }
         report.violated = plan.watched?.filter { shards.views[$0]?.assumeIsolated { $0.size.rows > 0 } == true }
         if taps.donorsErr { report.donorsErr = true }

@@ -35,7 +35,7 @@ final class LaneOutlets: OutletProvider {
             let shard: ViewShard = .ofSink(
                 sink, types: types, after: inherited[sink.id], worker: worker, executor: executor)
             shards.sinks[sink.id] = shard
-            return ShardOutlet(shard)
+            return sink.deadLetters == .ofView ? WithoutWaitingRows(ShardOutlet(shard)) : ShardOutlet(shard)
         }
         let outlet = BlackholeOutlet()
         sinks[sink.id] = outlet

@@ -144,6 +144,8 @@ package struct StepReport: Hashable, Sendable, Codable {
     /// Views that outgrew the node's memory, and the bytes that they kept there. nil if there are none. The step is not
     /// correct for them.
     package var overgrown: [RelationID: Int]?
+    /// For those of them whose function has given no answer, what has happened. nil if there are none.
+    package var faults: [RelationID: String]?
     /// Views that have worked for longer than the step's plan allows; nil for none. Their rows are not the step's.
     package var slow: Set<RelationID>?
     /// Whether one of the lane's ``LaneSetup/donors`` has row errors. nil if not.

@@ -75,6 +75,9 @@ package struct TrapFile: Sendable {
         return body()
     }
 
+    /// The lane that this thread works for.
+    static var lane: Lane? { pthread_getspecific(key).map { Unmanaged.fromOpaque($0).takeUnretainedValue() } }
+
     private static let target = Mutex("")
     /// The process ends after so many seconds even if the handler hangs.
     private static let secondsMax: UInt32 = 10
@@ -108,10 +111,10 @@ package struct TrapFile: Sendable {
         sigaction(number, &before, nil)
         // A fault comes again when the handler returns. A signal that was sent does not.
         if code ?? 0 <= 0 || number == SIGTRAP { raise(number) }
-        guard code != Int32(SI_USER), let lane = pthread_getspecific(key) else { return }
+        guard code != Int32(SI_USER), let lane else { return }
         alarm(secondsMax)
         defer { alarm(0) }
-        guard let trap = Unmanaged<Lane>.fromOpaque(lane).takeUnretainedValue().trap else { return }
+        guard let trap = lane.trap else { return }
         do {
             try target.withLock { try JSONEncoder().encode(trap).write(to: URL(filePath: $0), options: .atomic) }
         } catch {

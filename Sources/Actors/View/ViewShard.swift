@@ -91,6 +91,7 @@ package actor ViewShard {
         given?.rows.apply(delta, epoch: .min)
         given?.rows.forget(before: .min)
         firstOffsets = nil
+        waitingRows? += delta.waitingRows
     }
 
     /// The shard's consolidated rows at a finished epoch. nil if that epoch was forgotten.
@@ -171,6 +172,7 @@ package actor ViewShard {
     /// Before the first epoch: what a snapshot has are the rows at the end of this one.
     func resume(at epoch: Epoch) {
         forgotten = epoch
+        waitingRows = nil
         forEachFormer { $0.resume(at: epoch) }
     }
 
@@ -353,7 +355,10 @@ package actor ViewShard {
     }
 
     /// Adds rows as if it had always had them.
-    func adopt(_ rows: Delta) { table.adopt(rows) }
+    func adopt(_ rows: Delta) {
+        table.adopt(rows)
+        waitingRows = nil
+    }
 
     var hasElders: Bool { !elders.isEmpty }
 
@@ -448,6 +453,8 @@ package actor ViewShard {
         package var bytes: Int
         /// nil unless a view's rows have gone to disk.
         package var diskBytes: Int?
+        /// Rows that wait for answers of recorded functions. nil for none.
+        package var waiting: Int?
 
         package init(rows: Int = 0, bytes: Int = 0, diskBytes: Int? = nil) {
             self.diskBytes = diskBytes
@@ -458,6 +465,7 @@ package actor ViewShard {
         package static func += (first: inout Size, second: Size) {
             first.rows += second.rows
             first.bytes += second.bytes
+            if let more: Int = second.waiting { first.waiting = (first.waiting ?? 0) + more }
             if let more: Int = second.diskBytes { first.diskBytes = (first.diskBytes ?? 0) + more }
         }
     }
@@ -482,6 +490,19 @@ package actor ViewShard {
         }
     }
 
+    /// Of row errors. nil until it is asked for.
+    private var waitingRows: Int?
+
+    private var sizeOfErrors: Size {
+        var size: Size = backlogSize
+        guard size.rows > 0 else { return size }
+        var waiting: Int = waitingRows ?? 0
+        if waitingRows == nil { table.forEachPart(asOf: .max) { waiting += $0.waitingRows } }
+        waitingRows = waiting
+        if waiting != 0 { (size.rows, size.waiting) = (table.rowCount - waiting, waiting) }
+        return size
+    }
+
     /// The sizes of shards of the same worker. So a status of thousands of views takes one hop.
     package func sizes(of shards: [RelationID: ViewShard]) -> [RelationID: Size] {
         shards.mapValues { $0.assumeIsolated { $0.size } }
@@ -490,7 +511,11 @@ package actor ViewShard {
     /// The same for dead letters and the changes of sinks, added up by relation.
     package func backlogs(of set: ShardSet) -> [RelationID: Size] {
         var sizes: [RelationID: Size] = [:]
-        for (id, shard) in [set.errors, set.deadLetters, set.sinks].joined() {
+        for (id, shard) in set.errors {
+            let size: Size = shard.assumeIsolated { $0.sizeOfErrors }
+            if size.rows > 0 || size.waiting != nil { sizes[id] = size }
+        }
+        for (id, shard) in [set.deadLetters, set.sinks].joined() {
             let size: Size = shard.assumeIsolated { $0.backlogSize }
             if size.rows > 0 { sizes[id, default: Size()] += size }
         }

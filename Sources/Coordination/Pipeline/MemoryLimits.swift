@@ -2,7 +2,7 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// Views that outgrow their memory. They are suspended, and all others go on.
+/// Views that outgrow their memory, or whose function gives no answer. They are suspended, and all others go on.
 struct MemoryLimits: Sendable {
     /// The limits of single views, as of a version of the control state.
     private var known: (version: Int64, bytes: [RelationID: Int]) = (-1, [:])
@@ -24,10 +24,11 @@ struct MemoryLimits: Sendable {
         var bytes: [RelationID: Int] = [:]
         for report in reports { bytes.merge(report.overgrown ?? [:], uniquingKeysWith: max) }
         guard !bytes.isEmpty else { return false }
+        let fault: String? = reports.compactMap(\.faults?.values).joined().min()
         // Such a backfill has only copies. It fails, and the views go on.
         if lane.backfills[id]?.ids.isEmpty == true {
             let error = CoordinationError(
-                .tooLarge, "the slice does not fit in memory beside the view; replay a smaller one")
+                .tooLarge, fault ?? "the slice does not fit in memory beside the view; replay a smaller one")
             lane.backfills[id]?.abort(.failed(error))
             return false
         }
@@ -45,6 +46,7 @@ struct MemoryLimits: Sendable {
                 : "ALTER MATERIALIZED VIEW \(catalog.name(of: view)) SET (memory = '…') raises it"
             reason = "it needed \(most) bytes on a node, and its own limit is \(limit); \(raise)"
         }
+        reason = reports.compactMap { $0.faults?[view] }.min() ?? reason
         held[id] = reports
         let epoch: Epoch? = id == .main && lane.isLive ? lane.committed.epoch : nil
         pass.effects.append(.suspend(ControlRecord.Suspend(views: views, epoch: epoch, reason: reason), id))

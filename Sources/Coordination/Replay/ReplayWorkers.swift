@@ -96,6 +96,9 @@ package struct ReplayWorkers: Sendable {
                 if Task.isCancelled { throw CoordinationError(.timeout, "\(subject) were not computed in time") }
                 throw CoordinationError(.sourceFailed, "\(error)")
             }
+            if let fault: String = reports.compactMap(\.faults?.values).joined().min() {
+                throw CoordinationError(.refused, "\(subject) were not computed: \(fault)")
+            }
             try replay.finishStep(reports)
             try count(await pool.viewBytes(), givenUp: reports.compactMap(\.overgrown?.values).joined().max())
         } while replay.cursor.lag(to: end) > 0

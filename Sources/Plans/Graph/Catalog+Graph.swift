@@ -17,7 +17,7 @@ extension Relation: Listed {
         case amended
         /// It has a memory limit of its own.
         case memory
-        case sink, function, expectation, alert, plugins, standby, type
+        case sink, function, expectation, alert, plugins, standby, type, recorded
     }
 
     package var traits: [Trait] {
@@ -37,6 +37,7 @@ extension Relation: Listed {
         if isType == true { traits.append(.type) }
         if expectation != nil { traits.append(.expectation) }
         if alert != nil { traits.append(.alert) }
+        if recorded != nil { traits.append(.recorded) }
         if plugins != nil { traits.append(.plugins) }
         if standby != nil { traits.append(.standby) }
         return traits

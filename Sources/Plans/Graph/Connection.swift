@@ -34,12 +34,14 @@ extension Catalog {
         return table
     }
 
-    /// The tables and sinks that name a connection, in order of creation.
+    /// The tables, sinks and recorded functions that name a connection, in order of creation.
     package func users(ofConnection name: String) -> [Relation] {
         var sinks: Set<RelationID> = []
         for node in nodes {
             if case .sink(let sink) = node.kind, sink.options[Connection.option] == name { sinks.insert(sink.id) }
         }
-        return ordered.filter { $0.schema?.options[Connection.option] == name || sinks.contains($0.id) }
+        return ordered.filter {
+            ($0.recorded?.options ?? $0.schema?.options)?[Connection.option] == name || sinks.contains($0.id)
+        }
     }
 }

@@ -104,6 +104,7 @@ package struct Relation: Hashable, Sendable, Codable {
     /// nil unless it is one.
     package var expectation: Expectation?
     package var alert: Alert?
+    package var recorded: RecordedFunction?
     /// The expectations that keep rows of its inputs from it. nil if there are none.
     package var exclusions: [RelationID]?
 

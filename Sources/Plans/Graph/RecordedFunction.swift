@@ -1,0 +1,21 @@
+/// What makes a table the answers of a function that is not pure. See `docs/decisions/0094-recorded-functions.md`.
+///
+/// The table has the function's name. Its columns are the parameters, and then ``ownColumns``. Its key is the parameters
+/// and the version.
+package struct RecordedFunction: Hashable, Sendable, Codable {
+    package static let ownColumns: [String] = ["result", "error", "asked_at", "version"]
+    /// The error of a row that waits for an answer. Its message is the question.
+    package static let waiting: SQLState = SQLState("55W01")
+
+    /// Answers of other versions do not count.
+    package var version: Int
+    /// The key of the plug-in's item that answers. nil if a service does.
+    package var code: String?
+    package var options: [String: String]
+
+    package init(version: Int, code: String?, options: [String: String]) {
+        self.version = version
+        self.code = code
+        self.options = options
+    }
+}
