@@ -66,6 +66,7 @@ let package = Package(
         .systemLibrary(name: "CPlugin"),
         .target(name: "DataprismKit", dependencies: ["CPlugin"]),
         .target(name: "CConsole", exclude: ["web"]),
+        .target(name: "CPluginHost"),
         .target(name: "CFutex"),
         .target(name: "CMalloc"),
         .target(name: "CEdit", linkerSettings: [.linkedLibrary("edit")]),
@@ -129,7 +130,7 @@ let package = Package(
             swiftSettings: strict
         ),
         .target(
-            name: "Plugins", dependencies: ["CPlugin", "Log", "Dataflow", "Reading", "Actors", "Connectors"],
+            name: "Plugins", dependencies: ["CPlugin", "CPluginHost", "Log", "Dataflow", "Reading", "Actors", "Connectors"],
             swiftSettings: strict + unchecked),
         .target(
             name: "Coordination",

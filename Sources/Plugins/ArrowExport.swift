@@ -31,7 +31,7 @@ enum ArrowExport {
         return array(count: count, validity: nil, [], children: children)
     }
 
-    private static func array(_ column: Column) -> ArrowArray {
+    static func array(_ column: Column) -> ArrowArray {
         func made(_ buffers: ColumnBuffer?...) -> ArrowArray {
             array(count: column.count, validity: column.validity, buffers)
         }
@@ -92,10 +92,14 @@ enum ArrowExport {
         -> ArrowArray
     {
         let nulls: Int = validity?.nullCount ?? 0
-        let owner: Owner = Owner([nulls == 0 ? nil : validity?.words] + buffers, children)
+        return array(count: count, nulls: nulls, [nulls == 0 ? nil : validity?.words] + buffers, children: children)
+    }
+
+    static func array(count: Int, nulls: Int, _ buffers: [ColumnBuffer?], children: [ArrowArray]) -> ArrowArray {
+        let owner: Owner = Owner(buffers, children)
         var array: ArrowArray = ArrowArray()
         (array.length, array.null_count) = (Int64(count), Int64(nulls))
-        (array.n_buffers, array.buffers) = (Int64(buffers.count + 1), owner.pointers)
+        (array.n_buffers, array.buffers) = (Int64(buffers.count), owner.pointers)
         (array.n_children, array.children) = (Int64(children.count), owner.children.baseAddress)
         array.private_data = Unmanaged.passRetained(owner).toOpaque()
         array.release = { array in

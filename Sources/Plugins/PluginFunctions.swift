@@ -1,18 +1,14 @@
-internal import CPlugin
 internal import Dataflow
 
 /// A plug-in's functions as those that operators call.
 extension PluginItem {
-    var argumentSchemas: [LentSchema] { signature.arguments.map { LentSchema($0.type, name: $0.name) } }
-
     /// The rows in which no argument is NULL that must not be.
     func callable(_ arguments: [Column]) -> Validity? {
         zip(arguments, signature.arguments).reduce(nil) { $1.1.takesNull ? $0 : Validity.and($0, $1.0.validity) }
     }
 
-    func scalar(_ compute: DataprismCompute) -> ScalarFunction {
-        let routine: PluginRoutine = PluginRoutine(
-            self, compute, input: argumentSchemas, value: signature.results[0].type)
+    var scalar: ScalarFunction {
+        let routine: PluginRoutine = PluginRoutine(self)
         return ScalarFunction(
             signature.name, signature.arguments.map(\.type), signature.results[0].type,
             isStrict: !signature.arguments.contains(where: \.takesNull), signature.help
@@ -23,10 +19,8 @@ extension PluginItem {
         }
     }
 
-    func table(_ compute: DataprismCompute) -> TableFunction {
-        let origin: PluginSignature.Field = PluginSignature.Field(name: "_input", type: .integer, takesNull: false)
-        let routine: PluginRoutine = PluginRoutine(
-            self, compute, input: argumentSchemas, columns: [origin] + signature.results)
+    var table: TableFunction {
+        let routine: PluginRoutine = PluginRoutine(self)
         let outputs: [TableFunction.Output] = signature.results.enumerated().map { place, field in
             TableFunction.Output(
                 field.name ?? (signature.results.count == 1 ? signature.name : "column\(place + 1)"), field.type)
@@ -44,14 +38,10 @@ struct LoadedAggregate: PluginAggregate {
     private let add: PluginRoutine?
     private let remove: PluginRoutine?
 
-    init(_ item: PluginItem, _ compute: DataprismCompute) {
-        let state: [LentSchema] = [LentSchema(.bytea, name: "state")]
-        let lists: [LentSchema] = item.signature.arguments.map { LentSchema(listOf: $0.type, name: $0.name) }
-        add = item.pointer.pointee.add.map { PluginRoutine(item, $0, input: state + lists, value: .bytea) }
-        remove = item.pointer.pointee.remove.map { PluginRoutine(item, $0, input: state + lists, value: .bytea) }
-        self.compute = PluginRoutine(
-            item, compute, input: item.pointer.pointee.add == nil ? lists : state, value: item.signature.results[0].type
-        )
+    init(_ item: PluginItem) {
+        compute = PluginRoutine(item)
+        add = item.adds ? PluginRoutine(item, .add) : nil
+        remove = item.removes ? PluginRoutine(item, .remove) : nil
     }
 
     var adds: Bool { add != nil }

@@ -9,20 +9,47 @@ package struct PluginFailure: Error, CustomStringConvertible {
     init(_ description: String) { self.description = description }
 }
 
-/// Loads the shared libraries that an operator has named. They are never unloaded.
+/// Loads the plug-ins that an operator has named. Shared libraries are never unloaded.
 package enum PluginLibrary {
     private static let entryPoint: String = "dataprism_plugin"
     private static let fieldsMax: Int32 = 1_600
 
-    /// Adds their items to the ``PluginRegistry``. A path is a library, or a folder of files that end with `.so`.
-    package static func load(_ paths: [String]) throws(PluginFailure) {
+    /// Adds their items to the ``PluginRegistry``. A path is a file that ends with `.so` or `.py`, or a folder of such.
+    package static func load(_ paths: [String], _ settings: HostSettings) throws(PluginFailure) {
+        var known: [PluginSignature] = []
         for path in paths {
             let files: [String] = try files(at: path)
-            var found: Bool = files.isEmpty
-            for file in files { found = try load(file: file) || found }
             // The others may be libraries that these need.
-            guard found else { throw PluginFailure("\(path) has no plug-in: nothing there exports \(entryPoint)") }
+            var found: Bool = files.allSatisfy { $0.hasSuffix(".py") && $0 != path && $0 != "./" + path }
+            for file in files {
+                let entries: [PluginRegistry.Entry]? = try entries(of: file, settings, beside: &known)
+                entries?.forEach(PluginRegistry.add)
+                found = found || entries != nil
+            }
+            guard found else {
+                let lack: String = path.hasSuffix(".py") ? "has a decorator of dataprism" : "exports \(entryPoint)"
+                throw PluginFailure("\(path) has no plug-in: nothing there \(lack)")
+            }
         }
+    }
+
+    /// The Python code at these paths, by file.
+    package static func pythonTexts(_ paths: [String]) throws -> [String: String] {
+        let files: [String] = try paths.flatMap(files).filter { $0.hasSuffix(".py") }
+        let folders: Set<String> = Set(files.map { URL(filePath: $0).deletingLastPathComponent().path })
+        return Dictionary(try folders.flatMap { try PythonPlugin.modules(in: $0).values.map { ($0.path, $0.text) } }) { $1 }
+    }
+
+    /// Loads the Python files again, all or none. Returns the keys of their items. Running views keep the code that they have.
+    package static func reload(_ paths: [String], _ settings: HostSettings) throws(PluginFailure) -> Set<String> {
+        var (known, all): ([PluginSignature], [PluginRegistry.Entry]) = ([], [])
+        for path in paths {
+            for file in try files(at: path) where file.hasSuffix(".py") {
+                all += try entries(of: file, settings, beside: &known) ?? []
+            }
+        }
+        all.forEach(PluginRegistry.add)
+        return Set(all.map(\.signature.key))
     }
 
     private static func files(at path: String) throws(PluginFailure) -> [String] {
@@ -34,7 +61,8 @@ package enum PluginLibrary {
         guard isFolder.boolValue else { return [path.hasPrefix("/") ? path : "./" + path] }
         do {
             return try FileManager.default.contentsOfDirectory(atPath: path)
-                .filter { $0.hasSuffix(".so") && !$0.hasPrefix(".") }.sorted().map { "\(path)/\($0)" }
+                .filter { $0.hasSuffix(".so") || $0.hasSuffix(".py") && !["_", "test_", "conftest."].contains(where: $0.hasPrefix) }
+                .filter { !$0.hasPrefix(".") }.sorted().map { "\(path)/\($0)" }
         } catch {
             throw PluginFailure("\(path) cannot be read: \(error.localizedDescription)")
         }
@@ -49,10 +77,35 @@ package enum PluginLibrary {
                 + (lacksSwift ? ". Link Swift's runtime into it, as the package of `dataprism new plugin` does" : ""))
     }
 
-    /// Returns whether it is a plug-in.
-    private static func load(file: String) throws(PluginFailure) -> Bool {
+    /// The items of a file that are not known yet. nil if it is no plug-in.
+    private static func entries(of file: String, _ settings: HostSettings, beside known: inout [PluginSignature])
+        throws(PluginFailure) -> [PluginRegistry.Entry]?
+    {
+        let all: [PluginItem]
+        if file.hasSuffix(".py") {
+            do { all = try PythonPlugin.items(of: file, settings) } catch { throw PluginFailure("\(file): \(error)") }
+        } else {
+            all = try items(ofLibrary: file, pool: LibraryHost.pool(for: file, settings))
+        }
+        var (own, entries): (Set<String>, [PluginRegistry.Entry]) = ([], [])
+        for item in all {
+            do throws(PluginFailure) {
+                guard own.insert(item.signature.kind.rawValue + item.signature.title).inserted else {
+                    throw PluginFailure("it is listed twice")
+                }
+                guard try isNew(item.signature, beside: known) else { continue }
+                entries.append(PluginRegistry.Entry(item.signature, body: try body(of: item)))
+                known.append(item.signature)
+            } catch {
+                throw PluginFailure("\(file): \(item.signature.name): \(error)")
+            }
+        }
+        return all.isEmpty ? nil : entries
+    }
+
+    static func items(ofLibrary file: String, pool: HostPool?) throws(PluginFailure) -> [PluginItem] {
         typealias Entry = @convention(c) () -> UnsafePointer<DataprismPlugin>?
-        guard let symbol: UnsafeMutableRawPointer = dlsym(try open(file), entryPoint) else { return false }
+        guard let symbol: UnsafeMutableRawPointer = dlsym(try open(file), entryPoint) else { return [] }
         guard let pointer: UnsafePointer<DataprismPlugin> = unsafeBitCast(symbol, to: Entry.self)() else {
             throw PluginFailure("\(file): \(entryPoint) returns NULL")
         }
@@ -66,55 +119,59 @@ package enum PluginLibrary {
         guard plugin.item_count > 0, let items: UnsafePointer<DataprismItem> = plugin.items else {
             throw PluginFailure("\(file) lists no items")
         }
-        var own: Set<String> = []
+        var found: [PluginItem] = []
         for place in 0..<Int(plugin.item_count) {
             do throws(PluginFailure) {
-                let signature: PluginSignature = try signature(of: items[place], in: text(plugin.name) ?? file)
-                guard own.insert(signature.kind.rawValue + signature.title).inserted else {
-                    throw PluginFailure("it is listed twice")
-                }
-                try add(PluginItem(pointer: items + place, signature: signature))
+                found.append(
+                    PluginItem(
+                        pointer: items + place, signature: try signature(of: items[place], in: text(plugin.name) ?? file),
+                        pool: pool, number: place, adds: items[place].add != nil, removes: items[place].remove != nil))
             } catch {
                 throw PluginFailure("\(file): \(text(items[place].name) ?? "item \(place + 1)"): \(error)")
             }
         }
-        return true
+        return found
     }
 
-    private static func add(_ item: PluginItem) throws(PluginFailure) {
-        let new: PluginSignature = item.signature
-        for other in PluginRegistry.all.map(\.signature) where other.name == new.name {
+    private static func isNew(_ new: PluginSignature, beside known: [PluginSignature]) throws(PluginFailure) -> Bool {
+        guard (1...50).contains(new.name.count), new.name.first?.isNumber == false,
+            new.name.allSatisfy({ $0.isASCII && ($0.isLowercase || $0.isNumber || $0 == "_") })
+        else {
+            throw PluginFailure("a name has up to 50 lower-case letters, digits and underscores, and no digit first")
+        }
+        for other in known where other.name == new.name {
             guard other.kind == new.kind || Set([other.kind, new.kind]) == [.source, .sink] else {
                 throw PluginFailure("plug-in \"\(other.plugin)\" has an item of another kind with this name")
             }
             guard other.title == new.title, other.kind == new.kind else { continue }
             // Two builds of one plug-in have most of their items in common.
-            if other.plugin == new.plugin, other.arguments == new.arguments, other.results == new.results { return }
+            if other.plugin == new.plugin, other.arguments == new.arguments, other.results == new.results { return false }
             throw PluginFailure(
                 "plug-in \"\(other.plugin)\" has another \(new.title); raise the version, or rename one")
         }
-        PluginRegistry.add(PluginRegistry.Entry(new, body: try body(of: item)))
+        return true
     }
 
     private static func body(of item: PluginItem) throws(PluginFailure) -> any Sendable {
         let signature: PluginSignature = item.signature
-        func compute(givesOne: Bool) throws(PluginFailure) -> DataprismCompute {
-            guard let compute: DataprismCompute = item.pointer.pointee.compute else {
-                throw PluginFailure("it has no compute")
-            }
+        if [.scalar, .table, .aggregate].contains(signature.kind) {
+            let givesOne: Bool = signature.kind != .table
+            if let pointer = item.pointer, pointer.pointee.compute == nil { throw PluginFailure("it has no compute") }
             guard givesOne ? signature.results.count == 1 : !signature.results.isEmpty else {
                 throw PluginFailure("it has \(signature.results.count) results, and needs \(givesOne ? "one" : "some")")
             }
-            return compute
         }
         switch signature.kind {
-        case .scalar: return item.scalar(try compute(givesOne: true))
-        case .table: return item.table(try compute(givesOne: false))
+        case .scalar: return item.scalar
+        case .table: return item.table
         case .aggregate:
             guard !signature.arguments.isEmpty else { throw PluginFailure("an aggregate needs an argument") }
-            return LoadedAggregate(item, try compute(givesOne: true))
+            return LoadedAggregate(item)
+        case .recorded: return RecordedCode(routine: PluginRoutine(item))
         case .processor: return try PluginProcessor(item)
-        case .source, .sink: return try PluginTransport(item.pointer, signature)
+        case .source, .sink:
+            guard let pointer = item.pointer else { throw PluginFailure("only a library can be a connector") }
+            return try PluginTransport(pointer, signature)
         }
     }
 
@@ -130,21 +187,12 @@ package enum PluginLibrary {
         guard let kind: PluginSignature.Kind = kinds[Int(item.kind)] else {
             throw PluginFailure("there is no kind \(item.kind)")
         }
-        guard let name: String = text(item.name), (1...50).contains(name.count), name.first?.isNumber == false,
-            name.allSatisfy({ $0.isASCII && ($0.isLowercase || $0.isNumber || $0 == "_") })
-        else {
-            throw PluginFailure("a name has up to 50 lower-case letters, digits and underscores, and no digit first")
-        }
         guard item.version >= 1 else { throw PluginFailure("its version is \(item.version), and must be 1 or more") }
         return PluginSignature(
-            kind: kind, name: name, version: Int(item.version),
+            kind: kind, name: text(item.name) ?? "", version: Int(item.version),
             arguments: try fields(item.arguments, item.argument_count),
             results: try fields(item.results, item.result_count), plugin: plugin, help: text(item.help) ?? "")
     }
-
-    private static let shortNames: [String: DataType] = [
-        "timestamptz": .timestamptz, "timestamp": .timestamp, "time": .time, "int": .integer, "bool": .boolean,
-    ]
 
     static func fields(_ first: UnsafePointer<DataprismField>?, _ count: Int32) throws(PluginFailure)
         -> [PluginSignature.Field]
@@ -152,17 +200,22 @@ package enum PluginLibrary {
         guard (0...fieldsMax).contains(count), count == 0 || first != nil else {
             throw PluginFailure("its list of \(count) arguments or results is missing or too long")
         }
-        var fields: [PluginSignature.Field] = []
-        for field in UnsafeBufferPointer(start: first, count: Int(count)) {
-            let (name, written): (String?, String) = (text(field.name), text(field.type) ?? "")
-            let base: String = written.hasSuffix("[]") ? String(written.dropLast(2)) : written
-            guard let type: DataType = shortNames[base] ?? DataType(name: base), type.element == nil else {
-                throw PluginFailure("SQL has no type \"\(written)\"\(name.map { " for \"\($0)\"" } ?? "")")
-            }
-            fields.append(
-                PluginSignature.Field(
-                    name: name, type: base == written ? type : .array(of: type), takesNull: field.takes_null != 0))
+        return try UnsafeBufferPointer(start: first, count: Int(count)).map { field throws(PluginFailure) in
+            try PluginSignature.Field(text(field.name), type: text(field.type) ?? "", takesNull: field.takes_null != 0)
         }
-        return fields
+    }
+}
+
+extension PluginSignature.Field {
+    private static let shortNames: [String: DataType] = [
+        "timestamptz": .timestamptz, "timestamp": .timestamp, "time": .time, "int": .integer, "bool": .boolean,
+    ]
+
+    init(_ name: String?, type written: String, takesNull: Bool) throws(PluginFailure) {
+        let base: String = written.hasSuffix("[]") ? String(written.dropLast(2)) : written
+        guard let type: DataType = Self.shortNames[base] ?? DataType(name: base), type.element == nil else {
+            throw PluginFailure("SQL has no type \"\(written)\"\(name.map { " for \"\($0)\"" } ?? "")")
+        }
+        self.init(name: name, type: base == written ? type : .array(of: type), takesNull: takesNull)
     }
 }

@@ -7,7 +7,6 @@ struct PluginProcessor: KeyedProcessor, @unchecked Sendable {
     private typealias Call = UnsafeMutablePointer<DataprismProcessorCall>
 
     private let item: PluginItem
-    private let methods: DataprismProcessor
 
     private static let messageBytesMax: Int = 2_000
 
@@ -16,7 +15,7 @@ struct PluginProcessor: KeyedProcessor, @unchecked Sendable {
         let states: ColumnBuilder
         var wakes: [Int64] = []
         var taken: [Int32] = []
-        var failures: [(key: Int, row: Int, time: Int64, message: String)] = []
+        var failures: [HostNote.Failure] = []
 
         init(keys: Int) {
             states = ColumnBuilder(type: .bytea, capacity: keys)
@@ -30,11 +29,23 @@ struct PluginProcessor: KeyedProcessor, @unchecked Sendable {
     }
 
     init(_ item: PluginItem) throws(PluginFailure) {
-        guard let methods: DataprismProcessor = item.pointer.pointee.methods?.load(as: DataprismProcessor.self),
-            methods.run != nil
-        else { throw PluginFailure("it lacks the methods of a processor") }
-        (self.item, self.methods) = (item, methods)
+        if let pointer = item.pointer, pointer.pointee.methods?.load(as: DataprismProcessor.self).run == nil {
+            throw PluginFailure("it lacks the methods of a processor")
+        }
+        self.item = item
     }
+
+    /// What a call has given, before it is checked.
+    private struct Outcome {
+        /// For each key: its state, its next timer, and how many rows it has taken.
+        var keys: [Column]
+        /// For each row that it gives: the key's number, the time, and the results.
+        var rows: [Column]
+        var failures: [HostNote.Failure]
+        var invalid: [RowError]
+    }
+
+    private var rowTypes: [DataType] { [.integer, .bigint] + signature.results.map(\.type) }
 
     var signature: PluginSignature { item.signature }
 
@@ -58,30 +69,63 @@ struct PluginProcessor: KeyedProcessor, @unchecked Sendable {
     }
 
     private func answer(_ call: ProcessorCall) throws(RowFailure) -> ProcessorAnswer {
-        let told: Told = Told(keys: call.ends.count)
-        let output: ArrowArray = invoke(call, told)
-        let made: ArrowImport = ArrowImport(output)
-        if let whole = told.failures.first(where: { !call.ends.indices.contains($0.key) || $0.row >= call.times.count })
-        {
-            throw failure(whole.message)
-        }
+        let input: [Column] = [call.states, Column(call.ends, of: .integer), call.times] + call.arguments
+        let made: Outcome
+        do { made = try outcome(of: input, until: call.until) } catch { throw failure(error.message, error.code) }
         var answer: ProcessorAnswer = ProcessorAnswer(
-            states: told.states.finish(), wakes: told.wakes, taken: told.taken, keys: [], times: [], columns: [],
-            failures: told.failures.map {
+            states: made.keys[0], wakes: made.keys[1].all(Int64.self), taken: made.keys[2].all(Int32.self), keys: [],
+            times: [], columns: [],
+            failures: made.failures.map {
                 .init(key: $0.key, time: $0.time, row: $0.row < 0 ? nil : $0.row, reason: failure($0.message))
             })
         try checkProgress(answer, of: call)
-        if output.release != nil { try take(made, of: call, into: &answer) }
+        if made.rows[0].count > 0 { try take(made, of: call, into: &answer) }
         return answer
     }
 
-    private func invoke(_ call: ProcessorCall, _ told: Told) -> ArrowArray {
+    /// - Parameter input: the states and the ends of the keys, and then the times and the arguments of the rows.
+    private func outcome(of input: [Column], until: Int64) throws(RowFailure) -> Outcome {
+        guard let local: UnsafePointer<DataprismItem> = item.local else {
+            var message: HostMessage = HostMessage(item: item.number, until: until)
+            message.append(input)
+            return try item.ask(message) { reader, note throws(RowFailure) in
+                var invalid: [RowError] = note.invalid?.map(\.error) ?? []
+                return Outcome(
+                    keys: try reader.columns([.bytea, .bigint, .integer], &invalid),
+                    rows: try reader.columns(rowTypes, &invalid), failures: note.failures ?? [], invalid: invalid)
+            }
+        }
+        let told: Told = Told(keys: input[0].count)
+        let output: ArrowArray = invoke(local, input, until: until, told)
+        let made: ArrowImport = ArrowImport(output)
+        if let whole = told.failures.first(where: { !(0..<input[0].count).contains($0.key) || $0.row >= input[2].count }) {
+            throw RowFailure(.externalRoutineException, whole.message)
+        }
+        var invalid: [RowError] = []
+        return Outcome(
+            keys: [told.states.finish(), Column(told.wakes, of: .bigint), Column(told.taken, of: .integer)],
+            rows: output.release == nil ? rowTypes.map { Column(nulls: 0, of: $0) } : try made.columns(rowTypes, &invalid),
+            failures: told.failures, invalid: invalid)
+    }
+
+    /// In a host: answers a node's message.
+    func serve(_ request: inout HostReader) throws(RowFailure) -> HostMessage {
+        var none: [RowError] = []
+        let input: [Column] = try request.columns([.bytea, .integer, .bigint] + signature.arguments.map(\.type), &none)
+        let made: Outcome = try outcome(of: input, until: Int64(request.head[3]))
+        var message: HostMessage = HostMessage(
+            note: HostNote(failures: made.failures, invalid: made.invalid.map { .init($0) }))
+        message.append(made.keys + made.rows)
+        return message
+    }
+
+    private func invoke(_ local: UnsafePointer<DataprismItem>, _ input: [Column], until: Int64, _ told: Told) -> ArrowArray {
         let arrays: UnsafeMutablePointer<ArrowArray> = .allocate(capacity: 2)
         defer { arrays.deallocate() }
-        arrays[0] = ArrowExport.batch(call.arguments.map { ArrowInput($0) }, count: call.times.count)
+        arrays[0] = ArrowExport.batch(input[3...].map { ArrowInput($0) }, count: input[2].count)
         arrays[1] = ArrowArray()
         var own: DataprismProcessorCall = DataprismProcessorCall()
-        (own.key_count, own.until) = (Int32(call.ends.count), call.until)
+        (own.key_count, own.until) = (Int32(input[0].count), until)
         (own.input, own.output) = (UnsafePointer(arrays), arrays + 1)
         own.node = Unmanaged.passUnretained(told).toOpaque()
         own.keep = { call, state, size, wake, taken in
@@ -94,14 +138,14 @@ struct PluginProcessor: KeyedProcessor, @unchecked Sendable {
         }
         own.fail = { call, key, row, time, message in
             Told.of(call).failures.append(
-                (Int(key), Int(row), time, message.map { String(cString: $0) } ?? "it has failed"))
+                .init(key: Int(key), row: Int(row), time: time, message: message.map { String(cString: $0) } ?? "it has failed"))
         }
-        call.states.withText { starts, states in
-            call.ends.withUnsafeBufferPointer { ends in
-                call.times.withValues(as: Int64.self) { times in
+        input[0].withText { starts, states in
+            input[1].withValues(as: Int32.self) { ends in
+                input[2].withValues(as: Int64.self) { times in
                     (own.state_starts, own.states) = (starts.baseAddress, states)
                     (own.row_ends, own.times) = (ends.baseAddress, times.baseAddress)
-                    methods.run(item.pointer, &own)
+                    local.pointee.methods.load(as: DataprismProcessor.self).run(local, &own)
                 }
             }
         }
@@ -130,16 +174,10 @@ struct PluginProcessor: KeyedProcessor, @unchecked Sendable {
     }
 
     /// A row with a value that its type does not have becomes a dead letter.
-    private func take(_ made: ArrowImport, of call: ProcessorCall, into answer: inout ProcessorAnswer)
+    private func take(_ made: Outcome, of call: ProcessorCall, into answer: inout ProcessorAnswer)
         throws(RowFailure)
     {
-        var invalid: [RowError] = []
-        var columns: [Column]
-        do throws(RowFailure) {
-            columns = try made.columns([.integer, .bigint] + signature.results.map(\.type), &invalid)
-        } catch {
-            throw failure(error.message)
-        }
+        var columns: [Column] = made.rows
         let keys: [Int32] = columns[0].withValues(as: Int32.self) { Array($0) }
         let times: [Int64] = columns[1].withValues(as: Int64.self) { Array($0) }
         var last: [Int64] = Array(repeating: .min, count: call.ends.count)
@@ -150,7 +188,7 @@ struct PluginProcessor: KeyedProcessor, @unchecked Sendable {
             last[Int(key)] = time
         }
         var failed: Set<Int> = []
-        for error in invalid where failed.insert(error.row).inserted {
+        for error in made.invalid where failed.insert(error.row).inserted {
             answer.failures.append(
                 .init(
                     key: Int(keys[error.row]), time: times[error.row], row: nil,

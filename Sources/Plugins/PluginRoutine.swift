@@ -1,16 +1,11 @@
 internal import CPlugin
 internal import Dataflow
 
-/// An item of a loaded plug-in.
-// SAFETY: the interface says that an item never changes, and that many threads may call it at once.
-struct PluginItem: @unchecked Sendable {
-    let pointer: UnsafePointer<DataprismItem>
-    let signature: PluginSignature
-}
-
 /// One of an item's functions from a batch to a batch.
 // SAFETY: the same as for the item.
 struct PluginRoutine: @unchecked Sendable {
+    enum Method: Int { case compute, add, remove }
+
     /// What a call has given. Its errors name rows of the input, and `invalid` names rows of the output.
     struct Answer {
         var columns: [Column]
@@ -19,7 +14,9 @@ struct PluginRoutine: @unchecked Sendable {
     }
 
     let item: PluginItem
-    private let compute: DataprismCompute
+    private let method: Method
+    /// The type of each input, and whether a row has a list of such values.
+    private let parts: [(type: DataType, isList: Bool)]
     private let input: LentSchema
     private let output: LentSchema
     private let types: [DataType]
@@ -29,17 +26,18 @@ struct PluginRoutine: @unchecked Sendable {
     private static let checkedRowsMax: Int = 64
     private static let messageBytesMax: Int = 2_000
 
-    /// It gives one value for each row.
-    init(_ item: PluginItem, _ compute: DataprismCompute, input: [LentSchema], value: DataType) {
-        (self.item, self.compute, self.input) = (item, compute, LentSchema(batch: input))
-        (output, types, givesBatch) = (LentSchema(value), [value], false)
-    }
-
-    /// It gives a struct array.
-    init(_ item: PluginItem, _ compute: DataprismCompute, input: [LentSchema], columns: [PluginSignature.Field]) {
-        (self.item, self.compute, self.input) = (item, compute, LentSchema(batch: input))
-        output = LentSchema(batch: columns.map { LentSchema($0.type, name: $0.name) })
-        (types, givesBatch) = (columns.map(\.type), true)
+    /// `dataprism_plugin.h` says what each method gets and gives.
+    init(_ item: PluginItem, _ method: Method = .compute) {
+        let (own, isAggregate): (PluginSignature, Bool) = (item.signature, item.signature.kind == .aggregate)
+        var inputs: [(name: String?, type: DataType, isList: Bool)] = own.arguments.map { ($0.name, $0.type, isAggregate) }
+        if isAggregate, item.adds { inputs = [("state", .bytea, false)] + (method == .compute ? [] : inputs) }
+        (self.item, self.method, parts) = (item, method, inputs.map { ($0.type, $0.isList) })
+        input = LentSchema(
+            batch: inputs.map { $0.isList ? LentSchema(listOf: $0.type, name: $0.name) : LentSchema($0.type, name: $0.name) })
+        givesBatch = own.kind == .table
+        types = method == .compute ? (givesBatch ? [.integer] : []) + own.results.map(\.type) : [.bytea]
+        let names: [String?] = ["_input"] + own.results.map(\.name)
+        output = givesBatch ? LentSchema(batch: zip(types, names).map { LentSchema($0, name: $1) }) : LentSchema(types[0])
     }
 
     private final class Failures {
@@ -48,6 +46,7 @@ struct PluginRoutine: @unchecked Sendable {
 
     /// One call. It throws what the plug-in says of the whole batch. Messages do not name the item yet: see ``named(_:)``.
     func call(_ inputs: [ArrowInput], count: Int) throws(RowFailure) -> Answer {
+        guard let local: UnsafePointer<DataprismItem> = item.local else { return try ask(inputs, count: count) }
         let arrays: UnsafeMutablePointer<ArrowArray> = .allocate(capacity: 2)
         defer { arrays.deallocate() }
         (arrays[0], arrays[1]) = (ArrowExport.batch(inputs, count: count), ArrowArray())
@@ -62,7 +61,11 @@ struct PluginRoutine: @unchecked Sendable {
                         row: Int(row), code: .externalRoutineException,
                         message: String(decoding: text.utf8.prefix(PluginRoutine.messageBytesMax), as: UTF8.self)))
             }, node: Unmanaged.passUnretained(failures).toOpaque())
-        compute(item.pointer, &call)
+        switch method {
+        case .compute: local.pointee.compute(local, &call)
+        case .add: local.pointee.add(local, &call)
+        case .remove: local.pointee.remove(local, &call)
+        }
         arrays[0].release?(arrays)
         let made: ArrowImport = ArrowImport(arrays[1])
         if let whole: RowError = failures.all.first(where: { $0.row < 0 || $0.row >= count }) {
@@ -72,6 +75,35 @@ struct PluginRoutine: @unchecked Sendable {
         answer.columns =
             givesBatch ? try made.columns(types, &answer.invalid) : [try made.column(types[0], &answer.invalid)]
         return answer
+    }
+
+    /// The same in another process. Lists travel as their ends and their values.
+    private func ask(_ inputs: [ArrowInput], count: Int) throws(RowFailure) -> Answer {
+        var message: HostMessage = HostMessage(item: item.number, method: method.rawValue, rows: count)
+        for input in inputs {
+            if let ends: [Int] = input.ends { message.append([Column(ends.map { Int32($0) }, of: .integer)]) }
+            message.append([input.column])
+        }
+        return try item.ask(message) { reader, note throws(RowFailure) in
+            var answer: Answer = Answer(columns: [], errors: note.failures?.map(\.error) ?? [])
+            answer.invalid = note.invalid?.map(\.error) ?? []
+            answer.columns = try reader.columns(types, &answer.invalid)
+            return answer
+        }
+    }
+
+    /// The other side of that.
+    func serve(_ request: inout HostReader) throws(RowFailure) -> HostMessage {
+        var (inputs, none): ([ArrowInput], [RowError]) = ([], [])
+        for (type, isList) in parts {
+            let ends: [Int]? = isList ? try request.columns([.integer], &none)[0].all(Int32.self).map { Int($0) } : nil
+            inputs.append(ArrowInput(try request.columns([type], &none)[0], ends: ends))
+        }
+        let answer: Answer = try call(inputs, count: request.head[2])
+        var message: HostMessage = HostMessage(
+            note: HostNote(failures: answer.errors.map { .init($0) }, invalid: answer.invalid.map { .init($0) }))
+        message.append(answer.columns)
+        return message
     }
 
     func named(_ error: RowError) -> RowError {
@@ -124,10 +156,10 @@ struct PluginRoutine: @unchecked Sendable {
             let own: [ArrowInput] = isWhole ? inputs : inputs.map { $0.keeping(rows.map { Int32($0) }) }
             return try settled(call(own, count: rows.count), rows)
         } catch {
-            guard rows.count > 1 else {
+            guard rows.count > 1, !error.isOfHost else {
                 return Answer(
-                    columns: types.map { Column(nulls: givesBatch ? 0 : 1, of: $0) },
-                    errors: [RowError(row: rows.lowerBound, error)])
+                    columns: types.map { Column(nulls: givesBatch ? 0 : rows.count, of: $0) },
+                    errors: rows.map { RowError(row: $0, error) })
             }
             let middle: Int = rows.lowerBound + rows.count / 2
             let (low, high): (Answer, Answer) = (
@@ -140,7 +172,7 @@ struct PluginRoutine: @unchecked Sendable {
     }
 
     /// The answer for these rows of the input, with one error at most for each, and with their numbers in the whole.
-    private func settled(_ given: Answer, _ rows: Range<Int>) throws(RowFailure) -> Answer {
+    func settled(_ given: Answer, _ rows: Range<Int>) throws(RowFailure) -> Answer {
         var answer: Answer = given
         let first: Column = answer.columns[0]
         if givesBatch {
@@ -174,6 +206,7 @@ struct PluginRoutine: @unchecked Sendable {
     private func check(_ made: Answer, _ inputs: [ArrowInput], count: Int) {
         for start in Set([max(count - Self.checkedRowsMax, 0), count - 1]) {
             let again: Answer = answer(inputs, start..<count)
+            if (made.errors + again.errors).contains(where: { RowFailure($0.code, "").isOfHost }) { return }
             let skipped: Int =
                 givesBatch ? made.columns[0].withValues(as: Int32.self) { $0.count { $0 < start } } : start
             let isSame: Bool =

@@ -23,7 +23,7 @@ final class APIClient {
     /// Between two requests, in microseconds.
     private let spacing: Int64
     private var next: Int64
-    private var token: (text: String, until: Int64)?
+    var token: (text: String, until: Int64)?
 
     private static let triesMax: Int = 10
 
@@ -44,7 +44,7 @@ final class APIClient {
     static func shown(_ url: URL) -> String { String(url.absoluteString.prefix { $0 != "?" }) }
 
     /// The beginning of a refusal, which may repeat the token that it refuses.
-    private static func shown(_ body: [UInt8], without secrets: HTTPHeaders) -> String {
+    static func shown(_ body: [UInt8], without secrets: HTTPHeaders) -> String {
         var text: String = String(decoding: body.prefix(16 << 10), as: UTF8.self)
         for header in secrets {
             if let word: Substring = header.value.split(separator: " ").last, word.count >= 4 {
@@ -62,7 +62,7 @@ final class APIClient {
         "Basic " + Data("\(user):\(password)".utf8).base64EncodedString()
     }
 
-    private func logIn() async throws(ConnectorError) -> HTTPHeaders {
+    func logIn() async throws(ConnectorError) -> HTTPHeaders {
         var headers: HTTPHeaders = HTTPHeaders(
             try HTTPSink.headers(try secret("headers") ?? "", of: "source").map { ($0.name, $0.value) })
         if let text: String = try secret("token") {
@@ -101,31 +101,42 @@ final class APIClient {
 
     private var timeout: Int64 { min(options.text("timeout").flatMap(OptionType.microseconds) ?? 30_000_000, 1 << 40) }
 
-    private func send(_ url: URL, _ headers: HTTPHeaders, form: String? = nil) async throws(ConnectorError)
-        -> HTTPClientResponse
-    {
+    private static func host(of url: URL) throws(ConnectorError) -> String {
         guard let host: String = url.host?.trimmingCharacters(in: CharacterSet(charactersIn: "[]")),
             ["http", "https"].contains(url.scheme?.lowercased())
-        else { throw ConnectorError("\(Self.shown(url)) is no HTTP address") }
+        else { throw ConnectorError("\(shown(url)) is no HTTP address") }
+        return host
+    }
+
+    func addresses(of url: URL) async throws(ConnectorError) -> [String] {
+        try await reach.addresses(of: try Self.host(of: url), port: url.port ?? (url.scheme?.lowercased() == "https" ? 443 : 80))
+    }
+
+    /// With `known` addresses, the request goes out once at most. Its error `isMissing` if it has not.
+    func send(_ url: URL, _ headers: HTTPHeaders, form: String? = nil, to known: [String]? = nil) async throws(ConnectorError)
+        -> HTTPClientResponse
+    {
+        let host: String = try Self.host(of: url)
         var request: HTTPClientRequest = HTTPClientRequest(url: url.absoluteString)
         request.headers = headers
         if !headers.contains(name: "User-Agent") { request.headers.add(name: "User-Agent", value: "dataprism") }
         if let form { (request.method, request.body) = (.POST, .bytes(ByteBuffer(string: form))) }
         var failure: String = ""
-        for address in try await reach.addresses(
-            of: host, port: url.port ?? (url.scheme?.lowercased() == "https" ? 443 : 80))
-        {
+        var isUnsent: Bool = true
+        let all: [String] = if let known { known } else { try await addresses(of: url) }
+        for address in all where isUnsent || known == nil {
             do {
                 return try await PostClients.shared.client(for: host, at: address).execute(
                     request, timeout: .microseconds(timeout))
             } catch {
+                isUnsent = !RequestFailure.mayHaveArrived(error)
                 // That error would show the secret.
                 let isOfHeader: Bool = "\(error)".contains("invalidHeaderField")
                 failure =
                     isOfHeader ? "a header has a character that HTTP does not allow" : RequestFailure.reason(error)
             }
         }
-        throw ConnectorError("cannot ask \(Self.shown(url)): \(failure)")
+        throw ConnectorError("cannot ask \(Self.shown(url)): \(failure)", isMissing: known != nil && isUnsent)
     }
 
     /// The parts of a body. It fails if nothing comes for the timeout, or if `isWhole` and the end does not come by then.
@@ -205,9 +216,7 @@ final class APIClient {
             status = response.status.code
             if (200...299).contains(status) || status == 304 { return (url, response) }
             let answer: Answer = try await whole(url, response)
-            let asked: Duration? =
-                PostAnswer(status: 0, retryAfter: answer.headers.first(name: "Retry-After"))
-                .retryAfter ?? Self.untilReset(answer)
+            let asked: Duration? = Self.wait(after: answer)
             if (300...399).contains(status), let place: String = answer.headers.first(name: "Location"),
                 let other: URL = URL(string: place, relativeTo: url)
             {
@@ -229,6 +238,10 @@ final class APIClient {
             }
         }
         throw ConnectorError("\(Self.shown(url)) still answers \(status) after \(Self.triesMax) requests")
+    }
+
+    static func wait(after answer: Answer) -> Duration? {
+        PostAnswer(status: 0, retryAfter: answer.headers.first(name: "Retry-After")).retryAfter ?? untilReset(answer)
     }
 
     /// How long it takes until a quota that is used up begins anew. APIs name the seconds, or a time since 1970.

@@ -154,6 +154,8 @@ actor PostClients {
         // Elsewhere is not where the sink was told to post.
         var configuration = HTTPClient.Configuration(
             redirectConfiguration: .disallow, timeout: .init(connect: .seconds(5)))
+        // Its users have limits of their own.
+        configuration.connectionPool.concurrentHTTP1ConnectionsPerHostSoftLimit = 4_096
         if let address, address != host { configuration.dnsOverride = [host: address] }
         if let path: String = ProcessInfo.processInfo.environment["SSL_CERT_FILE"], access(path, R_OK) == 0 {
             var tls: TLSConfiguration = .makeClientConfiguration()

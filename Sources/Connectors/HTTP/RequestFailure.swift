@@ -5,6 +5,12 @@ internal import NIOPosix
 
 /// Errors of HTTP requests in plain words.
 package enum RequestFailure {
+    /// False if there was no connection.
+    static func mayHaveArrived(_ error: any Error) -> Bool {
+        if let error = error as? IOError { return [ECONNRESET, EPIPE].contains(error.errnoCode) }
+        return [HTTPClientError.deadlineExceeded, .readTimeout, .remoteConnectionClosed].contains(error as? HTTPClientError)
+    }
+
     /// Why a request got no answer.
     package static func reason(_ error: any Error) -> String {
         if let error = error as? IOError { return String(cString: strerror(error.errnoCode)).lowercased() }

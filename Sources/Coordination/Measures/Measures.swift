@@ -135,6 +135,8 @@ package struct Measures: Sendable, Hashable, Codable {
     package var nodes: [Node] = []
     package var anomalies: [Anomaly] = []
     package var history: [RelationID: History] = [:]
+    /// nil from an earlier build.
+    package var calls: [Calls]?
     package var skew: Skew?
     package var capacity: Capacity?
     package var logTrouble: LogTrouble?

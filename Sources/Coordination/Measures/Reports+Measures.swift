@@ -104,6 +104,7 @@ extension Reports {
         gauges.follow(state)
         var found: Measures = generation.leads ? gauges.measures : Measures()
         found.connectors = connectors
+        found.calls = calls.values.sorted { $0.function < $1.function }
         found.logTrouble = context.health.trouble
         var disk: statvfs = statvfs()
         if wanted.operators, let folder: String = context.configuration.logFolder, statvfs(folder, &disk) == 0 {
@@ -125,7 +126,7 @@ extension Reports {
         let clock: Int64 = WallClock.microseconds - now
         return state.orderedTopics.flatMap { topic in
             state.servingTables(of: topic).flatMap { table -> [Measures.Anomaly] in
-                guard let relation: Relation = state.catalog[table.schema.id], relation.alert == nil,
+                guard let relation: Relation = state.catalog[table.schema.id], relation.alert == nil, relation.recorded == nil,
                     let watch = gauges.watches[relation.id]
                 else { return [] }
                 let state: ConnectorStatus.State? = (connectors ?? gauges.measures.connectors)[relation.id]?.state
@@ -212,7 +213,7 @@ extension Reports {
             (flow.latency, flow.slowest, periods[id]) = (latency?.last, latency?.longest, latency?.period)
             found.flows[id] = flow
         }
-        let (idle, epochs) = (state.idle, epochs)
+        let (idle, epochs, waits) = (state.idle, epochs, found.waits(state.catalog))
         for relation in state.catalog.ordered where relation.isQueryable || relation.kind == .sink {
             let id: RelationID = relation.id
             var flow: Measures.Flow = found.flows[id] ?? Measures.Flow()
@@ -240,6 +241,7 @@ extension Reports {
                 flow.lag = firsts.reduce(0) { $0 + (ends[$1.partition] ?? $1.offset) - $1.offset }
             }
             if !isKept || flow.heldBy != nil { flow.latency = nil }
+            for (_, wait) in waits[id] ?? [] { outside = max(outside, clock - wait.since) }
             flow.freshness = own.map { max($0, flow.uncovered ?? 0, outside) }
             found.flows[id] = flow
         }

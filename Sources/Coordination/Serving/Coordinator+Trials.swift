@@ -43,6 +43,10 @@ extension Coordinator {
     ) async throws(CoordinationError) -> BuildTrial {
         try served.check()
         guard let frontier: Frontier = served.serving?.frontier else { throw served.catchingUp }
+        return await BuildTrial(setup(of: graph, tables), until: frontier, replays)
+    }
+
+    func setup(of graph: [GraphNode], _ tables: [OperatorID: (schema: TableSchema, like: RelationID)]) -> LaneSetup {
         var setup = LaneSetup(nodes: graph, sources: [])
         // Nothing is known of the readers of a table that was dropped meanwhile.
         for topic in control.state.topics(of: tables.values.map(\.like)) {
@@ -54,6 +58,6 @@ extension Coordinator {
             }
             setup.sources.append(source)
         }
-        return await BuildTrial(setup, until: frontier, replays)
+        return setup
     }
 }

@@ -23,6 +23,8 @@ internal import Logging
     let clocks: ClockWatch
     let ages: RecordAges
     var gauges: Gauges = Gauges()
+    /// What the askers of recorded functions have said last.
+    var calls: [ObjectIdentifier: Measures.Calls] = [:]
     var ageMemory: AgeMemory = AgeMemory()
 
     nonisolated init(

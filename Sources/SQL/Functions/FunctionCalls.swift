@@ -122,7 +122,7 @@ extension ExpressionBinder {
 }
 
 extension QueryBinder {
-    private static func name(of call: CallSyntax) -> NameSyntax {
+    static func name(of call: CallSyntax) -> NameSyntax {
         let parts: [String] = call.name.split(separator: ".").map(String.init)
         return NameSyntax(qualifier: parts.dropLast().last, name: parts.last ?? "", location: -1)
     }
@@ -146,7 +146,7 @@ extension QueryBinder {
     }
 
     /// What serves under the name of a relation that a release has set aside, or else the relation itself.
-    private func heir(of former: Relation) -> Relation? {
+    func heir(of former: Relation) -> Relation? {
         guard former.standby != nil else { return former }
         guard var name: NameSyntax = CreateText(former.statement)?.name else { return nil }
         name.qualifier = name.qualifier ?? former.function?.schema

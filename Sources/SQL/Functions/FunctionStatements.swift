@@ -3,7 +3,7 @@ package import Dataflow
 struct CreateFunction: OwnStatement {
     static let form: String =
         "CREATE FUNCTION name ([name] type [DEFAULT value], …) RETURNS {type | SETOF type | TABLE (name type, …)} "
-        + "[STRICT] {LANGUAGE sql AS 'query' | RETURN value}"
+        + "[STRICT] {LANGUAGE sql AS 'query' | RETURN value | RECORDED [WITH (option = value, …)]}"
     private static let parametersMax: Int = 100
     let syntax: FunctionSyntax
 
@@ -13,6 +13,7 @@ struct CreateFunction: OwnStatement {
         if binder.isExplained {
             throw .unsupported("EXPLAIN of a function", at: 0, hint: "Explain a query that calls it.")
         }
+        if let options: [OptionSyntax] = syntax.recorded { return try binder.create(recorded: syntax, options) }
         return .create(try deployment(binder.text, binder.catalog), ifNotExists: false)
     }
 
@@ -39,7 +40,7 @@ struct CreateFunction: OwnStatement {
 
     private func check(_ name: NameSyntax, _ catalog: Catalog) throws(Failure) {
         let (plain, inputs): (String, [FunctionName.Parameter]) = (syntax.name.name.name, syntax.name.inputs)
-        guard catalog[named: name.text] == nil else {
+        guard catalog[named: name.text] == nil, catalog.relation(plain, in: name.qualifier)?.recorded == nil else {
             throw Failure(
                 .duplicateFunction, "function \"\(plain)\" already exists with same argument types", at: name.location)
         }
@@ -125,6 +126,12 @@ struct ReplaceFunction: OwnStatement {
         if binder.isExplained { return try create.bind(binder) }
         let plain: String = CreateText(binder.text)?.plain ?? binder.text
         var catalog: Catalog = binder.catalog
+        if create.syntax.recorded != nil {
+            if let old: Relation = catalog[named: try catalog.placed(create.syntax.name.name).text], old.recorded != nil {
+                return binder.release(of: old, tag: "CREATE FUNCTION")
+            }
+            return try create.bind(StatementBinder(catalog: catalog, connectors: binder.connectors, text: plain))
+        }
         guard let old: Relation = catalog[named: try catalog.placed(create.syntax.name.relationName).text],
             let was: FunctionHead = old.function
         else { return .create(try create.deployment(plain, catalog), ifNotExists: false) }
@@ -207,8 +214,13 @@ extension Catalog {
         (name.qualifier.map { [$0] } ?? searchPath).flatMap { functions(named: name.name, in: $0) }
     }
 
-    /// The function in SQL that a statement names.
+    /// The function in SQL, or the recorded one, that a statement names.
     package func function(_ written: FunctionName) throws(Failure) -> Relation {
+        if let own: Relation = self[written.name], own.recorded != nil, own.standby == nil,
+            written.parameters == nil || written.inputs.map(\.type) == own.parameters.map(\.type)
+        {
+            return own
+        }
         let found: [Relation] = functions(written.name).filter {
             written.parameters == nil || $0.localName == written.relationName.name
         }

@@ -99,10 +99,13 @@ struct FunctionSyntax: Sendable {
     private(set) var source: String = ""
     private(set) var body: QuerySyntax = QuerySyntax(with: [], body: .values([]), orderBy: [])
 
+    /// The options of a recorded function, which has no body.
+    private(set) var recorded: [OptionSyntax]?
+
     private static let clauses: [String] = [
         "AS", "LANGUAGE", "IMMUTABLE", "STABLE", "VOLATILE", "STRICT", "RETURNS", "CALLED", "RETURN", "BEGIN",
         "PARALLEL",
-        "COST", "ROWS", "SECURITY", "EXTERNAL", "LEAKPROOF", "NOT", "SET", "WINDOW", "SUPPORT", "TRANSFORM",
+        "COST", "ROWS", "SECURITY", "EXTERNAL", "LEAKPROOF", "NOT", "SET", "WINDOW", "SUPPORT", "TRANSFORM", "RECORDED",
     ]
 
     /// Parses the statement of a function that was accepted before.
@@ -119,6 +122,10 @@ struct FunctionSyntax: Sendable {
         guard let parameters: [FunctionName.Parameter] = name.parameters else { throw parser.unexpected() }
         outputs = parameters.filter(\.isOutput)
         if !parser.sees("RETURNS NULL"), parser.take("RETURNS") { try result(&parser) }
+        if parser.take("RECORDED") {
+            recorded = parser.take("WITH") ? try parser.options() : []
+            return
+        }
         var (text, hasLanguage): ((value: String, start: Int)?, Bool) = (nil, false)
         while !parser.isAtEnd, !parser.sees("RETURN"), !parser.sees("BEGIN") {
             if text == nil, parser.take("AS") {
@@ -174,7 +181,8 @@ struct FunctionSyntax: Sendable {
     private mutating func result(_ parser: inout StatementParser) throws(Failure) {
         guard parser.take("TABLE") else {
             returnsSet = parser.take("SETOF")
-            returned = try parser.type(before: Self.clauses)
+            // A relation may be called `recorded`, and stand for its rows.
+            returned = try parser.type(before: parser.sees("RECORDED") ? Self.clauses.dropLast() : Self.clauses)
             return
         }
         guard outputs.isEmpty else {

@@ -119,8 +119,8 @@ extension Relation {
                 .first {
                     $0.arguments.map(\.type) == old.arguments.map(\.type)
                 }
-            guard kind != .sink, schema == nil, newest?.key != old.key,
-                !statement.contains("\"\(old.name)@\(old.version)\"")
+            guard kind != .sink, schema == nil || recorded != nil, newest?.key != old.key,
+                !statement.contains("\"\(old.name)@\(old.version)\""), recorded?.options["code"]?.contains("@") != true
             else { return nil }
             return
                 "\"\(name)\" goes from \(old.title) to \(newest.map { "version \($0.version)" } ?? "what this node has")"

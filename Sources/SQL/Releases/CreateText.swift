@@ -19,7 +19,12 @@ struct CreateText {
             plain = parser.take("OR REPLACE") ? "CREATE " + SQLText.text(of: parser.rest, in: text) : statement
             if parser.take("FUNCTION") {
                 let rest: ArraySlice<Token> = parser.rest.drop { !$0.isSymbol("(") }
-                (kind, name) = ("FUNCTION", try FunctionName(&parser).relationName)
+                let written: FunctionName = try FunctionName(&parser)
+                // A recorded function is a table, whose name has no types.
+                let isRecorded: Bool =
+                    parser.count(before: ["RECORDED"]) < parser.rest.count
+                    && parser.count(before: ["AS", "RETURN", "BEGIN"]) == parser.rest.count
+                (kind, name) = ("FUNCTION", isRecorded ? written.name : written.relationName)
                 // A body in quotes is compared by its words, too.
                 body = rest.flatMap { token -> [String] in
                     let isBody: Bool = token.isString && text[token.range.lowerBound] == UInt8(ascii: "$")

@@ -18,7 +18,7 @@ struct Definition {
         let name: String = SQLText.typed(relation)
         if let type: EnumType = relation.enumType { return type.statement }
         if relation.isSequence { return relation.sequenceStatement }
-        if relation.function != nil {
+        if relation.function != nil || relation.recorded != nil {
             return SQLText.definition(relation.statement, named: relation.localName, in: relation.schemaName)
         }
         if let own: Expectation = relation.expectation {

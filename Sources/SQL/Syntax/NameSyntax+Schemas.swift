@@ -25,11 +25,12 @@ extension NameSyntax {
     }
 
     /// For `orders.dead`, the name `orders`. nil if it is no name of dead letters.
-    var ownerOfDeadLetters: NameSyntax? {
-        if name == "dead", let qualifier { return NameSyntax(name: qualifier, location: location) }
-        return RelationID(name).ownerOfDeadLetters.map {
-            NameSyntax(qualifier: qualifier, name: $0, location: location)
-        }
+    var ownerOfDeadLetters: NameSyntax? { owner(of: "dead") }
+
+    func owner(of part: String) -> NameSyntax? {
+        if name == part, let qualifier { return NameSyntax(name: qualifier, location: location) }
+        guard name.hasSuffix("." + part) else { return nil }
+        return NameSyntax(qualifier: qualifier, name: String(name.dropLast(part.count + 1)), location: location)
     }
 }
 

@@ -16,6 +16,7 @@ extension ExpressionBinder {
     func call(_ written: CallSyntax, _ location: Int) throws(Failure) -> Bound {
         let call = try withoutWholeRows(Self.exact(written), location)
         if let own: Expression = try pluginCall(call, location) { return Bound(expression: own, location: location) }
+        if let own: Expression = try recordedCall(call, location) { return Bound(expression: own, location: location) }
         if let own: Bound = try callInSQL(call, location) { return own }
         if call.isVariadic {
             return Bound(expression: ConstantFolding.fold(try variadic(call, location)), location: location)

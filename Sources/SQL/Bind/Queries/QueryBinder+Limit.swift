@@ -156,7 +156,7 @@ extension QueryBinder {
     {
         if value.literalValue != nil { return value }
         let texts = [code.text, message].map { Expression.literal(.text($0), type: .text) }
-        let check = Expression.call("row_check(boolean,text,text)", [test] + texts, type: .boolean)
+        let check = Expression.call(Expression.checkKey, [test] + texts, type: .boolean)
         return .branches(
             [Expression.Branch(condition: check, value: value)], otherwise: .literal(.null, type: value.type),
             type: value.type)

@@ -286,6 +286,10 @@ final class QueryBinder {
     /// Every name that can be used in FROM here.
     private var knownNames: [String] { commonTables.flatMap(\.keys) + catalog.names }
 
+    /// An inlined view reads with its owner's rights, which the check of the view itself has covered. A function reads
+    /// with those of its caller.
+    var readsAsClient: Bool { views.allSatisfy { $0.function != nil } }
+
     /// A relation's rows, and the columns that can be used.
     func relation(_ name: NameSyntax) throws(Failure) -> (plan: Plan, columns: [Scope.Column]) {
         if name.qualifier == nil, let table = commonTable(name.name) {
@@ -301,10 +305,7 @@ final class QueryBinder {
         try count(1, at: name.location)
         if let sequence = try sequenceRow(name) { return sequence }
         if let relation = relation(named: name), relation.isType != true {
-            // An inlined view reads with its owner's rights, which the check of the view itself has covered.
-            // A function reads with those of its caller.
-            let isOwn: Bool = views.allSatisfy { $0.function != nil }
-            let part: Restriction? = isOwn ? try restriction(on: relation, at: name.location) : nil
+            let part: Restriction? = readsAsClient ? try restriction(on: relation, at: name.location) : nil
             note(relation.id, as: bindingKey(name, relation))
             if views.count == 1 { mentions.append((name, relation)) }
             var (plan, columns): (Plan, [Scope.Column]) = try rows(of: relation, at: name.location)
@@ -317,13 +318,15 @@ final class QueryBinder {
             return (plan, columns)
         }
         if let system = try systemRelation(name) { return system }
-        if let dead = name.ownerOfDeadLetters.flatMap(deadLetters) {
+        let waiter: NameSyntax? = name.owner(of: "waiting").flatMap { catalog[$0]?.schema == nil && catalog[$0] != nil ? $0 : nil }
+        if let dead = (name.ownerOfDeadLetters ?? waiter).flatMap(deadLetters) {
             try catalog.check(.readDeadLetters, dead.owner, at: name.location)
             guard mode == .adHoc else {
                 throw .unsupported("a view over dead letters", at: name.location, hint: "Query \(name.text) directly.")
             }
             scans.insert(dead.id)
-            return (leaf(dead.id, dead.columns), dead.columns.map(Self.scopeColumn))
+            let all: Plan = leaf(dead.id, dead.columns)
+            return (catalog[dead.owner]?.schema == nil ? all.rowErrors(waiting: waiter != nil) : all, dead.columns.map(Self.scopeColumn))
         }
         throw Failure(
             .undefinedTable, "relation \"\(name.text)\" does not exist", at: name.location,

@@ -11,6 +11,9 @@ struct SubqueryUse {
         case member([Expression])
         /// `x < ANY (…)`: the symbol, the operand and the key of the comparison function.
         case compared(String, Expression, key: String)
+        /// The call of a recorded function. The correlations are its arguments, and the plan has its answers. The value
+        /// reads first the arguments, and then these.
+        case answer(Expression, version: Expression)
     }
 
     var kind: Kind
@@ -29,14 +32,14 @@ struct SubqueryUse {
     var operands: [Expression] {
         get {
             switch kind {
-            case .scalar, .exists: []
+            case .scalar, .exists, .answer: []
             case .member(let operands): operands
             case .compared(_, let operand, _): [operand]
             }
         }
         set {
             switch kind {
-            case .scalar, .exists: break
+            case .scalar, .exists, .answer: break
             case .member: kind = .member(newValue)
             case .compared(let symbol, _, let key): kind = .compared(symbol, newValue[0], key: key)
             }

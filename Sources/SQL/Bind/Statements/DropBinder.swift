@@ -71,6 +71,7 @@ enum DropBinder {
 
     static func word(_ relation: Relation) -> String {
         switch relation.kind {
+        case .table where relation.recorded != nil: "function"
         case .table where relation.alert != nil: "alert"
         case .materializedView where relation.expectation != nil: "expectation"
         case .view where relation.function != nil: "function"

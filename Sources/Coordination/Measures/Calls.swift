@@ -1,0 +1,51 @@
+package import Dataflow
+
+extension Measures {
+    /// The work for one version of a recorded function, since the driver has taken it up.
+    package struct Calls: Sendable, Hashable, Codable {
+        package struct Wait: Sendable, Hashable, Codable {
+            /// Of distinct arguments. If they are very many, of rows.
+            package var count: Int
+            /// Since when the oldest has waited, and since when none has waited for long. Microseconds since 1970.
+            package var since: Int64
+            package var keepsUpSince: Int64
+
+            package init(count: Int, since: Int64, keepsUpSince: Int64) {
+                self.count = count
+                self.since = since
+                self.keepsUpSince = keepsUpSince
+            }
+        }
+
+        package var function: RelationID
+        package var made: Int64 = 0
+        package var failed: Int64 = 0
+        package var underWay: Int = 0
+        package var lastError: String?
+        /// Whether the last error holds up all calls.
+        package var isDown: Bool = false
+        /// For the views and sinks that have rows which wait.
+        package var waits: [RelationID: Wait] = [:]
+
+        package init(of function: RelationID) { self.function = function }
+    }
+
+    /// The waits of each relation, and of those that it reads.
+    package func waits(_ catalog: Catalog) -> [RelationID: [(calls: Calls, wait: Calls.Wait)]] {
+        var found: [RelationID: [(calls: Calls, wait: Calls.Wait)]] = [:]
+        for own in calls ?? [] {
+            for (caller, wait) in own.waits {
+                for id in catalog.dependents(of: [caller]) { found[id, default: []].append((own, wait)) }
+            }
+        }
+        return found
+    }
+}
+
+extension Coordinator {
+    /// nil ends the reports of this asker.
+    package func report(_ calls: Measures.Calls?, by asker: ObjectIdentifier) { reports.calls[asker] = calls }
+
+    /// A copy that only tests a backup must not reach other systems.
+    package var isDrill: Bool { sinks.holds.isDrill }
+}

@@ -1,0 +1,45 @@
+internal import Actors
+package import Dataflow
+internal import Log
+
+extension Coordinator {
+    /// Replays a graph up to the epoch that queries see. Returns the messages of its rows that wait for an answer.
+    ///
+    /// - Parameter catalog: it has the graph's tables, which may be those of a release that is only planned.
+    package func questions(of graph: [GraphNode], in catalog: Catalog) async throws(CoordinationError) -> Set<String> {
+        guard !graph.isEmpty else { return [] }
+        try served.check()
+        guard let moment: Moment = served.serving?.moment else { throw served.catchingUp }
+        let use = Replays.Use(reader: "a search for calls", subject: "the arguments of recorded functions")
+        var tables: [OperatorID: (schema: TableSchema, like: RelationID)] = [:]
+        for node in graph {
+            guard case .source(let id) = node.kind, let schema: TableSchema = catalog[id]?.schema,
+                let like: Relation = control.state.catalog[id] ?? control.state.catalog.relations(with: .topic(schema.topic)).last
+            else { continue }
+            tables[node.id] = (schema, like.id)
+        }
+        let result: ReplayWorkers
+        if tables.values.allSatisfy({ $0.schema.id == $0.like }) {
+            result = try await replays.run(graph, from: .log, until: moment, for: use)
+        } else {
+            result = try await replays.run(Replay(setup(of: graph, tables), in: replays.newLane()), for: use) {
+                workers async throws(CoordinationError) in try await workers.run(until: moment.frontier, clock: moment.clock)
+            }
+        }
+        return await result.waitingMessages()
+    }
+}
+
+extension ReplayWorkers {
+    fileprivate func waitingMessages() async -> Set<String> {
+        var weights: [String: Int64] = [:]
+        for id in Set(shards.flatMap(\.errors.keys)) {
+            for errors in await rows(.errors, of: id).map({ $0.rowErrors(waiting: true) }) {
+                for row in 0..<errors.count {
+                    weights[TextFormat.string(errors.columns[1].datum(at: row)), default: 0] += errors.weight(at: row)
+                }
+            }
+        }
+        return Set(weights.filter { $0.value > 0 }.keys)
+    }
+}

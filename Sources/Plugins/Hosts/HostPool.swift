@@ -1,0 +1,115 @@
+internal import Actors
+internal import Dataflow
+internal import Foundation
+internal import Synchronization
+
+/// What the operator says about the processes of plug-ins.
+package struct HostSettings: Sendable, Equatable {
+    /// An interpreter, or a virtual environment.
+    package var python: String = "python3"
+    /// For each process.
+    package var bytesMax: Int = 2 << 30
+    /// Seconds for one row in Python.
+    package var timeout: Double = 5
+
+    package init() {}
+}
+
+/// The processes of one plug-in. Each call has one to itself.
+final class HostPool: Sendable {
+    private let arguments: @Sendable () -> [String]
+    private let greeting: HostMessage
+    private let bytesMax: Int
+    /// The one that was used last is last.
+    private let idle: Mutex<[(process: HostProcess, since: Int64)]> = Mutex([])
+    private let queries: Atomic<Int> = Atomic(0)
+
+    /// Seconds for loading the plug-in. It may fetch a model.
+    private static let startLimit: Double = 300
+    private static let triesMax: Int = 3
+    /// More queries wait. Views and recorded functions have their own bounds.
+    private static let queriesMax: Int = 8
+    /// Nanoseconds after which a process that is not needed ends, unless it is the last.
+    private static let idleMax: Int64 = 600_000_000_000
+
+    init(greeting: HostMessage, bytesMax: Int, arguments: @escaping @Sendable () -> [String]) {
+        self.greeting = greeting
+        self.bytesMax = bytesMax
+        self.arguments = arguments
+    }
+
+    /// What a new process says first.
+    struct Hello: Decodable {
+        var error: String?
+        var items: [PythonPlugin.Item]?
+    }
+
+    private func start() throws(HostProcess.Fault) -> (HostProcess, Hello?) {
+        let process: HostProcess = try HostProcess(arguments(), bytesMax: bytesMax)
+        let answer: ColumnBuffer = try process.exchange(greeting, limit: Self.startLimit)
+        do { return (process, try HostReader(answer).note(Hello.self)) } catch { throw .ended("has not started") }
+    }
+
+    /// Starts the first process.
+    func hello() throws(PluginFailure) -> Hello? {
+        do throws(HostProcess.Fault) {
+            let (process, hello): (HostProcess, Hello?) = try start()
+            keep(process)
+            return hello
+        } catch {
+            throw PluginFailure(Self.reason(error))
+        }
+    }
+
+    private func keep(_ process: HostProcess) {
+        let now: Int64 = MonotonicClock.nanoseconds
+        idle.withLock { all in
+            all.removeAll { now - $0.since > Self.idleMax }
+            all.append((process, now))
+        }
+    }
+
+    /// A process that was killed, or has leaked, is replaced. That repeats the call, unless it `isOnce`.
+    func call(_ message: HostMessage, limit: Double, isOnce: Bool = false) throws(RowFailure) -> HostReader {
+        let counts: Bool = !isOnce && !OutsideWork.isForView
+        while counts, queries.add(1, ordering: .relaxed).newValue > Self.queriesMax {
+            queries.subtract(1, ordering: .relaxed)
+            try LongWork.check()
+            usleep(2_000)
+        }
+        defer { if counts { queries.subtract(1, ordering: .relaxed) } }
+        var tries: Int = 0
+        while true {
+            try LongWork.check()
+            tries += 1
+            let answer: ColumnBuffer
+            do throws(HostProcess.Fault) {
+                let process: HostProcess = try take(isNew: tries > 1)
+                answer = try process.exchange(message, limit: limit)
+                keep(process)
+            } catch {
+                if case .cancelled = error { throw LongWork.over }
+                if case .ended = error, tries < Self.triesMax, !isOnce { continue }
+                throw .ofHost(Self.reason(error))
+            }
+            return try HostReader(answer)
+        }
+    }
+
+    private func take(isNew: Bool) throws(HostProcess.Fault) -> HostProcess {
+        if !isNew, let process: HostProcess = idle.withLock({ $0.popLast()?.process }) { return process }
+        let (process, hello): (HostProcess, Hello?) = try start()
+        if let error: String = hello?.error { throw .ended("has not started: \(error)") }
+        return process
+    }
+
+    private static func reason(_ fault: HostProcess.Fault) -> String {
+        switch fault {
+        case .ended(let how): "its process \(how)"
+        case .silent(let seconds):
+            "it has not returned within \(String(format: "%g", seconds)) s. The node's output shows where it was. "
+                + "If it needs longer, raise --python-timeout, or the timeout in its decorator"
+        case .cancelled: "it was cancelled"
+        }
+    }
+}

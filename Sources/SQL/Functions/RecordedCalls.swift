@@ -1,0 +1,127 @@
+package import Dataflow
+
+/// A call of a recorded function is an outer join with its answers. A row without one fails with
+/// ``RecordedFunction/waiting``, and the answer takes that error back.
+extension ExpressionBinder {
+    /// nil if the call is of another function.
+    func recordedCall(_ call: CallSyntax, _ location: Int) throws(Failure) -> Expression? {
+        guard let queries, let table: Relation = try queries.recorded(call, location) else { return nil }
+        guard readsOtherRows else { throw .unsupported("a recorded function in \(clause)", at: location) }
+        try checkPlain(call, location)
+        let (operands, types): ([Bound], [DataType]) = (try bindAll(call.arguments), table.parameters.map(\.type))
+        guard zip(call.argumentNames, table.parameters).allSatisfy({ $0 ?? $1.name == $1.name }) else {
+            throw missing(call, operands, location, hint: "Give the arguments in the order of the parameters.")
+        }
+        _ = try choose([types], call, operands, location)
+        let answers: Plan = .selecting(try queries.rows(of: table, at: location).plan, Array(table.columns.indices))
+        let version: Expression = .literal(.integer(Int32(table.recorded?.version ?? 0)), type: .integer)
+        return add(
+            SubqueryUse(
+                kind: .answer(try Self.result(of: table), version: version), plan: answers,
+                correlations: try converted(operands, to: types), type: table.resultType, isNullable: true,
+                location: location))
+    }
+
+    /// Over the arguments, and then the columns of their answer.
+    private static func result(of table: Relation) throws(Failure) -> Expression {
+        let names: [String] = table.parameters.indices.map { "a\($0)" }
+        let columns: [Scope.Column] = zip(names + names.map { $0 + "_" } + RecordedFunction.ownColumns, table.parameters + table.columns)
+            .map { Scope.Column(name: $0, type: $1.type, isNullable: true) }
+        func bound(_ text: String) throws(Failure) -> Expression {
+            var parser: StatementParser = try StatementParser(Array(text.utf8), Lexer.tokens(Array(text.utf8)))
+            return try TextStyle.standard.apply { () throws(Failure) in
+                try ExpressionBinder(scope: Scope(columns: columns), clause: "a call").bind(try parser.expression()).expression
+            }
+        }
+        func check(_ test: String, _ code: SQLState, _ message: String) throws(Failure) -> Expression {
+            .call(
+                Expression.checkKey, [try bound(test), .literal(.text(code.text), type: .text), try bound(message)],
+                type: .boolean)
+        }
+        let question: String =
+            "\(SQLText.literal(table.questionPrefix)) || ARRAY[\(names.map { $0 + "::text" }.joined(separator: ", "))]::text"
+        let isGood: Expression = .and([
+            try bound(names.map { $0 + " IS NOT NULL" }.joined(separator: " AND ")),
+            try check("version IS NOT NULL", RecordedFunction.waiting, question),
+            try check("error IS NULL", .externalRoutineException, "coalesce(\(SQLText.literal(table.id.label + ": ")) || error, '')"),
+        ])
+        return .branches(
+            [Expression.Branch(condition: isGood, value: try bound("result"))],
+            otherwise: .literal(.null, type: table.resultType), type: table.resultType)
+    }
+}
+
+extension QueryBinder {
+    /// The recorded function that a call means. The statement then depends on it.
+    fileprivate func recorded(_ call: CallSyntax, _ location: Int) throws(Failure) -> Relation? {
+        let name: NameSyntax = Self.name(of: call)
+        var found: Relation? = innermostView.map { $0.input(named: name, in: catalog) } ?? catalog[name]
+        if innermostView == nil, catalog.keepsPlugins, let old: Relation = catalog.replaced.flatMap({ catalog[$0] }) {
+            found = old.input(named: name, in: catalog).flatMap(heir) ?? found
+        }
+        guard let found, found.recorded != nil else {
+            guard let code = PluginRegistry.candidates(named: call.name, kind: .recorded).first?.signature,
+                !FunctionRegistry.functionNames.contains(call.name), functions(for: call).isEmpty
+            else { return nil }
+            throw Failure(
+                .undefinedFunction, "function \(call.name) is not pure, so its answers must be recorded", at: location,
+                hint: "Write this first: \(code.recordingStatement)")
+        }
+        if readsAsClient { try catalog.check(.read, found.id, at: location) }
+        note(found.id, as: name.text)
+        return found
+    }
+}
+
+extension Plan {
+    /// Of row errors: those of rows that wait for an answer, or else the others.
+    func rowErrors(waiting: Bool) -> Plan {
+        let waits: Expression = Unnested.equal(
+            columns[0], .literal(.text(RecordedFunction.waiting.text), type: .text), isStrict: true)
+        return .filter(self, waiting ? waits : .not(waits))
+    }
+}
+
+extension Expression {
+    static let checkKey: String = "row_check(boolean,text,text)"
+
+    /// The places in it at which rows wait for an answer.
+    fileprivate var waits: [Expression] {
+        guard case .call(Self.checkKey, let operands, _) = self,
+            operands[1].literalValue == .text(RecordedFunction.waiting.text)
+        else { return children.flatMap(\.waits) }
+        return [self] + operands.flatMap(\.waits)
+    }
+}
+
+extension Catalog {
+    /// The materialized views and sinks whose own operators call a recorded function.
+    package func callers(of function: RelationID) -> [Relation] {
+        var (open, seen): ([RelationID], Set<RelationID>) = (readers(of: function), [])
+        while let id: RelationID = open.popLast() {
+            if seen.insert(id).inserted, self[id]?.kind == .view { open += readers(of: id) }
+        }
+        return relations(among: seen).filter { $0.kind != .view }
+    }
+
+    /// A graph whose row errors are the questions of these relations: those that are open, or else all.
+    package func questionGraph(of callers: [Relation], withAnswered: Bool) -> [GraphNode] {
+        var copies: [GraphNode] = []
+        for node in nodes(upTo: Set(callers.compactMap(\.node))) {
+            // A row fails only once, so each call gets a copy of its operator.
+            for wait in Set(node.kind.expressions.flatMap(\.waits)) {
+                let always: Expression = wait.with(children: [.literal(.boolean(false), type: .boolean)] + wait.children.dropFirst())
+                let number: Int = nextOperator + copies.count
+                let owner: RelationID = RelationID("_dataprism.questions", number: number)
+                let kind: OperatorKind = node.kind.mapping { $0.rewriting { withAnswered && $0 == wait ? always : nil } }
+                copies += [
+                    GraphNode(id: OperatorID(number), kind: kind, inputs: node.inputs, types: node.types, owner: owner),
+                    GraphNode(
+                        id: OperatorID(number + 1), kind: .sink(.init(id: owner, connector: "blackhole", options: [:])),
+                        inputs: [OperatorID(number)], types: node.types, owner: owner),
+                ]
+            }
+        }
+        return nodes(upTo: Set(copies.flatMap(\.inputs))) + copies
+    }
+}

@@ -1,0 +1,66 @@
+package import Dataflow
+
+/// A recorded function is the table of its answers.
+extension StatementBinder {
+    func create(recorded syntax: FunctionSyntax, _ options: [OptionSyntax]) throws(Failure) -> BoundStatement {
+        let (name, inputs): (NameSyntax, [FunctionName.Parameter]) = (try catalog.placed(syntax.name.name), syntax.name.inputs)
+        guard let returned: TypeSyntax = syntax.returned, !syntax.returnsSet, syntax.outputs.isEmpty else {
+            throw Failure(
+                .invalidFunctionDefinition, "a recorded function returns one value", at: name.location,
+                hint: "For several, return jsonb or an array.")
+        }
+        let names: Set<String> = Set(inputs.compactMap(\.name)).subtracting(RecordedFunction.ownColumns)
+        guard !inputs.isEmpty, names.count == inputs.count, inputs.allSatisfy({ $0.standard == nil }) else {
+            throw Failure(
+                .invalidFunctionDefinition, "a recorded function needs parameters, each with its own name and no default",
+                at: name.location,
+                hint: "They are the columns of its answers, beside \(RecordedFunction.ownColumns.joined(separator: ", ")).")
+        }
+        guard !ExpressionBinder.isSpecial(name.name, catalog), !FunctionRegistry.functionNames.contains(name.name),
+            catalog.functions(name).isEmpty, !name.name.contains("."),
+            PluginRegistry.candidates(named: name.name).allSatisfy({ $0.signature.kind == .recorded })
+        else {
+            throw Failure(
+                .duplicateFunction, "there is another function \(name.name)", at: name.location,
+                hint: "A recorded function needs a name of its own.")
+        }
+        for input in inputs { try Resolution.checkEquality(of: input.type, at: input.location) }
+        let result: DataType = try FunctionName.resolve(returned)
+        let function: RecordedFunction = try RecordedFunction(options, of: syntax.name, result: result, catalog)
+        let columns: [String] = inputs.map { SQLText.typed($0.name ?? "") }
+        // Answers to other parameters, or of another type, are of no use.
+        let old: Relation? = catalog.replaced.flatMap { catalog[$0] }
+        let isOther: Bool = old.map { $0.columns.dropLast(3).map(\.type) != inputs.map(\.type) + [result] } == true
+        let definition: String = """
+            CREATE TABLE t (\(zip(columns, inputs).map { "\($0) \($1.type.name), " }.joined()) result \(result.name),
+            error text, asked_at timestamptz, version integer DEFAULT \(function.version),
+            PRIMARY KEY (\(columns.joined(separator: ", ")), version))
+            WITH (partitions = 1\(isOther ? ", topic = '\(TopicName.valid(name.text))-\(catalog.nextOperator)'" : ""))
+            """
+        guard case .createTable(var table) = try StatementParser.stored(definition) else {
+            preconditionFailure("a table is a table")
+        }
+        table.name = name
+        return try create(name, ifNotExists: false) { () throws(Failure) in
+            var catalog: Catalog = catalog
+            catalog.emptiesNewTables = true
+            var made: (Deployment, Lowering) = try TableBinder.bind(table, text, catalog: catalog, connectors)
+            made.0.relation.recorded = function
+            made.0.relation.constraints = nil
+            made.0.relation.plugins = function.code.map { [$0] }
+            return made
+        }
+    }
+}
+
+/// Of a recorded function.
+extension Relation {
+    package var parameters: [ColumnSchema] { columns.dropLast(RecordedFunction.ownColumns.count) }
+
+    package var resultType: DataType { columns[parameters.count].type }
+
+    /// What stands before the arguments in the error of a row that waits. It is a stored format.
+    package var questionPrefix: String {
+        "\(schema?.topic ?? name) version \(recorded?.version ?? 0) has no answer yet for "
+    }
+}

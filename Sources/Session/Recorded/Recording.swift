@@ -1,0 +1,135 @@
+internal import Actors
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import SQL
+
+/// The arguments of one call.
+struct Question: Hashable, Sendable {
+    let arguments: [Datum]
+    /// Equal values may be written in several ways, and NaN is not equal to itself.
+    private let texts: [String]
+
+    init(_ arguments: [Datum]) {
+        self.arguments = arguments
+        texts = arguments.map { value in
+            var text: String = TextFormat.string(value)
+            if case .numeric = value { while text.contains("."), text.last == "0" || text.last == "." { text.removeLast() } }
+            return text
+        }
+    }
+
+    static func == (first: Question, second: Question) -> Bool { first.texts == second.texts }
+
+    func hash(into hasher: inout Hasher) { hasher.combine(texts) }
+}
+
+/// One version of a recorded function: how it is asked, and where its answers go.
+struct Recording: Sendable {
+    typealias Outcome = Result<Datum, CallFailure>
+
+    let table: Relation
+    let schema: TableSchema
+    let function: RecordedFunction
+    let options: OptionValues
+    private let prefix: String
+    private let coordinator: Coordinator
+    private let service: (any Answerer)?
+
+    init?(_ table: Relation, _ catalog: Catalog, _ coordinator: Coordinator) {
+        guard let function: RecordedFunction = table.recorded, let schema: TableSchema = table.schema else { return nil }
+        self.table = table
+        self.schema = schema
+        self.function = function
+        self.coordinator = coordinator
+        prefix = table.questionPrefix
+        options = OptionValues(
+            table.name, catalog.connected(function.options).merging(["max_bytes": "\(16 << 20)"]) { $1 },
+            RecordedFunction.commonOptions + RecordedFunction.serviceOptions)
+        service = (coordinator.connectors.kind(named: RecordedFunction.connector) as? any ServiceConnector)?
+            .answerer(parameters: table.parameters.map(\.name), result: table.resultType, options)
+    }
+
+    var batch: Int { options.text("batch").flatMap { Int($0) } ?? 1 }
+    var retries: Int { options.text("retries").flatMap { Int($0) } ?? 0 }
+    var concurrency: Int { options.text("concurrency").flatMap { Int($0) } ?? (function.code == nil ? 8 : 1) }
+    /// Between two calls.
+    var spacing: Duration { options.text("rate_limit").flatMap { Double($0) }.map { .seconds(1 / $0) } ?? .zero }
+    /// In microseconds.
+    var maxAge: Int64? { options.text("max_age").flatMap(OptionType.microseconds) }
+
+    /// What the error of a waiting row asks. nil if it asks another function.
+    func question(in message: String) -> Question? {
+        guard message.utf8.starts(with: prefix.utf8) else { return nil }
+        do throws(RowError) {
+            let list: String = String(decoding: message.utf8.dropFirst(prefix.utf8.count), as: UTF8.self)
+            guard case .array(let texts, _) = try TextFormat.parse(list, as: .array(of: .text)),
+                texts.count == table.parameters.count
+            else { return nil }
+            return Question(
+                try zip(texts, table.columns).map { text, column throws(RowError) in
+                    try TextFormat.parse(TextFormat.string(text), as: column.type)
+                })
+        } catch {
+            return nil
+        }
+    }
+
+    func call(_ questions: [Question]) async throws(CallFailure) -> [Outcome] {
+        guard await !coordinator.isDrill else { throw CallFailure(.outage, "a test restore makes no calls") }
+        let code: (any Answerer)? = function.code.flatMap { PluginRegistry.entry(key: $0)?.body as? any Answerer }
+        guard let answerer: any Answerer = function.code == nil ? service : code else {
+            throw CallFailure(
+                .outage,
+                "the node that makes the calls lacks \(PluginSignature.titles(table.plugins ?? [])); start all nodes with the plug-in")
+        }
+        return try await answerer.answer(columns(of: questions.map(\.arguments)))
+    }
+
+    private func columns(of rows: [[Datum]]) -> [Column] {
+        rows[0].indices.map { place in
+            let builder: ColumnBuilder = ColumnBuilder(type: table.columns[place].type)
+            for row in rows { builder.append(row[place]) }
+            return builder.finish()
+        }
+    }
+
+    /// Returns when they are durable. With `deleting`, it removes the answers to these questions instead.
+    func record(_ answers: [(Question, Outcome)], deleting: Bool = false) async throws(CoordinationError) {
+        guard !answers.isEmpty else { return }
+        let rest: [Datum] = [.timestamptz(WallClock.microseconds), .integer(Int32(function.version))]
+        let rows: [[Datum]] = answers.map { question, outcome in
+            switch outcome {
+            case .success(let result): question.arguments + [result, .null] + rest
+            case .failure(let failure): question.arguments + [.null, .text(failure.message.filter { $0 != "\0" })] + rest
+            }
+        }
+        let records: RecordSet = RecordEncoder.records(
+            Delta(columns: columns(of: rows), count: rows.count), of: schema,
+            written: deleting ? schema.primaryKey : Array(table.columns.indices), deletes: deleting)
+        do throws(CoordinationError) {
+            _ = try await coordinator.append(topic: schema.topic, records: records)
+        } catch {
+            guard error.code == .tooLarge else { throw error }
+            guard answers.count == 1 else {
+                try await record(Array(answers[..<(answers.count / 2)]), deleting: deleting)
+                return try await record(Array(answers[(answers.count / 2)...]), deleting: deleting)
+            }
+            guard case .success = answers[0].1, !deleting else { throw error }
+            try await record([(answers[0].0, .failure(CallFailure(.lasting, "the answer is too large: \(error.message)")))])
+        }
+    }
+
+    /// The arguments that views and sinks have now, for any version. A replay finds them.
+    func questionsInUse(_ catalog: Catalog) async throws(CoordinationError) -> Set<Question> {
+        let versions: [Recording] = catalog.relations(with: .topic(schema.topic)).compactMap { Recording($0, catalog, coordinator) }
+        let graph: [GraphNode] = catalog.questionGraph(of: versions.flatMap { catalog.callers(of: $0.table.id) }, withAnswered: true)
+        let messages: Set<String> = try await coordinator.questions(of: graph, in: catalog)
+        return Set(versions.flatMap { messages.compactMap($0.question) })
+    }
+}
+
+extension Relation {
+    /// The name in SQL of its rows that wait for answers.
+    var waitingRows: String { "\(SQLText.identifier(schemaName)).\(SQLText.identifier(localName + ".waiting"))" }
+}

@@ -1,0 +1,185 @@
+"""Arrow's layouts as Python's values, and back. dataprism_plugin.h says which layout each type of SQL has."""
+
+import json
+import struct
+from collections.abc import Callable, Sequence
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
+from itertools import accumulate, chain, pairwise
+from typing import Any
+from uuid import UUID
+
+from ..functions import EPOCH, MICROSECOND
+from .wire import Array, Bytes, Failure
+
+LOCAL_EPOCH: datetime = EPOCH.replace(tzinfo=None)
+
+
+def read_bits(data: Bytes, count: int) -> list[bool]:
+    return [bit == "1" for bit in f"{int.from_bytes(data, 'little'):0{count}b}"[::-1][:count]]
+
+
+def write_bits(flags: Sequence[bool]) -> bytes:
+    return int("0" + "".join(map({True: "1", False: "0"}.__getitem__, reversed(flags))), 2).to_bytes((len(flags) + 7) // 8, "little")
+
+
+def write_offsets(values: Sequence[Any]) -> bytes:
+    return struct.pack(f"{len(values) + 1}i", 0, *accumulate(map(len, values)))
+
+
+class Layout:
+    """A type of SQL. `load` and `dump` convert between its values and those that the layout holds."""
+
+    blank: Any = 0
+
+    def __init__(self, name: str, load: Callable[[Any], Any] | None = None, dump: Callable[[Any], Any] | None = None) -> None:
+        self.name: str = name
+        self.load: Callable[[Any], Any] | None = load
+        self.dump: Callable[[Any], Any] | None = dump
+
+    def unpack(self, array: Array) -> list[Any]:
+        return read_bits(array.buffers[1], array.length)
+
+    def pack(self, values: Sequence[Any]) -> Array:
+        """Raises an error for None."""
+        return Array(len(values), 0, [b"", write_bits(values)])
+
+    def read(self, array: Array) -> list[Any]:
+        values = self.unpack(array)
+        if array.nulls:
+            values = [value if valid else None for value, valid in zip(values, read_bits(array.buffers[0], array.length), strict=True)]
+        return values if self.load is None else [None if value is None else self.load(value) for value in values]
+
+    def write(self, values: Sequence[Any]) -> Array:
+        if self.dump is not None:
+            values = [None if value is None else self.dump(value) for value in values]
+        try:
+            return self.pack(values)
+        except (TypeError, KeyError, struct.error):
+            valid = [value is not None for value in values]
+            array = self.pack([self.blank if value is None else value for value in values])
+            return array._replace(nulls=valid.count(False), buffers=[write_bits(valid), *array.buffers[1:]])
+
+    def write_checked(self, values: list[Any], invalid: list[Failure]) -> Array:
+        """Values that the type does not have become NULL, and are added to `invalid`."""
+        try:
+            return self.write(values)
+        except Exception:  # noqa: BLE001
+            for row, value in enumerate(values):
+                try:
+                    self.write([value])
+                except Exception:  # noqa: BLE001
+                    shown = f" {value!r:.100}" if type(value) in (str, float, datetime) else ""
+                    invalid.append(Failure(row, f"it gives the {type(value).__name__}{shown}, which the type {self.name} cannot hold"))
+                    values[row] = None
+            return self.write(values)
+
+
+class Numbers(Layout):
+    def __init__(self, name: str, code: str, load: Callable[[Any], Any] | None = None, dump: Callable[[Any], Any] | None = None) -> None:
+        super().__init__(name, load, dump)
+        self.code: Any = code
+
+    def unpack(self, array: Array) -> list[Any]:
+        return memoryview(array.buffers[1]).cast(self.code).tolist()
+
+    def pack(self, values: Sequence[Any]) -> Array:
+        return Array(len(values), 0, [b"", struct.pack(f"{len(values)}{self.code}", *values)])
+
+
+class Wide(Layout):
+    """Sixteen bytes for each row."""
+
+    blank: Any = bytes(16)
+
+    def unpack(self, array: Array) -> list[Any]:
+        return [value for value, in struct.iter_unpack("16s", array.buffers[1])]
+
+    def pack(self, values: Sequence[Any]) -> Array:
+        return Array(len(values), 0, [b"", b"".join(values)])
+
+
+def cut(whole: Any, array: Array) -> list[Any]:
+    return [whole[start:end] for start, end in pairwise(memoryview(array.buffers[1]).cast("i").tolist())]
+
+
+class Blobs(Layout):
+    blank: Any = b""
+
+    def unpack(self, array: Array) -> list[Any]:
+        return cut(bytes(array.buffers[2]), array)
+
+    def pack(self, values: Sequence[Any]) -> Array:
+        return Array(len(values), 0, [b"", write_offsets(values), b"".join(values)])
+
+
+class Texts(Layout):
+    blank: Any = ""
+
+    def unpack(self, array: Array) -> list[Any]:
+        data = bytes(array.buffers[2])
+        return cut(data.decode(), array) if data.isascii() else list(map(bytes.decode, cut(data, array)))
+
+    def pack(self, values: Sequence[Any]) -> Array:
+        whole = "".join(values)
+        return Array(len(values), 0, [b"", write_offsets(values if whole.isascii() else list(map(str.encode, values))), whole.encode()])
+
+
+class Lists(Layout):
+    blank: Any = ()
+
+    def __init__(self, element: Layout) -> None:
+        super().__init__(element.name + "[]", dump=as_list)
+        self.element: Layout = element
+
+    def unpack(self, array: Array) -> list[Any]:
+        return cut(self.element.read(array.children[0]), array)
+
+    def pack(self, values: Sequence[Any]) -> Array:
+        return Array(len(values), 0, [b"", write_offsets(values)], [self.element.write(list(chain.from_iterable(values)))])
+
+
+def as_list(values: Any) -> Any:
+    if isinstance(values, (str, bytes, dict)):
+        raise TypeError
+    return values
+
+
+def load_interval(data: bytes) -> timedelta:
+    months, days, nanoseconds = struct.unpack("iiq", data)
+    return timedelta(days=30 * months + days, microseconds=nanoseconds // 1000)
+
+
+def dump_interval(span: timedelta) -> bytes:
+    sign, size = -1 if span.days < 0 else 1, abs(span)
+    return struct.pack("iiq", 0, sign * size.days, sign * (size.seconds * 10**6 + size.microseconds) * 1000)
+
+
+def dump_json(value: Any) -> str:
+    return json.dumps(value, allow_nan=False)
+
+
+LAYOUTS: dict[str, Layout] = {layout.name: layout for layout in [
+    Layout("boolean"),
+    Numbers("smallint", "h"),
+    Numbers("integer", "i"),
+    Numbers("bigint", "q"),
+    Numbers("real", "f"),
+    Numbers("double precision", "d"),
+    Numbers("date", "i", lambda days: EPOCH.date() + timedelta(days), lambda day: (day - EPOCH.date()).days),
+    Numbers("time", "q", lambda count: (EPOCH + count * MICROSECOND).time(),
+            lambda value: (datetime.combine(LOCAL_EPOCH, value) - LOCAL_EPOCH) // MICROSECOND),
+    Numbers("timestamp", "q", lambda count: LOCAL_EPOCH + count * MICROSECOND, lambda value: (value - LOCAL_EPOCH) // MICROSECOND),
+    Numbers("timestamptz", "q", lambda count: EPOCH + count * MICROSECOND, lambda value: (value - EPOCH) // MICROSECOND),
+    Wide("interval", load_interval, dump_interval),
+    Wide("uuid", lambda data: UUID(bytes=data), lambda value: value.bytes),
+    Blobs("bytea"),
+    Texts("text"),
+    Texts("numeric", Decimal, lambda value: str(Decimal(str(value)))),
+    Texts("jsonb", json.loads, dump_json),
+]}
+
+TYPES: dict[Any, str] = {
+    bool: "boolean", int: "bigint", float: "double precision", str: "text", bytes: "bytea", Decimal: "numeric", dict: "jsonb",
+    date: "date", time: "time", datetime: "timestamptz", timedelta: "interval", UUID: "uuid",
+}

@@ -1,0 +1,131 @@
+"""Functions and aggregates, called for a batch. dataprism_plugin.h says what each kind gets and gives."""
+
+import inspect
+from collections.abc import Callable
+from itertools import pairwise, repeat, starmap
+from typing import Any
+
+from ..functions import Declaration
+from . import hints, plugin
+from .columns import LAYOUTS, Layout
+from .hints import DeclarationError, Field
+from .wire import Array, Failure, Request
+
+INTEGER: Layout = LAYOUTS["integer"]
+BIGINT: Layout = LAYOUTS["bigint"]
+BYTEA: Layout = LAYOUTS["bytea"]
+
+
+class Call:
+    """One request, and what has come of it so far."""
+
+    def __init__(self, request: Request) -> None:
+        self.request: Request = request
+        # Of rows that came in, and of rows that go out.
+        self.failures: list[Failure] = []
+        self.invalid: list[Failure] = []
+        # It grows with each row, so another thread can see that the work goes on.
+        self.done: list[Any] = []
+
+    def each(self, code: Callable[..., Any], columns: list[list[Any]]) -> list[Any]:
+        """The result for each row, or None for one that fails."""
+        results = map(code, *columns) if columns else starmap(code, repeat((), self.request.rows))
+        while len(self.done) < self.request.rows:
+            try:
+                self.done.extend(results)
+                if len(self.done) < self.request.rows:
+                    # The loop has taken the function's error for its own end.
+                    raise StopIteration("next() has found no element")
+            except Exception as error:  # noqa: BLE001
+                self.failures.append(Failure(len(self.done), plugin.describe(error)))
+                self.done.append(None)
+        return self.done
+
+    def write(self, fields: list[Field], rows: list[Any]) -> list[Array]:
+        return [field.layout.write_checked([row[place] for row in rows], self.invalid) for place, field in enumerate(fields)]
+
+
+class Item:
+    arguments: list[Field]
+    results: list[Field]
+
+    def read(self, arrays: list[Array]) -> list[list[Any]]:
+        return [field.layout.read(array) for field, array in zip(self.arguments, arrays, strict=True)]
+
+    def run(self, call: Call) -> list[Array]:
+        raise NotImplementedError
+
+
+class Function(Item):
+    def __init__(self, declared: Declaration) -> None:
+        self.code: Callable[..., Any] = declared.code
+        self.arguments = hints.arguments(self.code)
+        self.results = [hints.field(None, hints.returned(self.code))]
+        self.on_arrays: bool = self.results[0].is_array
+        if any(field.is_array != self.on_arrays for field in self.arguments):
+            raise DeclarationError("either all parameters and the result are arrays, or none")
+        self.loop: Any = None
+        if inspect.iscoroutinefunction(self.code):
+            if declared.kind != "recorded" or self.on_arrays:
+                raise DeclarationError("only a function of single values with @recorded can be async")
+            import asyncio
+            self.loop = asyncio.new_event_loop()
+
+    def run(self, call: Call) -> list[Array]:
+        if self.on_arrays:
+            from . import arrow
+            *kinds, result = [arrow.type_of(field.layout.name) for field in self.arguments + self.results]
+            return [arrow.write(self.code(*map(arrow.read, call.request.arrays, kinds)), result)]
+        code, columns = self.code, self.read(call.request.arrays)
+        if self.loop is not None:
+            code, columns = self.loop.run_until_complete, [list(map(self.loop.create_task, map(code, *columns)))]
+        return [self.results[0].layout.write_checked(call.each(code, columns), call.invalid)]
+
+
+class TableFunction(Item):
+    def __init__(self, declared: Declaration) -> None:
+        self.code: Callable[..., Any] = declared.code
+        self.arguments = hints.arguments(self.code)
+        self.results, self.values = hints.row_type(hints.element(hints.returned(self.code), "its result must be Iterator[…] or list[…]"))
+
+    def run(self, call: Call) -> list[Array]:
+        found = call.each(lambda *row: [self.values(made) for made in self.code(*row)], self.read(call.request.arrays))
+        inputs = [place for place, rows in enumerate(found) for _ in rows or ()]
+        return [INTEGER.write(inputs), *call.write(self.results, [row for rows in found for row in rows or ()])]
+
+
+class Aggregate(Item):
+    def __init__(self, declared: Declaration) -> None:
+        self.code: Any = declared.code
+        if isinstance(self.code, type):
+            if not hasattr(self.code, "add") or not hasattr(self.code, "result"):
+                raise DeclarationError("it needs the methods add and result")
+            self.arguments = hints.arguments(self.code.add, skip=1)
+            self.results = [hints.field(None, hints.returned(self.code.result))]
+            plugin.save(self.code())
+        else:
+            self.arguments = [hints.field(name, hints.element(hint, f"{name} must be a list[…], which gets the values of a group"))
+                              for name, hint in hints.parameters(self.code)]
+            self.results = [hints.field(None, hints.returned(self.code))]
+
+    def groups(self, arrays: list[Array]) -> list[list[Any]]:
+        """Each argument comes as two arrays: where the groups end, and their values."""
+        bounds = list(pairwise([0, *INTEGER.read(arrays[0])]))
+        return [[values[start:end] for start, end in bounds] for values in self.read(arrays[1::2])]
+
+    def run(self, call: Call) -> list[Array]:
+        def update(saved: bytes | None, *columns: list[Any]) -> bytes:
+            state = self.code() if saved is None else plugin.restore(saved)
+            step = state.add if call.request.method == 1 else state.remove
+            for row in zip(*columns, strict=True):
+                step(*row)
+            return plugin.save(state)
+
+        arrays = call.request.arrays
+        if call.request.method:
+            return [BYTEA.write(call.each(update, [BYTEA.read(arrays[0]), *self.groups(arrays[1:])]))]
+        if isinstance(self.code, type):
+            values = call.each(lambda saved: plugin.restore(saved).result(), [BYTEA.read(arrays[0])])
+        else:
+            values = call.each(self.code, self.groups(arrays))
+        return [self.results[0].layout.write_checked(values, call.invalid)]
