@@ -113,6 +113,7 @@ package enum PluginLibrary {
         case .aggregate:
             guard !signature.arguments.isEmpty else { throw PluginFailure("an aggregate needs an argument") }
             return LoadedAggregate(item, try compute(givesOne: true))
+        case .recorded: throw PluginFailure("a library cannot have such an item")
         case .processor: return try PluginProcessor(item)
         case .source, .sink: return try PluginTransport(item.pointer, signature)
         }
