@@ -1,5 +1,6 @@
 internal import ArgumentParser
 internal import Foundation
+internal import Plugins
 internal import Session
 
 @main
@@ -33,6 +34,7 @@ struct Dataprism: AsyncParsableCommand {
     /// Parses the arguments and runs the command. A failure prints one clear line and exits with a code other than
     /// zero.
     static func main() async {
+        LibraryHost.runIfAsked()
         do {
             var command = try parseAsRoot()
             if var asynchronous = command as? any AsyncParsableCommand {

@@ -131,6 +131,7 @@ struct NodeAssembly {
                         "an alert's state cannot be written", metadata: ["alert": "\($0)", "reason": "\($1)"])
                 }
             })
+        services.append(BodyService { await assembly.sessions.askRecordedFunctions() })
         if isHeld { services.append(BodyService { await assembly.followHolds() }) }
         services.append(
             BodyService {

@@ -14,6 +14,8 @@ struct PluginItem: @unchecked Sendable {
     /// Whether an aggregate has these methods.
     let adds: Bool
     let removes: Bool
+    /// Of its code in Python.
+    var digest: Int?
     /// Seconds without progress.
     var timeout: Double = .infinity
 

@@ -1,6 +1,7 @@
 internal import CPlugin
 internal import Dataflow
 internal import Foundation
+internal import Synchronization
 
 /// Why plug-ins cannot be loaded.
 package struct PluginFailure: Error, CustomStringConvertible {
@@ -13,6 +14,11 @@ package struct PluginFailure: Error, CustomStringConvertible {
 package enum PluginLibrary {
     private static let entryPoint: String = "dataprism_plugin"
     private static let fieldsMax: Int32 = 1_600
+
+    private static let loadedDigests: Mutex<[String: Int]> = Mutex([:])
+
+    /// Of the code of each item in Python, by its key.
+    package static var digests: [String: Int] { loadedDigests.withLock { $0 } }
 
     /// Adds their items to the ``PluginRegistry``. A path is a file that ends with `.so` or `.py`, or a folder of such.
     package static func load(_ paths: [String], _ settings: HostSettings) throws(PluginFailure) {
@@ -96,6 +102,7 @@ package enum PluginLibrary {
                 guard try isNew(item.signature, beside: known) else { continue }
                 entries.append(PluginRegistry.Entry(item.signature, body: try body(of: item)))
                 known.append(item.signature)
+                loadedDigests.withLock { $0[item.signature.key] = item.digest }
             } catch {
                 throw PluginFailure("\(file): \(item.signature.name): \(error)")
             }

@@ -9,12 +9,17 @@ extension SQLSession {
     /// Runs a query with the names that have taken effect. If a relation goes between binding and reading, its name may stand for another one by then.
     func answer(_ query: ParsedStatement) async throws(SessionError) -> StatementResult {
         let end: ContinuousClock.Instant = min(deadline, .now + Self.switchLimit)
+        var asked: Set<String> = []
         while true {
             let catalog: Catalog = sameVersions(as: await platform.catalogForQueries())
             let bound: BoundStatement = try await bind(query, catalog)
             do throws(SessionError) {
                 return try await execute(bound, catalog)
             } catch {
+                if error.code == RecordedFunction.waiting, case .query(_, let relations) = bound {
+                    try await ask(for: error, &asked, among: relations, catalog)
+                    continue
+                }
                 guard case .node = error.origin, case .query(_, let relations) = bound, .now < end else { throw error }
                 let newest: Catalog = await platform.catalog().0
                 let read: [RelationID] = relations.map { $0.ownerOfDeadLetters.map { RelationID($0) } ?? $0 }

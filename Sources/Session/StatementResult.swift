@@ -54,7 +54,7 @@ extension Relation {
     package var statementName: String {
         if isType == true { return "TYPE" }
         if isSequence { return "SEQUENCE" }
-        return function != nil
+        return function != nil || recorded != nil
             ? "FUNCTION" : expectation != nil ? "EXPECTATION" : alert != nil ? "ALERT" : kind.statementName
     }
 

@@ -202,6 +202,10 @@ def test_a_node_without_the_function_gets_no_work(cluster: Cluster, folder: Path
 def test_a_second_trap_suspends_the_view(node: Single, folder: Path) -> None:
     node.environment["DATAPRISM_PLUGINS"] = compiled(folder, "first")
     node.deploy("".join(line for line in SCORES.splitlines(keepends=True) if "pinned" not in line))
+    # Queries call it in another process, which does not need the file.
+    (folder / "first/plugin.so").rename(folder / "away")
+    assert "score: its process has crashed" in refusal(node, "SELECT score(666)") and ask(node, "SELECT score(1)")
+    (folder / "away").rename(folder / "first/plugin.so")
     ends = []
 
     def is_suspended() -> bool:

@@ -238,6 +238,8 @@ def test_impure_processors_are_named_and_a_trap_suspends_its_view(bare: Bare, fo
         CREATE MATERIALIZED VIEW brittle AS SELECT * FROM fragile(numbers, ts, n)""")
     token = bare.append("numbers", [{"ts": time(n), "n": n} for n in range(14)])["token"]
     assert len(bare.sql("TABLE brittle", token)) == 13
+    with pytest.raises(Refused, match="fragile: its process has crashed"):
+        bare.sql("SELECT * FROM fragile(numbers, ts, n)")
     [report] = [row for row in bare.sql("VERIFY thrown") if "pure" in json.dumps(row)][:1]
     assert "dice" in json.dumps(report)
     with contextlib.suppress(OSError, Refused, http.client.HTTPException):

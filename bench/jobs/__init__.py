@@ -15,6 +15,7 @@ from . import (
     others,
     processors,
     pushes,
+    python,
     rounds,
     sharing,
     shop,
@@ -29,7 +30,7 @@ from .job import Job
 
 OVER_FILES = {"shop": shop, "site": site, "flat": flat, "tpch": tpch, "others": others}
 SERVED = {"cases": cases, "pushes": pushes, "views": views, "sharing": sharing, "postgres": clients, "subscribers": subscribers, "switches": switches, "buses": buses, "apis": apis,
-          "databases": databases, "processors": processors, "functions": functions, "archive": archive}
+          "databases": databases, "processors": processors, "functions": functions, "python": python, "archive": archive}
 GROUPS = [*OVER_FILES, *SERVED]
 
 

@@ -100,7 +100,7 @@ final class LocalCluster: Sendable {
                 arguments += ["--log", "embedded:\(directory.path)/log"]
             }
             if let first = children.first { arguments += ["--join", first.listen] }
-            process.arguments = arguments + plugins.flatMap { ["--plugins", $0] }
+            process.arguments = arguments + plugins
             let log = directory.log(name)
             _ = FileManager.default.createFile(atPath: log, contents: nil)
             process.standardOutput = FileHandle(forWritingAtPath: log)

@@ -36,9 +36,9 @@ struct BackupCommand: AsyncParsableCommand {
         func settings() async throws -> NodeSettings {
             let settings: NodeSettings = try await NodeSettings.load(
                 NodeSettings.Flags(
-                    data: data, log: log, insecure: true, plugins: plugins.plugins, snapshots: snapshots,
+                    data: data, log: log, insecure: true, plugins: plugins.plugins, hosts: plugins.given, snapshots: snapshots,
                     configuration: config))
-            try PluginFlags.load(settings.plugins)
+            try PluginFlags.load(settings.plugins, settings.hosts)
             return settings
         }
     }

@@ -74,7 +74,7 @@ struct ClusterCommand: AsyncParsableCommand {
                 try await withThrowingTaskGroup(of: Void.self) { group in
                     group.addTask { for await _ in signals { break } }
                     group.addTask {
-                        try cluster.start(names, http: http, postgres: postgres, plugins: plugins.plugins)
+                        try cluster.start(names, http: http, postgres: postgres, plugins: plugins.arguments)
                         try await cluster.waitUntilReady()
                         if let pipeline, let first = cluster.children.first {
                             try await pipeline.deploy(to: cluster.client(of: first), replacing: replace, force: force)

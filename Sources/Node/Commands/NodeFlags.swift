@@ -166,10 +166,11 @@ extension NodeFlags {
             snapshotInterval: snapshotInterval, snapshotsKept: snapshotsKept, verifyInterval: verifyInterval,
             configuration: config)
         flags.plugins = plugins.plugins
+        flags.hosts = plugins.given
         serve?.add(to: &flags)
         if let cluster { flags.cluster = try cluster.given() }
         var settings: NodeSettings = try await NodeSettings.load(flags)
-        try PluginFlags.load(settings.plugins)
+        try PluginFlags.load(settings.plugins, settings.hosts)
         if serve != nil, let paths: HTTPSFiles.Paths = settings.httpsPaths { settings.https = try HTTPSFiles(paths) }
         guard check else { return settings }
         // A start would notice these by itself.

@@ -3,21 +3,54 @@ internal import Dataflow
 internal import Foundation
 internal import Plugins
 
-/// The flag of all commands that run or compile a pipeline. It is the only way in which code gets into a node.
+/// The flags of all commands that run or compile a pipeline. They are the only way in which code gets into a node.
 struct PluginFlags: ParsableArguments {
-    @Option(help: ArgumentHelp("A folder of plug-ins (*.so), or one such file; may be repeated.", valueName: "dir"))
+    @Option(help: ArgumentHelp("A folder of plug-ins (*.py, *.so), or one such file; may be repeated.", valueName: "dir"))
     var plugins: [String] = []
+
+    @Option(help: ArgumentHelp("The virtual environment or the interpreter for plug-ins. Default: python3.", valueName: "path"))
+    var python: String?
+
+    @Option(help: ArgumentHelp("How long a Python function may take for one row. Default: 5.", valueName: "seconds"))
+    var pythonTimeout: Int?
+
+    @Option(help: ArgumentHelp("The memory of each process of a plug-in. Default: 2GB.", valueName: "size"))
+    var pluginMemory: String?
+
+    /// The settings of their processes, by name.
+    var given: [String: String] {
+        ["python": python, "python-timeout": pythonTimeout.map(String.init), "plugin-memory": pluginMemory].compactMapValues { $0 }
+    }
+
+    /// The same flags, for another process.
+    var arguments: [String] { plugins.flatMap { ["--plugins", $0] } + given.flatMap { ["--\($0)", $1] } }
 
     /// For commands without a node's settings.
     func load() throws(ConfigurationFailure) {
-        let listed: String = ProcessInfo.processInfo.environment["DATAPRISM_PLUGINS"] ?? ""
-        try Self.load(plugins.isEmpty ? listed.split(separator: ":").map(String.init) : plugins)
+        let environment: [String: String] = ProcessInfo.processInfo.environment
+        let listed: String = environment["DATAPRISM_PLUGINS"] ?? ""
+        try Self.load(
+            plugins.isEmpty ? listed.split(separator: ":").map(String.init) : plugins,
+            try HostSettings { given[$0] ?? environment[SettingPlaces.variable($0)] })
     }
 
-    static func load(_ paths: [String]) throws(ConfigurationFailure) {
-        try ConfigurationFailure.of("plugins: ") { try PluginLibrary.load(paths) }
+    static func load(_ paths: [String], _ hosts: HostSettings) throws(ConfigurationFailure) {
+        try ConfigurationFailure.of("plugins: ") { try PluginLibrary.load(paths, hosts) }
     }
 
     /// The names of the plug-ins.
     static var loaded: [String] { Set(PluginRegistry.all.map(\.signature.plugin)).sorted() }
+}
+
+extension HostSettings {
+    init(_ setting: (_ name: String) -> String?) throws(ConfigurationFailure) {
+        self.init()
+        python = setting("python") ?? python
+        if let size: String = setting("plugin-memory") { bytesMax = try MemoryLimit.bytes(size, for: "plugin-memory") }
+        guard let text: String = setting("python-timeout") else { return }
+        guard let seconds: Int = Int(text), seconds > 0 else {
+            throw ConfigurationFailure("python-timeout: \"\(text)\" is not a number of seconds above 0")
+        }
+        timeout = Double(seconds)
+    }
 }

@@ -148,9 +148,11 @@ struct RunCommand: AsyncParsableCommand {
             try await pipeline.deploy(to: assembly, replacing: false)
             let watch = Task { await Self.tellWaitingSinks(assembly.coordinator) }
             defer { watch.cancel() }
-            do throws(CoordinationError) {
+            do {
                 guard try await assembly.coordinator.waitUntilDrained() else { return }
-            } catch {
+                // Sinks must also write what comes of the answers.
+                if try await Self.awaitAnswers(assembly), try await !assembly.coordinator.waitUntilDrained() { return }
+            } catch let error as CoordinationError {
                 throw CommandFailure(error.message)
             }
             isDone.with { $0 = true }
@@ -176,6 +178,19 @@ struct RunCommand: AsyncParsableCommand {
             }
         }
         guard isDone.with({ $0 }) else { throw CommandFailure("the job was ended before it was done; run it again") }
+    }
+
+    /// Waits until no row waits for a recorded function. Returns whether the pipeline has one.
+    private static func awaitAnswers(_ assembly: NodeAssembly) async throws -> Bool {
+        var due: ContinuousClock.Instant = .now + .seconds(5)
+        while case let count = try await assembly.sessions.waitingRows(), count > 0 {
+            try await Task.sleep(for: .milliseconds(200))
+            guard .now >= due else { continue }
+            due = .now + .seconds(5)
+            let reason: String? = await assembly.coordinator.measures().calls?.first(where: \.isDown)?.lastError
+            complain(TableText.printable("\(count) rows wait for answers\(reason.map { ": \($0)" } ?? "")"))
+        }
+        return await !assembly.coordinator.catalog().0.relations(with: .recorded).isEmpty
     }
 
     /// Prints why a sink does not go on, once for each reason, until the task is cancelled. The job waits for it.

@@ -5,6 +5,7 @@ internal import Connectors
 internal import Coordination
 internal import Foundation
 internal import Log
+internal import Plugins
 
 /// A node's settings. They come from flags, else from the environment (`DATAPRISM_…`), else from the configuration
 /// file, else from the defaults.
@@ -41,6 +42,7 @@ struct NodeSettings: Sendable {
     var files = FileFolders.all
     /// The folders and files of plug-ins.
     var plugins: [String] = []
+    var hosts: HostSettings = HostSettings()
     /// Where sinks may post to.
     var postTargets = PostTargets.standard
     /// nil for a node that is alone for good.
@@ -85,6 +87,7 @@ struct NodeSettings: Sendable {
         var allowOrigin: [String] = []
         var files: [String] = []
         var plugins: [String] = []
+        var hosts: [String: String] = [:]
         var postTo: [String] = []
         var snapshots: String?
         var archive: String?
@@ -100,7 +103,7 @@ struct NodeSettings: Sendable {
         "snapshots", "archive",
         "snapshot-interval", "snapshots-kept", "state-memory", "state-disk", "backlog-disk", "safe",
         "admin-token-file", "proxy", "http-cert", "http-key", "http-client-ca", "name", "listen", "advertise", "join",
-        "zone", "vnodes", "verify-interval", "plugins",
+        "zone", "vnodes", "verify-interval", "plugins", "python", "python-timeout", "plugin-memory",
         "cluster-secret-file", "tls-cert", "tls-key", "tls-ca",
     ]
 
@@ -179,6 +182,10 @@ struct NodeSettings: Sendable {
             },
             hasDefaultAddress: http == nil)
         settings.plugins = try await places.list("plugins", flags.plugins, ":")
+        var hosts: [String: String] = [:]
+        for key in ["python", "plugin-memory"] { hosts[key] = try await places.text(key, flags.hosts[key]) }
+        hosts["python-timeout"] = try await places.number("python-timeout", flags.hosts["python-timeout"].flatMap { Int($0) }).map(String.init)
+        settings.hosts = try HostSettings { hosts[$0] }
         settings.proxies = proxies
         settings.postgres = postgres
         settings.adminTokenFile =

@@ -18,7 +18,7 @@ struct SettingPlaces {
         self.environment = environment
     }
 
-    private static func variable(_ key: String) -> String { "DATAPRISM_" + key.uppercased().replacing("-", with: "_") }
+    static func variable(_ key: String) -> String { "DATAPRISM_" + key.uppercased().replacing("-", with: "_") }
 
     /// Reads a value. If that fails, the error names the place that the value comes from.
     func asking<Value>(_ key: String, _ wanted: String, _ value: () async throws -> Value?) async throws -> Value? {

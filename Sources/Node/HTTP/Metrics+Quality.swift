@@ -2,9 +2,9 @@ internal import Dataflow
 internal import Session
 
 extension Metrics {
-    /// The figures of `dataprism.expectations` and `dataprism.alerts`. They are left out while these cannot be read.
+    /// The figures of `dataprism.expectations`, `alerts` and `calls`. They are left out while these cannot be read.
     static func appendQuality(_ sessions: Sessions, _ catalog: Catalog, to metrics: inout MetricsText) async {
-        let hasAny: Bool = catalog.ordered.contains { $0.expectation != nil || $0.alert != nil }
+        let hasAny: Bool = catalog.ordered.contains { $0.expectation != nil || $0.alert != nil || $0.recorded != nil }
         var settings: SessionSettings = SessionSettings()
         (settings.statementLimit, settings.waitLimit) = (.seconds(2), .seconds(2))
         let name: String = "CASE schema WHEN 'public' THEN name ELSE schema || '.' || name END"
@@ -30,5 +30,9 @@ extension Metrics {
                 + "FROM dataprism.alerts GROUP BY 1 ORDER BY 1")
         metrics.family("alert_firing", "gauge", "For how many things an alert fires.", samples(alerts, "alert", 1))
         metrics.family("alert_failed", "gauge", "1 while the query of an alert fails.", samples(alerts, "alert", 2))
+        let calls: [[Datum]] = await rows("SELECT \(name), waiting, calls, failed FROM dataprism.calls")
+        metrics.family("function_waiting", "gauge", "Arguments that wait for a recorded function.", samples(calls, "function", 1))
+        metrics.family("function_calls_total", "counter", "Calls of a recorded function.", samples(calls, "function", 2))
+        metrics.family("function_failures_total", "counter", "Those of them that have failed.", samples(calls, "function", 3))
     }
 }

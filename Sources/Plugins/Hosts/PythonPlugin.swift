@@ -19,6 +19,7 @@ enum PythonPlugin {
         var help: String
         var arguments: [Field]
         var results: [Field]
+        var digest: Int
         var adds: Bool
         var removes: Bool
     }
@@ -29,8 +30,13 @@ enum PythonPlugin {
     }
 
     /// The first one starts the others.
-    private static let host: [Module] = sequence(first: dp_python_files()) { $0 + 1 }.prefix { $0.pointee.path != nil }
-        .map { Module(path: String(cString: $0.pointee.path), text: String(cString: $0.pointee.text)) }
+    private static let host: [Module] = {
+        var all: [Module] = []
+        while case let file: DPPythonFile = dp_python_files()[all.count], file.path != nil {
+            all.append(Module(path: String(cString: file.path), text: String(cString: file.text)))
+        }
+        return all
+    }()
 
     /// A recorded function may load a model at its first call.
     private static let recordedTimeout: Double = 120
@@ -87,7 +93,7 @@ enum PythonPlugin {
             items.append(
                 PluginItem(
                     pointer: nil, signature: signature, pool: pool, number: number, adds: listed.adds,
-                    removes: listed.removes,
+                    removes: listed.removes, digest: listed.digest,
                     timeout: listed.timeout ?? max(settings.timeout, kind == .recorded ? recordedTimeout : 0)))
         }
         return items

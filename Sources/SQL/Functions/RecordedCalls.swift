@@ -112,7 +112,7 @@ extension Catalog {
             for wait in Set(node.kind.expressions.flatMap(\.waits)) {
                 let always: Expression = wait.with(children: [.literal(.boolean(false), type: .boolean)] + wait.children.dropFirst())
                 let number: Int = nextOperator + copies.count
-                let owner: RelationID = RelationID("_dataprism.questions", number: number)
+                let owner: RelationID = RelationID("_dataprism.questions.\(number)")
                 let kind: OperatorKind = node.kind.mapping { $0.rewriting { withAnswered && $0 == wait ? always : nil } }
                 copies += [
                     GraphNode(id: OperatorID(number), kind: kind, inputs: node.inputs, types: node.types, owner: owner),

@@ -63,9 +63,9 @@ extension RecordedFunction {
             try need(unknown == nil, option, "has {\(unknown ?? "")}, but the parameters are \(names.joined(separator: ", "))")
         }
         let sample: String = names.reduce(options["body"] ?? "") { $0.replacing("{\($1)}", with: "\"x\"") }
-        try need(
-            JSONB.reading(Array(sample.utf8), { _ in true }) != nil, "body",
-            "must be JSON. Write {name} in the place of a whole value, without quotes")
+        do { _ = try TextFormat.parse(sample, as: .jsonb) } catch {
+            try need(false, "body", "must be JSON. Write {name} in the place of a whole value, without quotes")
+        }
         self.init(version: options["version"].flatMap { Int($0) } ?? 1, code: nil, options: options)
     }
 

@@ -105,7 +105,7 @@ private struct Granting: Sendable {
             throw .unsupported(
                 "a right on a function", at: location,
                 hint:
-                    "Everybody may call a function. It reads with its caller's rights, so grant these on the relations."
+                    "Everybody may call a function. It reads with its caller's rights, so grant these on the relations. For a recorded function, GRANT SELECT ON its name."
             )
         }
         var ahead: StatementParser = parser

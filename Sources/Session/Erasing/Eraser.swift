@@ -96,6 +96,7 @@ struct Eraser: Sendable {
         try await coordinator.overwrite(own, of: erasure.topic, readBy: schema)
         if try await !coordinator.emptyJournal() { attempt.reasons.append("a transaction is being committed") }
         try await coordinator.scrubLog()
+        attempt.reasons += try await sessions.eraseAnswers(after: release, of: erasure.topic, catalog)
     }
 
     private var context: Action.Context {

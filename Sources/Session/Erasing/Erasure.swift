@@ -92,7 +92,7 @@ struct Erasure: Sendable {
             for sink in catalog.sinks(over: schema.topic) {
                 _ = try await coordinator.eraseDeadLetters(of: sink, where: search.isNamed)
             }
-            let release: Release = try await wait(for: try await record(erasure))
+            let release: Release = try await Self.wait(for: try await record(erasure), coordinator)
             if let note: String = release.note {
                 answer.append([
                     .text("unfinished"), .null, .text("release \(release.number) goes on by itself: \(note)"),
@@ -113,7 +113,7 @@ struct Erasure: Sendable {
     }
 
     /// Until it is finished, or the driver says what holds it up.
-    private func wait(for number: Int) async throws(SessionError) -> Release {
+    static func wait(for number: Int, _ coordinator: Coordinator) async throws(SessionError) -> Release {
         let news: News = coordinator.news(of: .catalog)
         while true {
             if let release: Release = await coordinator.catalog().0.releases[number],
@@ -173,6 +173,14 @@ struct Erasure: Sendable {
             copies.append(
                 "the labels and annotations of alert \"\(alert.name)\"; ERASE FROM \(SQLText.typed(alert)) removes them"
             )
+        }
+        let reached: [Relation] = catalog.recordedFunctions(over: schema.topic)
+        for function in catalog.relations(with: .recorded) where function.standby == nil && table.recorded == nil {
+            if !reached.contains(where: { $0.id == function.id }) {
+                copies.append("perhaps in the answers of \"\(function.name)\", if it was once called with these rows; ERASE FROM \(SQLText.typed(function)) removes them")
+            } else if function.recorded?.code == nil {
+                copies.append("what function \"\(function.name)\" has sent to its service")
+            }
         }
         let hasSource: Bool = coordinator.connectors.hasTask(schema)
         if hasSource { copies.append("the source of the \(schema.connector) connector") }

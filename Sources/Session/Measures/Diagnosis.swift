@@ -1,6 +1,7 @@
 internal import Actors
 internal import Coordination
 internal import Dataflow
+internal import Log
 internal import SQL
 
 /// One thing that makes a view or a sink late or large.
@@ -8,7 +9,7 @@ struct Cause {
     enum Problem: String { case late, large, none }
 
     enum Kind: String {
-        case source, `operator`, worker, partitions, sink, log, node, build, stopped, expectation, capacity, disk
+        case source, `operator`, worker, partitions, sink, log, node, build, stopped, expectation, capacity, disk, function
         case hotKey = "hot key"
     }
 
@@ -30,6 +31,7 @@ struct Cause {
 struct Diagnosis {
     let survey: Survey
     private var text: OperatorText
+    private let waits: [RelationID: [(calls: Measures.Calls, wait: Measures.Calls.Wait)]]
     private var ofEpochs: [Cause]?
     /// The sinks that are late by themselves, for each view that they read.
     private var lateSinks: [RelationID: [Cause]] = [:]
@@ -41,6 +43,7 @@ struct Diagnosis {
 
     init(_ survey: Survey) {
         (self.survey, text) = (survey, OperatorText(survey.catalog, nodes: survey.wiring.nodes))
+        waits = survey.measures.waits(survey.catalog)
         for sink in survey.catalog.ordered where sink.kind == .sink {
             guard var cause: Cause = target(of: sink) else { continue }
             cause.finding += " No view waits for it."
@@ -73,7 +76,7 @@ struct Diagnosis {
             found += ofEpochs ?? []
         }
         found += (survey.wiring.tables[relation.id] ?? []).sorted().compactMap { source($0, limit: limit) }
-        found += watermarks(of: relation)
+        found += watermarks(of: relation) + answers(for: relation, limit: limit)
         if let own: Cause = target(of: relation) {
             let isWorst: Bool = measures.connectors[relation.id]?.lag ?? 0 > delay && flow.failure == nil
             found.insert(own, at: isWorst ? 0 : found.count)
@@ -352,6 +355,20 @@ struct Diagnosis {
             return nil
         }
         return cause
+    }
+
+    private func answers(for relation: Relation, limit: Int64) -> [Cause] {
+        (waits[relation.id] ?? []).compactMap { calls, wait in
+            let age: Int64 = WallClock.microseconds - wait.since
+            guard age > limit else { return nil }
+            let state: String =
+                calls.isDown || calls.underWay == 0 && calls.lastError != nil
+                ? "Its calls fail\(survey.error(calls.lastError, of: calls.function))." : "\(calls.underWay) calls are under way."
+            return Cause(
+                kind: .function, subject: survey.name(calls.function),
+                finding: "Rows wait for \(wait.count) answers of \(survey.quoted(calls.function)), the oldest for \(Figure.time(age)). \(state)",
+                advice: calls.isDown ? "Fix that. Nothing is lost meanwhile." : "Raise its concurrency, batch or rate_limit.")
+        }
     }
 
     /// Rows that wait for the watermarks of several tables wait for the one that is behind.

@@ -72,6 +72,7 @@ extension Releaser {
             forecast.notes.append(Self.busy(with: other).message + ". The first of both that switches ends the other")
         }
         var meter: BuildMeter? = measuring ? await BuildMeter(plan, catalog, coordinator) : nil
+        if measuring { forecast.notes += await callNotes(of: plan) }
         let lost: [String] = plan.release.losses(in: plan.after)
         let versions: [String: ReleasePlan.Version] = Dictionary(plan.versions.map { ($0.new.relation.name, $0) }) {
             $1

@@ -77,6 +77,7 @@ extension Releaser {
                 do throws(SessionError) {
                     if release.isOpen { line = ReleaseLine(release, progress: try await progress(of: release)) }
                     if await awaitedCopy(of: release, catalog) != nil { line.state = "building" }
+                    if line.state != "building", try await awaitedAnswers(of: release, catalog) != nil { line.state = "building" }
                 } catch { line.note = error.message }
                 lines.append(line)
                 continue

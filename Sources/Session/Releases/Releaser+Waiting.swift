@@ -39,6 +39,7 @@ extension Releaser {
             guard release.isKept, release.state != .switched || withFormer, try await progress(of: release) != nil
             else {
                 if withCopies { try await awaitRecords(of: copiedTables(of: release, catalog)) }
+                if withCopies { try await awaitAnswers(of: number) }
                 return
             }
             watch.views = release.ids.compactMap { catalog[$0] }.filter { $0.standby != nil && $0.hasShards }

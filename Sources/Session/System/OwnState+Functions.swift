@@ -31,7 +31,7 @@ extension OwnState {
             .text("owner") { $0.owner }, .text("comment") { $0.comment }, .text("definition") { $0.definition },
             .text("impurity") { $0.impurity },
         ]
-    ) { context in inSQL(context) + ofPlugins(context, await context.coordinator.pluginsOfNodes()) }
+    ) { context in inSQL(context) + recorded(context) + ofPlugins(context, await context.coordinator.pluginsOfNodes()) }
 
     private static func users(_ context: SystemContext, where uses: (Relation) -> Bool) -> [String] {
         context.catalog.ordered.filter { uses($0) && context.allows(.see($0.id)) }.map(\.name)
@@ -47,6 +47,17 @@ extension OwnState {
                 comment: function.comment,
                 definition: context.allows(.steer(function.id))
                     ? SQLText.definition(of: function, in: context.catalog) : nil)
+        }
+    }
+
+    private static func recorded(_ context: SystemContext) -> [Function] {
+        context.catalog.relations(with: .recorded).filter { $0.standby == nil && context.allows(.see($0.id)) }.map { table in
+            Function(
+                schema: table.schemaName, name: table.localName, kind: "recorded",
+                arguments: table.parameters.map { "\(SQLText.typed($0.name)) \($0.type.name)" }.joined(separator: ", "),
+                result: table.resultType.name, usedBy: users(context) { $0.dependencies.contains(table.id) },
+                owner: table.owner ?? Access.admin, comment: table.comment,
+                definition: context.allows(.steer(table.id)) ? SQLText.definition(of: table, in: context.catalog) : nil)
         }
     }
 

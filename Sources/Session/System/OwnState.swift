@@ -99,7 +99,7 @@ enum OwnState {
     }
 
     private static let ofCatalog: [SystemTable] = [
-        schemas, relations, columns, dependencies, functions, amendments, verifications,
+        schemas, relations, columns, dependencies, functions, calls, amendments, verifications,
     ]
 
     private static let schemas: SystemTable = table(

@@ -114,6 +114,7 @@ package struct ReleaseWorkflow: Workflow {
     }
 
     func trigger(of release: Release, _ catalog: Catalog) -> (news: News.Kind, time: Duration) {
+        if release.isRunning, !releaser.callers(in: release, catalog).isEmpty { return (.catalog, .milliseconds(500)) }
         // A source's position says when its copy is complete.
         let awaitsCopy: Bool = release.isRunning && !releaser.copiedTables(of: release, catalog).isEmpty
         let rest: Int64 = (release.keptUntil ?? 0) - WallClock.microseconds
@@ -126,6 +127,7 @@ package struct ReleaseWorkflow: Workflow {
         if release.isOpen {
             guard try await releaser.progress(of: release) == nil, release.isAutomatic else { return facts }
             facts.isBuilt = await releaser.awaitedCopy(of: release, catalog) == nil
+            if try await releaser.awaitedAnswers(of: release, catalog) != nil { facts.isBuilt = false }
         } else if await !releaser.coordinator.isSwitching {
             let shown: Catalog = await releaser.coordinator.catalogForQueries()
             facts.isInEffect = release.ids.compactMap { catalog[$0] }.allSatisfy {

@@ -48,6 +48,7 @@ struct StatusRoutes {
         }
         var answer: JSON = ["status": "ready", "epoch": JSON(status.committedEpoch)]
         if let trouble = status.logTrouble { answer = answer + ["trouble": JSON(trouble.kind.text)] }
+        if let postgres { answer = answer + ["postgres": JSON(postgres)] }
         let failing = status.connectors.filter { $0.value.isFailing }.sorted { $0.key < $1.key }
         if namesConnectors, !failing.isEmpty {
             answer = answer + ["connectors": .object(failing.map { ($0.key, JSON($0.value.lastError)) })]

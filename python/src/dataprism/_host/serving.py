@@ -11,6 +11,7 @@ import sys
 import threading
 import time
 import traceback
+import zlib
 from collections.abc import Callable
 from typing import Any
 
@@ -27,6 +28,14 @@ KINDS: dict[str, Callable[[Declaration], Item]] = {
 MODULE: str = "__plugin__"
 
 
+def digest(code: Callable[..., Any]) -> int:
+    """Tells that a function was edited. It does not cover what that calls."""
+    try:
+        return zlib.crc32(inspect.getsource(code).encode())
+    except (OSError, TypeError):
+        return 0
+
+
 def listed(declared: Declaration, item: Item) -> dict[str, Any]:
     def fields(own: list[Field]) -> list[dict[str, Any]]:
         if any(field.is_array for field in own) and not isinstance(item, Function):
@@ -36,7 +45,7 @@ def listed(declared: Declaration, item: Item) -> dict[str, Any]:
     return {
         "kind": declared.kind, "name": declared.name or re.sub(r"(?<=[a-z0-9])(?=[A-Z])", "_", declared.code.__name__).lower(),
         "version": declared.version, "timeout": declared.timeout, "help": inspect.cleandoc(declared.code.__doc__ or "").partition("\n")[0],
-        "arguments": fields(item.arguments), "results": fields(item.results),
+        "arguments": fields(item.arguments), "results": fields(item.results), "digest": digest(declared.code),
         "adds": hasattr(declared.code, "add"), "removes": hasattr(declared.code, "remove"),
     }
 

@@ -1,0 +1,19 @@
+-- Support tickets get their sentiment from a model. In this folder:
+--
+--   dataprism test
+--   python3 -m venv .venv && .venv/bin/pip install -r requirements.txt
+--   dataprism dev --python .venv
+--   dataprism push tickets tickets.jsonl
+--   dataprism tail angry_by_product
+--
+-- Then change the threshold. `dataprism release plan` says that the model gets 0 calls.
+
+CREATE TABLE tickets (id bigint PRIMARY KEY, product text NOT NULL, body text NOT NULL);
+
+CREATE FUNCTION anger(body text) RETURNS double precision RECORDED WITH (batch = 16);
+
+CREATE MATERIALIZED VIEW moods AS
+SELECT id, product, anger(body) > 0.5 AS is_angry FROM tickets;
+
+CREATE MATERIALIZED VIEW angry_by_product AS
+SELECT product, count(*) FILTER (WHERE is_angry) AS angry, count(*) AS tickets FROM moods GROUP BY product;
