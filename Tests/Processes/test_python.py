@@ -98,7 +98,8 @@ def test_a_processor_has_state_and_timers_and_undoes_a_row_that_fails(bare: Bare
             bare.command("snapshot", "create")
             bare.kill()
             bare.start()
-    assert ask(bare, "TABLE v ORDER BY 1, 2", token) == [burst for own in bursts.values() for burst in own]
+    assert not ask(bare, "SELECT * FROM v.dead WHERE message NOT LIKE '%below zero%'", token)
+    assert ask(bare, "TABLE v ORDER BY 1, 2") == [burst for own in bursts.values() for burst in own]
     assert ask(bare, "SELECT count(*) FROM v.dead WHERE message LIKE '%below zero%'") == [(sum(row[2] < 0 for row in rows),)]
     assert verified(bare)
 

@@ -96,7 +96,7 @@ def test_a_row_waits_for_its_answer_and_no_replay_asks_again(bare: Bare, service
     token = push(bare, *texts)
     assert (ask(bare, "TABLE other", token), ask(bare, "TABLE v"), ask(bare, "TABLE v.dead")) == ([(7,)], [(3, None)], [])
     until("why to name it", lambda: 'answers of "f"' in " ".join(bare.command("why", "behind").split()))
-    assert ask(bare, "SELECT name FROM dataprism.views WHERE freshness >= '1 second' AND name <> 'other' ORDER BY 1") == [("behind",), ("v",)]
+    assert ask(bare, "SELECT name FROM dataprism.freshness WHERE freshness >= '1 second' AND name <> 'other' ORDER BY 1") == [("behind",), ("v",)]
     assert ask(bare, "SELECT waiting, under_way FROM dataprism.calls") == [(5, 2)] and service.asked.total() == 2
     service.open.set()
     rows = settled(bare)
@@ -106,14 +106,14 @@ def test_a_row_waits_for_its_answer_and_no_replay_asks_again(bare: Bare, service
     assert ask(bare, "TABLE v ORDER BY 1") == ask(bare, "TABLE again ORDER BY 1") == rows and verified(bare)
     assert connect(bare).execute("SELECT f(%s), f('a')", ["new"]).fetchall() == [(service.answers["new"], service.answers["a"])]
     assert set(service.asked.values()) == {1}
-    assert "other objects depend" in refusal(bare, "DROP FUNCTION f") and "DROP FUNCTION" in refusal(bare, "DROP TABLE f")
+    assert "other objects depend" in refusal(bare, "DROP FUNCTION f") and "not a table" in refusal(bare, "DROP TABLE f")
     refusal(bare, "DROP CONNECTION c")
     bare.sql("DROP FUNCTION f(text) CASCADE; DROP CONNECTION c")
 
 
 def test_calls_stand_wherever_a_value_can(bare: Bare, folder: Path) -> None:
     bare.extra = ["--plugins", written(folder, "@recorded\nasync def f(x: str) -> str:\n    return x[::-1] + '!'\n")]
-    assert "CREATE FUNCTION f(x text) RETURNS text RECORDED" in refusal(bare.start(), "SELECT f('a')")
+    assert b"CREATE FUNCTION f(x text) RETURNS text RECORDED" in bare.start().request("POST", "/sql", b"SELECT f('a')")[2]
     bare.sql("""CREATE FUNCTION f(x text) RETURNS text RECORDED WITH (batch = 10); CREATE FUNCTION g(x text) RETURNS text RETURN reverse(x) || '!';
                 CREATE TABLE t (id int PRIMARY KEY, x text); CREATE FUNCTION wrapped_f(x text) RETURNS text RETURN upper(f(x || 'w'));
                 CREATE FUNCTION wrapped_g(x text) RETURNS text RETURN upper(g(x || 'w'))""")
@@ -228,7 +228,7 @@ def test_an_erasure_reaches_the_answers(bare: Bare, service: Service, key: str) 
 def test_rights_and_secrets_are_those_of_the_connection(bare: Bare, service: Service) -> None:
     bare.environment["DATAPRISM_SECRET_KEY"] = "open-sesame"
     bare.start().sql(service.pipeline().replace("base_url", "token = 'env:DATAPRISM_SECRET_KEY', base_url"))
-    bare.sql("CREATE USER ada PASSWORD 'a long password'; GRANT CREATE TO ada; GRANT SELECT ON t TO ada")
+    bare.sql("CREATE USER ada PASSWORD 'a long password'; GRANT CREATE ON SCHEMA public TO ada; GRANT SELECT ON t TO ada")
     admin, ada = User.keeper(bare), User.named(bare, "ada", "a long password")
     create = "CREATE FUNCTION g(x text) RETURNS bigint RECORDED WITH (connection = 'c', result = 'n', url = '{}')"
     for text in ["SELECT f('a')", "CREATE MATERIALIZED VIEW w AS SELECT f(x) FROM t", "TABLE v.waiting", create.format("/")]:

@@ -63,7 +63,7 @@ struct Recording: Sendable {
         guard message.utf8.starts(with: prefix.utf8) else { return nil }
         do throws(RowError) {
             let list: String = String(decoding: message.utf8.dropFirst(prefix.utf8.count), as: UTF8.self)
-            guard case .array(let texts, _) = try TextFormat.parse(list, as: .array(of: .text)),
+            guard case .array(let texts, _, _) = try TextFormat.parse(list, as: .array(of: .text)),
                 texts.count == table.parameters.count
             else { return nil }
             return Question(

@@ -4,6 +4,7 @@ They return what they decorate, so tests can call it as before. Types come from 
 """
 
 from collections.abc import Callable
+from copy import deepcopy
 from datetime import datetime, timedelta, timezone
 from typing import Annotated, Any, Generic, NamedTuple, TypeAlias, TypeVar, overload
 
@@ -88,6 +89,7 @@ class Context(Generic[Row]):
         self._now: int = (time - EPOCH) // MICROSECOND
         self._timers: set[int] = set()
         self._clears: bool = False
+        self._copy: Callable[[Row], Any] = deepcopy
 
     @property
     def time(self) -> datetime:
@@ -101,7 +103,7 @@ class Context(Generic[Row]):
 
     def emit(self, row: Row) -> None:
         """Gives a row. SQL sees it with the key and the time in front."""
-        self.rows.append(row)
+        self.rows.append(self._copy(row))
 
     def set_timer(self, when: datetime | timedelta) -> None:
         """Sets a timer at an event time, or so long from now. A time in the past counts as the present one."""

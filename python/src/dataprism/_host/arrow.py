@@ -1,5 +1,6 @@
 """Arrays of the wire as those of pyarrow, without a copy. Only functions on arrays import this."""
 
+from collections.abc import Callable
 from typing import Any
 
 import pyarrow as pa
@@ -32,3 +33,9 @@ def write(values: Any, kind: Any) -> Array:
     buffers = [b"" if buffer is None else memoryview(buffer) for buffer in values.buffers()[:kind.num_buffers]]
     children = [write(values.values, kind.value_type)] if kind.num_fields else ()
     return Array(len(values), values.null_count, buffers, children, values.offset)
+
+
+def wrap(code: Callable[..., Any], types: list[str]) -> Callable[[list[Array]], Array]:
+    """The last type is that of the result."""
+    *kinds, result = map(type_of, types)
+    return lambda arrays: write(code(*map(read, arrays, kinds)), result)

@@ -61,9 +61,12 @@ class Function(Item):
         self.code: Callable[..., Any] = declared.code
         self.arguments = hints.arguments(self.code)
         self.results = [hints.field(None, hints.returned(self.code))]
-        self.on_arrays: bool = self.results[0].is_array
-        if any(field.is_array != self.on_arrays for field in self.arguments):
+        if any(field.is_array != self.results[0].is_array for field in self.arguments):
             raise DeclarationError("either all parameters and the result are arrays, or none")
+        self.on_arrays: Callable[[list[Array]], Array] | None = None
+        if self.results[0].is_array:
+            from . import arrow
+            self.on_arrays = arrow.wrap(self.code, [field.layout.name for field in self.arguments + self.results])
         self.loop: Any = None
         if inspect.iscoroutinefunction(self.code):
             if declared.kind != "recorded" or self.on_arrays:
@@ -73,9 +76,7 @@ class Function(Item):
 
     def run(self, call: Call) -> list[Array]:
         if self.on_arrays:
-            from . import arrow
-            *kinds, result = [arrow.type_of(field.layout.name) for field in self.arguments + self.results]
-            return [arrow.write(self.code(*map(arrow.read, call.request.arrays, kinds)), result)]
+            return [self.on_arrays(call.request.arrays)]
         code, columns = self.code, self.read(call.request.arrays)
         if self.loop is not None:
             code, columns = self.loop.run_until_complete, [list(map(self.loop.create_task, map(code, *columns)))]

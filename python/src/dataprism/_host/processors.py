@@ -26,6 +26,9 @@ class Processor(Item):
         self.results, self.values = hints.row_type(get_args(first[0][1])[0])
         self.blank: bytes = plugin.save((self.code(), []))
 
+    def copy(self, row: Any) -> Sequence[Any]:
+        return detached(self.values(row))
+
     def run(self, call: Call) -> list[Array]:
         states, ends, times, *arguments = call.request.arrays
         rows = list(zip(BIGINT.read(times), *self.read(arguments), strict=True))
@@ -62,6 +65,7 @@ class Key:
 
     def restore(self) -> None:
         self.context: Context[Any] = Context()
+        self.context._copy = self.processor.copy
         self.state, timers = plugin.restore(self.saved) if self.saved else (self.processor.code(), ())
         self.context._timers = set(timers)
 
@@ -111,7 +115,7 @@ class Key:
         if context._clears:
             self.state, context._clears = self.processor.code(), False
         rows, context.rows = context.rows, []
-        return [(time, detached(self.processor.values(row))) for row in rows]
+        return [(time, row) for row in rows]
 
 
 def detached(values: Sequence[Any]) -> Sequence[Any]:
