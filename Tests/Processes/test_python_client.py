@@ -127,7 +127,7 @@ def test_push_takes_what_programs_have(client: Client) -> None:
         dataclasses.make_dataclass("Record", ["id", "n"], slots=True)(0, enum.Enum("Size", "ONE").ONE),
         iter([namedtuple("Record", "id ts")(numpy.int64(1), numpy.datetime64(day, "ns"))]),
         pandas.DataFrame({"id": [2, 3], "n": [5, None], "ts": [None, day]}).set_index("id"),
-        [], {"id": 4}, {"id": 4, "_deleted": True},
+        [], {"id": numpy.longdouble(4)}, {"id": 4, "_deleted": True},
     ):
         client.push("s.My/T", records)
     rows = [tuple(row.values()) for _, row in next(client.subscribe("s.My/T")).changes]
@@ -184,6 +184,7 @@ def test_errors_say_what_to_do(client: Client, bare: Bare) -> None:
         (lambda: client.query("SELECT amuont FROM t"), "42703", "at character 8\n  hint: .*amount"),
         (lambda: client.query("DELETE FROM t RETURNING amount"), "25006", "execute"),
         (lambda: client.query("DROP TABLE t"), "25006", "execute"),
+        (lambda: client.query("SELECT $1", [1]), "42601", "%s"),
         (lambda: client.query("SELECT 1 AS a, 2 AS a"), "42702", "AS"),
         (lambda: client.execute("INSERT INTO t VALUES (1)"), "23505", "detail"),
         (lambda: client.execute("BEGIN; DELETE FROM t"), "25000", "rolled back"),
@@ -219,7 +220,7 @@ def test_batch_is_stored_once_if_its_node_dies_before_the_answer(client: Client,
                 answer = bare.request("POST", self.path, body, {"Idempotency-Key": self.headers.get("Idempotency-Key", "none")})[2]
                 if b'{"id":4}' in body:
                     bare.kill()
-                    bare.start(wait=PATIENCE_SECONDS)
+                    bare.start()
                 else:
                     self.server.documents[self.path] = json.loads(answer)
                     self.do_GET()
@@ -318,7 +319,7 @@ def test_client_logs_in_as_commands_do(bare: Bare, folder: Path, monkeypatch: py
             with monkeypatch.context() as patch:
                 for name, value in (variables or {}).items():
                     patch.setenv(name, str(value))
-                with dataprism.connect(url, postgres_port=port, **options) as client:
+                with dataprism.connect(url, **options) as client:
                     assert client.push("t", ids(1)).accepted == 1
                     return client.query("SELECT current_user AS name")[0]["name"]
 
@@ -357,6 +358,8 @@ def test_secrets_need_tls_or_loopback() -> None:
 def test_fixture_starts_a_node_for_each_test(folder: Path) -> None:
     (folder / "pipeline.sql").write_text(COUNTED)
     (folder / "temporary").mkdir()
+    (folder / "plugins").mkdir()
+    (folder / "plugins/own.py").write_text("import dataprism, sys\n@dataprism.function\ndef prefix(n: int) -> str: return sys.prefix")
     (folder / "test_own.py").write_text(examples()[1] + """
 @pytest.mark.dataprism("pipeline.sql")
 def test_restart(dataprism_node):
@@ -364,6 +367,11 @@ def test_restart(dataprism_node):
     dataprism_node.kill()
     dataprism_node.start()
     assert dataprism_node.client.query("TABLE v") == [{"id": 1, "n": 1}]
+
+@pytest.mark.dataprism(plugins="plugins")
+def test_plugin_has_the_packages_of_the_test(dataprism_node):
+    import sys
+    assert dataprism_node.client.query("SELECT prefix(1)") == [{"prefix": sys.prefix}]
 
 @pytest.mark.dataprism(sql="CREATE TABEL t (id int)")
 def test_wrong_pipeline(dataprism_node): ...
@@ -376,7 +384,7 @@ def test_wrong_plugins(dataprism_node): ...
         "DATAPRISM": binary(), "DATAPRISM_LOG": f"embedded:{folder}/real"}
     command = [sys.executable, "-m", "pytest", "-p", "dataprism._fixture", "--strict-markers", "test_own.py"]
     output = subprocess.run(command, cwd=folder, env=os.environ | environment, stdout=subprocess.PIPE, text=True).stdout
-    assert "2 passed, 2 errors" in output and "TABEL" in output and f"{folder}/missing" in output, output
+    assert "3 passed, 2 errors" in output and "TABEL" in output and f"{folder}/missing" in output, output
     assert not (folder / "real").exists() and not list((folder / "temporary").iterdir())
 
 

@@ -24,7 +24,7 @@ class Address:
 
     def __init__(self, url: str) -> None:
         if "@" in url:
-            raise Error("the URL must be http://HOST:PORT or https://HOST:PORT", hint="Give user= and password= apart.")
+            raise Error("the URL must be http://HOST:PORT or https://HOST:PORT", hint="A log-in goes into user= and password=.")
         self.url = url.rstrip("/")
         wrong = Error(f'"{url}" is not http://HOST:PORT, such as http://127.0.0.1:7070')
         try:

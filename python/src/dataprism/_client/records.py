@@ -129,6 +129,8 @@ def other(value: Any) -> str:
         return text(value.value)
     if (pandas := sys.modules.get("pandas")) and (value is pandas.NA or value is pandas.NaT):
         return "null"
+    if is_a(value, "numpy", "floating"):
+        return text(float(value))
     if is_a(value, "numpy", "generic") or is_a(value, "numpy", "ndarray"):
         # Nanoseconds would become plain numbers.
         return text((value.astype(f"{value.dtype.kind}8[us]") if value.dtype.kind in "mM" else value).tolist())

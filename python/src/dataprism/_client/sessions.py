@@ -100,6 +100,8 @@ class Session:
         except psycopg.Error as error:
             if self.connection.broken and not error.sqlstate:
                 raise UnavailableError(f"the connection to {self.node.address.url} was lost", "08006") from error
+            if not error.sqlstate and "placeholder" in str(error):
+                raise Error(str(error), "42601", "Write parameters as %s or %(name)s, and a percent sign as %%.") from None
             told = error.diag
             raise (UnavailableError if error.sqlstate in RETRIED_SQLSTATES else Error)(
                 told.message_primary or str(error), error.sqlstate, told.message_hint, detail=told.message_detail,
