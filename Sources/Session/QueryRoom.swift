@@ -322,7 +322,8 @@ extension SessionError {
 
     init(_ error: QueryError) {
         let origin: Origin = error.code == .tooManyConnections ? .overload : .execution
-        self = error == .cancelled ? .cancelled : SessionError(origin, error.code, error.message)
+        let hint: String? = error.code == RecordedFunction.waiting ? SQLSession.callsHint : nil
+        self = error == .cancelled ? .cancelled : SessionError(origin, error.code, error.message, hint: hint)
     }
 }
 

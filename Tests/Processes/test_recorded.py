@@ -7,6 +7,7 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from urllib.parse import unquote
 
@@ -123,6 +124,7 @@ def test_calls_stand_wherever_a_value_can(bare: Bare, folder: Path) -> None:
         "SELECT id, CASE WHEN id = 1 THEN f('only ' || id) END FROM t", "SELECT DISTINCT a.id FROM t a JOIN t b ON f(a.x || '5') = '5' || b.x || '!'",
         "SELECT id, (SELECT max(f(b.x || a.id)) FROM t b WHERE b.x = a.x) FROM t a", "SELECT id, rank() OVER (ORDER BY f(x || '6')) FROM t",
         "SELECT id FROM t ORDER BY f(x || '7'), id LIMIT 2", "SELECT a.id, count(b.id) FROM t a LEFT JOIN t b ON f(a.x || '8') = '8' || b.x || '!' GROUP BY 1",
+        "SELECT id, f(lag(x) OVER (ORDER BY id) || 'l') FROM t", "SELECT f(unnest(ARRAY[x || 'u', 'u'])) FROM t",
         "SELECT x FROM t GROUP BY x HAVING f(x || '9') > '9b'", "SELECT id, length(f(x || '-')) FROM t WHERE f(x || '-') IS NOT NULL AND id > 1",
     ]
     for number, query in enumerate(queries):
@@ -223,6 +225,23 @@ def test_an_erasure_reaches_the_answers(bare: Bare, service: Service, key: str) 
     assert "has sent to its service" in said and "unfinished" not in said
     assert copies(Path(bare.data)) == [] and ask(bare, "SELECT x FROM f") == [("dear Bob",)] and ask(bare, "TABLE v") == kept
     assert len(settled(bare, push(bare, "Cy", first=2))) == 2 and service.asked["dear Bob"] == 1 and verified(bare)
+
+
+def test_an_amendment_takes_a_waiting_row_away(bare: Bare, service: Service) -> None:
+    service.status = 503
+    bare.start().sql(service.pipeline("", "SELECT id, max(f(x)) FROM t GROUP BY id").replace("PRIMARY KEY", ""))
+    assert len(ask(bare, "TABLE v.waiting", push(bare, "a", "b"))) == 2
+    bare.sql("DELETE FROM t WHERE id = 0")
+    assert ask(bare, "SELECT message FROM v.waiting") == [("f version 1 has no answer yet for {b}",)]
+
+
+def test_queries_at_once_make_one_call(bare: Bare, service: Service) -> None:
+    bare.start().sql(service.pipeline())
+    service.delay = 0.3
+    for text, token in [("a", push(bare, "a")), ("b", None)]:
+        with ThreadPoolExecutor(4) as pool:
+            rows = list(pool.map(lambda _: ask(bare, f"SELECT f('{text}')", token), range(4)))
+        assert rows == [[(service.answers[text],)]] * 4 and service.asked[text] == 1
 
 
 def test_rights_and_secrets_are_those_of_the_connection(bare: Bare, service: Service) -> None:

@@ -129,9 +129,9 @@ final class APIClient {
                 return try await PostClients.shared.client(for: host, at: address).execute(
                     request, timeout: .microseconds(timeout))
             } catch {
-                isUnsent = !RequestFailure.mayHaveArrived(error)
                 // That error would show the secret.
                 let isOfHeader: Bool = "\(error)".contains("invalidHeaderField")
+                isUnsent = isOfHeader || !RequestFailure.mayHaveArrived(error)
                 failure =
                     isOfHeader ? "a header has a character that HTTP does not allow" : RequestFailure.reason(error)
             }

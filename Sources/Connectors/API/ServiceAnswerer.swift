@@ -62,7 +62,7 @@ private final class ServiceAnswerer: Answerer {
         case 200...299: return try values(in: answer.body, count: arguments[0].count, shown: shown)
         case 300...399, 401, 403, 405, 407, 429, 502, 503:
             if answer.status == 401 { lookup.withLock { $0 = nil } }
-            throw CallFailure(.outage, shown, wait: APIClient.wait(after: answer))
+            throw CallFailure(.outage, shown, wait: APIClient.wait(after: answer) ?? (answer.status == 429 ? .seconds(1) : nil))
         case 408, 409, 425, 500...: throw CallFailure(.passing, shown)
         default: throw CallFailure(.lasting, shown)
         }

@@ -2,13 +2,16 @@ internal import AsyncHTTPClient
 internal import Glibc
 internal import NIOCore
 internal import NIOPosix
+internal import NIOSSL
 
 /// Errors of HTTP requests in plain words.
 package enum RequestFailure {
     /// False if there was no connection.
     static func mayHaveArrived(_ error: any Error) -> Bool {
         if let error = error as? IOError { return [ECONNRESET, EPIPE].contains(error.errnoCode) }
-        return [HTTPClientError.deadlineExceeded, .readTimeout, .remoteConnectionClosed].contains(error as? HTTPClientError)
+        if case NIOSSLError.handshakeFailed = error { return false }
+        return !(error is NIOConnectionError || error is ServerIdentity.Mismatch || error is NIOSSLExtraError)
+            && ![HTTPClientError.connectTimeout, .tlsHandshakeTimeout, .getConnectionFromPoolTimeout].contains(error as? HTTPClientError)
     }
 
     /// Why a request got no answer.

@@ -24,6 +24,8 @@ extension Measures {
         package var lastError: String?
         /// Whether the last error holds up all calls.
         package var isDown: Bool = false
+        /// It will store no answer to an argument that was gone by this time.
+        package var clearedUpTo: Int64 = 0
         /// For the views and sinks that have rows which wait.
         package var waits: [RelationID: Wait] = [:]
 

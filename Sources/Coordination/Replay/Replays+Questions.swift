@@ -6,7 +6,7 @@ extension Coordinator {
     /// Replays a graph up to the epoch that queries see. Returns the messages of its rows that wait for an answer.
     ///
     /// - Parameter catalog: it has the graph's tables, which may be those of a release that is only planned.
-    package func questions(of graph: [GraphNode], in catalog: Catalog) async throws(CoordinationError) -> Set<String> {
+    package func questions(of graph: [GraphNode], in catalog: Catalog) async throws(CoordinationError) -> [String] {
         guard !graph.isEmpty else { return [] }
         try served.check()
         guard let moment: Moment = served.serving?.moment else { throw served.catchingUp }
@@ -31,15 +31,15 @@ extension Coordinator {
 }
 
 extension ReplayWorkers {
-    fileprivate func waitingMessages() async -> Set<String> {
-        var weights: [String: Int64] = [:]
+    fileprivate func waitingMessages() async -> [String] {
+        var weights: [[UInt8]: Int64] = [:]
         for id in Set(shards.flatMap(\.errors.keys)) {
             for errors in await rows(.errors, of: id).map({ $0.rowErrors(waiting: true) }) {
                 for row in 0..<errors.count {
-                    weights[TextFormat.string(errors.columns[1].datum(at: row)), default: 0] += errors.weight(at: row)
+                    weights[errors.columns[1].withRaw(row) { Array($0) }, default: 0] += errors.weight(at: row)
                 }
             }
         }
-        return Set(weights.filter { $0.value > 0 }.keys)
+        return weights.filter { $0.value > 0 }.map { String(decoding: $0.key, as: UTF8.self) }
     }
 }

@@ -15,10 +15,11 @@ extension ExpressionBinder {
         _ = try choose([types], call, operands, location)
         let answers: Plan = .selecting(try queries.rows(of: table, at: location).plan, Array(table.columns.indices))
         let version: Expression = .literal(.integer(Int32(table.recorded?.version ?? 0)), type: .integer)
+        let isOwn: Expression = Unnested.equal(answers.columns[table.columns.count - 1], version, isStrict: true)
         return add(
             SubqueryUse(
-                kind: .answer(try Self.result(of: table), version: version), plan: answers,
-                correlations: try converted(operands, to: types), type: table.resultType, isNullable: true,
+                kind: .answer(try converted(operands, to: types), value: try Self.result(of: table)),
+                plan: .filter(answers, isOwn), correlations: [], type: table.resultType, isNullable: true,
                 location: location))
     }
 

@@ -30,7 +30,7 @@ extension StatementBinder {
         let columns: [String] = inputs.map { SQLText.typed($0.name ?? "") }
         // Answers to other parameters, or of another type, are of no use.
         let old: Relation? = catalog.replaced.flatMap { catalog[$0] }
-        let isOther: Bool = old.map { $0.columns.dropLast(3).map(\.type) != inputs.map(\.type) + [result] } == true
+        let isOther: Bool = old.map { $0.columns.dropLast(3).map(\.type) != inputs.map(\.type) + [result] || $0.parameters.map(\.name) != inputs.map(\.name) } == true
         let definition: String = """
             CREATE TABLE t (\(zip(columns, inputs).map { "\($0) \($1.type.name), " }.joined()) result \(result.name),
             error text, asked_at timestamptz, version integer DEFAULT \(function.version),

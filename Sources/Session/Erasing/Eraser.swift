@@ -96,7 +96,7 @@ struct Eraser: Sendable {
         try await coordinator.overwrite(own, of: erasure.topic, readBy: schema)
         if try await !coordinator.emptyJournal() { attempt.reasons.append("a transaction is being committed") }
         try await coordinator.scrubLog()
-        attempt.reasons += try await sessions.eraseAnswers(after: release, of: erasure.topic, catalog)
+        attempt.reasons += try await sessions.eraseAnswers(after: release, of: erasure.topic, texts: attempt.texts, catalog)
     }
 
     private var context: Action.Context {
@@ -144,7 +144,7 @@ struct Eraser: Sendable {
             let status: PipelineStatus = await coordinator.status()
             open.removeAll { name in
                 let lag: Duration = .microseconds(status.connectors[name]?.lag ?? 0)
-                return status.backlogs?[name] == nil || lag > .zero && lag * 2 < .now - began
+                return status.backlogs?[name]?.rows ?? 0 == 0 || lag > .zero && lag * 2 < .now - began
             }
             return open.isEmpty
         }

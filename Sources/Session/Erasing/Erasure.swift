@@ -174,14 +174,7 @@ struct Erasure: Sendable {
                 "the labels and annotations of alert \"\(alert.name)\"; ERASE FROM \(SQLText.typed(alert)) removes them"
             )
         }
-        let reached: [Relation] = catalog.recordedFunctions(over: schema.topic)
-        for function in catalog.relations(with: .recorded) where function.standby == nil && table.recorded == nil {
-            if !reached.contains(where: { $0.id == function.id }) {
-                copies.append("perhaps in the answers of \"\(function.name)\", if it was once called with these rows; ERASE FROM \(SQLText.typed(function)) removes them")
-            } else if function.recorded?.code == nil {
-                copies.append("what function \"\(function.name)\" has sent to its service")
-            }
-        }
+        copies += catalog.remainingAnswers(after: table)
         let hasSource: Bool = coordinator.connectors.hasTask(schema)
         if hasSource { copies.append("the source of the \(schema.connector) connector") }
         if hasSource || !sinks.isEmpty {

@@ -114,7 +114,8 @@ extension Action.Context {
         guard changed.kind != .truncate, changed.kind != .erase, table.cut == nil, !views.isEmpty,
             offsets.count <= Self.narrowedMax
         else { return nil }
-        // Nothing says to which key a view's dead letter belongs.
+        // Nothing says to which key a view's dead letter belongs, or a row that waits.
+        guard catalog.recordedFunctions(over: table.schema?.topic ?? "").isEmpty, table.recorded == nil else { return nil }
         for view in views {
             var query: RowQuery = RowQuery(relation: view.name + RelationID.deadSuffix)
             query.limit = 1

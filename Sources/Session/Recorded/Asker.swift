@@ -10,9 +10,13 @@ internal import SQL
 actor Asker {
     /// A question that is not known to be answered.
     private struct Open {
-        /// Microseconds since 1970.
+        /// The version of the table whose options count.
+        var table: RelationID
+        /// When it was seen first, and last. Microseconds since 1970.
         var since: Int64
+        var seen: Int64
         var failures: Int = 0
+        var outages: Int = 0
         /// Whether its batch has failed as a whole.
         var goesAlone: Bool = false
         /// Whether it has an answer that is too old.
@@ -21,7 +25,9 @@ actor Asker {
     }
 
     private let sessions: Sessions
+    /// The version that serves, and all that share its answers.
     private var recording: Recording
+    private var versions: [RelationID: (recording: Recording, options: [String: String])] = [:]
     private var status: Measures.Calls
     private var open: [Question: Open] = [:]
     /// The next one is last.
@@ -29,6 +35,8 @@ actor Asker {
     private var underWay: Set<Question> = []
     /// Those that were answered since the last look began. It may not have seen that.
     private var answered: Set<Question> = []
+    /// What the messages of the last look ask.
+    private var parsed: [[UInt8]: Question] = [:]
     /// When a look first had to leave questions out. nil if the last one saw all.
     private var overflow: Int64?
     private var workers: Int = 0
@@ -39,6 +47,7 @@ actor Asker {
     /// What one look takes of each view.
     private static let questionsMax: Int = 10_000
     private static let bytesMax: Int = 32 << 20
+    private static let outagesMax: Int = 5
     /// A view keeps up if no row waits for longer, in microseconds.
     static let shortWait: Int64 = 5_000_000
 
@@ -75,28 +84,37 @@ actor Asker {
 
     // MARK: Questions
 
-    private var known: (table: RelationID, options: [String: String])?
-
-    /// The versions of the table that share these answers. A release may have changed the options.
+    /// The versions of the table that share these answers, the one that serves first.
     private func follow(_ catalog: Catalog) -> [Relation] {
         let all: [Relation] = catalog.relations(with: .recorded).filter { $0.questionPrefix == recording.table.questionPrefix }
-        guard let table: Relation = all.first(where: { $0.standby == nil }) ?? all.last else { return [] }
-        let options: [String: String] = catalog.connected(table.recorded?.options ?? [:])
-        if known?.table != table.id || known?.options != options {
-            recording = Recording(table, catalog, coordinator) ?? recording
-            (known, status.function) = ((table.id, options), table.id)
+            .sorted { $0.standby == nil && $1.standby != nil }
+        versions = versions.filter { catalog[$0.key] != nil }
+        for table in all {
+            let options: [String: String] = catalog.connected(table.recorded?.options ?? [:])
+            if versions[table.id]?.options != options { versions[table.id] = Recording(table, catalog, coordinator).map { ($0, options) } }
         }
+        recording = all.first.flatMap { versions[$0.id]?.recording } ?? recording
+        status.function = recording.table.id
         return all
     }
 
     private func look() async {
         let (catalog, now): (Catalog, Int64) = (await coordinator.catalogForQueries(), WallClock.microseconds)
-        let callers: [Relation] = follow(await coordinator.catalog().0).flatMap { catalog.callers(of: $0.id) }
-        answered = []
-        var lists: [RelationID: (questions: [Question], count: Int)] = [:]
+        let tables: [Relation] = follow(await coordinator.catalog().0)
+        let before: Set<Question> = exchange(&answered, with: [])
+        var lists: [(caller: RelationID, table: RelationID, questions: [Question], count: Int)] = []
         do { try await coordinator.catchUp(with: recording.schema) } catch { return }
-        for caller in callers {
-            do { lists[caller.id] = try await Self.questions(of: caller, recording, sessions) } catch {
+        let known: [[UInt8]: Question] = exchange(&parsed, with: [:])
+        for (table, caller) in tables.flatMap({ table in catalog.callers(of: table.id).map { (table.id, $0) } }) {
+            do throws(SessionError) {
+                let (found, count): ([[UInt8]: Question], Int) = try await Self.questions(of: caller, recording, known, sessions)
+                parsed.merge(found) { $1 }
+                // No call is made in a loop, whatever keeps a row waiting.
+                for question in before.intersection(found.values) where try await recording.hasAnswer(to: question, sessions) {
+                    answered.insert(question)
+                }
+                lists.append((caller.id, table, Array(found.values), count))
+            } catch {
                 // A view that is suspended or being built has no rows that wait.
                 if case .node(let code) = error.origin, code != .tooLarge { continue }
                 status.lastError = "the rows that wait cannot be read: \(error.message)"
@@ -104,40 +122,49 @@ actor Asker {
         }
         var next: [Question: Open] = open.filter { $1.isRenewal || underWay.contains($0) }
         var waits: [RelationID: Measures.Calls.Wait] = [:]
-        for (id, list) in lists where list.count > 0 {
+        for list in lists.reversed() where list.count > 0 {
             var since: Int64 = now
             for question in list.questions where !answered.contains(question) {
-                var own: Open = open[question] ?? Open(since: overflow ?? now)
-                own.isRenewal = false
+                var own: Open = open[question] ?? Open(table: list.table, since: overflow ?? now, seen: now)
+                (own.table, own.seen, own.isRenewal) = (list.table, now, false)
                 next[question] = own
                 since = min(since, own.since)
             }
-            let keepsUp: Int64? = now - since < Self.shortWait ? status.waits[id]?.keepsUpSince : nil
-            waits[id] = Measures.Calls.Wait(count: list.count, since: since, keepsUpSince: keepsUp ?? now)
+            let keepsUp: Int64? = now - since < Self.shortWait ? status.waits[list.caller]?.keepsUpSince : nil
+            waits[list.caller] = Measures.Calls.Wait(count: list.count, since: since, keepsUpSince: keepsUp ?? now)
         }
-        overflow = lists.values.contains { $0.count > $0.questions.count } ? overflow ?? now : nil
+        overflow = lists.contains { $0.count > $0.questions.count } ? overflow ?? now : nil
         (open, status.waits) = (next, waits)
+        status.clearedUpTo = next.values.reduce(now) { min($0, $1.seen) }
         let time: ContinuousClock.Instant = .now
         queue = open.filter { $1.due <= time && !underWay.contains($0) }
             .sorted { ($0.value.isRenewal ? 1 : 0, $0.value.due) > ($1.value.isRenewal ? 1 : 0, $1.value.due) }.map(\.key)
     }
 
     /// Some of a view's open questions, and how many it has.
-    private static func questions(of caller: Relation, _ recording: Recording, _ sessions: Sessions)
-        async throws(SessionError) -> (questions: [Question], count: Int)
+    @concurrent private static func questions(of caller: Relation, _ recording: Recording, _ known: [[UInt8]: Question], _ sessions: Sessions)
+        async throws(SessionError) -> ([[UInt8]: Question], count: Int)
     {
-        do { if try await sessions.coordinator.isBeingBuilt(caller.id) { return ([], 0) } } catch { return ([], 0) }
+        do { if try await sessions.coordinator.isBeingBuilt(caller.id) { return ([:], 0) } } catch { return ([:], 0) }
         let session: SQLSession = sessions.open()
         let own: String =
             "FROM \(caller.waitingRows) WHERE starts_with(message, \(SQLText.literal(recording.table.questionPrefix)))"
         let size: [Int] = try await session.rows(of: "SELECT count(*), avg(octet_length(message))::bigint \(own)")[0]
             .map { Int(TextFormat.string($0)) ?? 0 }
-        guard size[0] > 0 else { return ([], 0) }
+        guard size[0] > 0 else { return ([:], 0) }
         let most: Int = max(1, min(questionsMax, bytesMax / max(size[1], 1)))
-        let rows: [[Datum]] = try await session.rows(
-            of: "SELECT DISTINCT message FROM (SELECT message \(own) LIMIT \(most * 4)) AS w LIMIT \(most)")
-        let questions: [Question] = rows.compactMap { recording.question(in: TextFormat.string($0[0])) }
-        return (questions, rows.count < most && size[0] < most * 4 ? questions.count : size[0])
+        var (rows, read): ([[Datum]], Int) = ([], 0)
+        // Many rows may ask the same.
+        while rows.count <= most / 2, read < size[0] {
+            read = max(read * 8, most)
+            rows = try await session.rows(of: "SELECT DISTINCT message FROM (SELECT message \(own) LIMIT \(read)) AS w LIMIT \(most)")
+        }
+        var found: [[UInt8]: Question] = [:]
+        for case .text(let message) in rows.joined() {
+            let key: [UInt8] = Array(message.utf8)
+            found[key] = known[key] ?? recording.question(in: message)
+        }
+        return (found, rows.count < most && size[0] <= read ? found.count : size[0])
     }
 
     /// Asks anew what is too old. The old answer serves meanwhile. Old answers that nobody uses are deleted.
@@ -167,15 +194,13 @@ actor Asker {
                 WHERE version = \(own.function.version) AND asked_at < '\(TextFormat.string(.timestamptz(time)))'
                 LIMIT \(Self.questionsMax)
                 """
-        ).map(Question.init)
+        ).map { Question($0, of: table.columns) }
         guard !old.isEmpty else { return true }
-        // A replay would miss the rows of records that were deleted.
-        let isWhole: Bool = catalog.nodes(upTo: Set(catalog.callers(of: table.id).compactMap(\.node)))
-            .allSatisfy { catalog[$0.owner]?.lostRows == nil }
-        let used: Set<Question> = isWhole ? try await own.questionsInUse(catalog) : Set(old)
+        let now: Int64 = WallClock.microseconds
+        let used: Set<Question> = catalog.replaysCalls(of: table) ? try await own.questionsInUse(catalog) : Set(old)
         try await own.record(old.filter { !used.contains($0) }.map { ($0, .success(.null)) }, deleting: true)
         for question in used.intersection(old) where open[question] == nil {
-            open[question] = Open(since: time, isRenewal: true)
+            open[question] = Open(table: table.id, since: now, seen: now, isRenewal: true)
         }
         return old.count < Self.questionsMax
     }
@@ -190,19 +215,20 @@ actor Asker {
             if start > .now { await Doorbell().wait(atMost: start - .now) }
             guard !Task.isCancelled, pausedUntil <= .now, let first: Question = queue.popLast() else { continue }
             var batch: [Question] = [first]
-            while batch.count < recording.batch, open[first]?.goesAlone == false, queue.last.flatMap({ open[$0] })?.goesAlone == false {
+            let own: Recording = open[first].flatMap { versions[$0.table]?.recording } ?? recording
+            while batch.count < own.batch, open[first]?.goesAlone == false, let next: Open = queue.last.flatMap({ open[$0] }), !next.goesAlone, next.table == open[first]?.table {
                 batch.append(queue.removeLast())
             }
             underWay.formUnion(batch)
             status.underWay += 1
-            await store(await call(batch))
+            await store(await call(batch, own))
             status.underWay -= 1
             underWay.subtract(batch)
         }
     }
 
     /// Returns the outcomes that are final.
-    private func call(_ batch: [Question]) async -> [(Question, Recording.Outcome)] {
+    private func call(_ batch: [Question], _ recording: Recording) async -> [(Question, Recording.Outcome)] {
         let outcomes: [Recording.Outcome]
         status.made += 1
         do throws(CallFailure) {
@@ -214,8 +240,7 @@ actor Asker {
             status.lastError = error.message
             status.isDown = error.kind == .outage
             if status.isDown {
-                pausedUntil = max(pausedUntil, .now + (error.wait ?? (pausedUntil > .now ? .zero : backoff.next())))
-                for question in batch { open[question]?.due = .now }
+                postpone(batch, for: error.wait)
                 return []
             }
             guard batch.count == 1 else {
@@ -236,6 +261,21 @@ actor Asker {
             open[question]?.due = .now + .milliseconds(min(60_000, 500 << own.failures))
             return false
         }
+    }
+
+    /// After an outage, all calls pause. But a question that meets one again and again may be its cause, so it waits alone.
+    private func postpone(_ batch: [Question], for asked: Duration?) {
+        var pauses: Bool = asked != nil
+        for question in batch {
+            guard var own: Open = open[question] else { continue }
+            own.outages += asked == nil ? 1 : 0
+            let isSuspect: Bool = own.outages > Self.outagesMax
+            own.goesAlone = own.goesAlone || isSuspect
+            own.due = .now + .seconds(isSuspect ? min(own.outages, 30) : 0)
+            pauses = pauses || !isSuspect
+            open[question] = own.isRenewal ? nil : own
+        }
+        if pauses { pausedUntil = max(pausedUntil, .now + (asked ?? (pausedUntil > .now ? .zero : backoff.next()))) }
     }
 
     /// The answers are paid for, so it waits for a log that is away.
@@ -264,11 +304,7 @@ extension Sessions {
     /// While this node drives, makes the calls of all recorded functions. It ends when it is cancelled.
     package func askRecordedFunctions() async {
         await runOnDriver { catalog in
-            // A call that is under way could store an erased argument again.
-            let erased: Set<String> = Set(
-                catalog.releases.all.filter { $0.note == nil }.compactMap(\.erasure?.topic)
-                    .flatMap(catalog.recordedFunctions).map(\.questionPrefix))
-            return catalog.relations(with: .recorded).map(\.questionPrefix).filter { !erased.contains($0) }
+            catalog.relations(with: .recorded).map(\.questionPrefix)
         } each: { prefix in
             let catalog: Catalog = await self.coordinator.catalog().0
             guard let table: Relation = catalog.relations(with: .recorded).first(where: { $0.questionPrefix == prefix }),

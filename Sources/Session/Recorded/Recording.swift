@@ -7,21 +7,19 @@ internal import SQL
 /// The arguments of one call.
 struct Question: Hashable, Sendable {
     let arguments: [Datum]
-    /// Equal values may be written in several ways, and NaN is not equal to itself.
-    private let texts: [String]
+    /// Equal values may be written in several ways, such as 1.0 and 1.00.
+    private let key: [UInt64]
 
-    init(_ arguments: [Datum]) {
+    init(_ arguments: [Datum], of parameters: [ColumnSchema]) {
         self.arguments = arguments
-        texts = arguments.map { value in
-            var text: String = TextFormat.string(value)
-            if case .numeric = value { while text.contains("."), text.last == "0" || text.last == "." { text.removeLast() } }
-            return text
+        key = zip(arguments, parameters).map { value, own in
+            KeyEncoder(types: [own.type], equality: .sql).encode([.repeating(value, type: own.type, count: 1)], count: 1).hash(at: 0)
         }
     }
 
-    static func == (first: Question, second: Question) -> Bool { first.texts == second.texts }
+    static func == (first: Question, second: Question) -> Bool { first.key == second.key }
 
-    func hash(into hasher: inout Hasher) { hasher.combine(texts) }
+    func hash(into hasher: inout Hasher) { hasher.combine(key) }
 }
 
 /// One version of a recorded function: how it is asked, and where its answers go.
@@ -69,7 +67,7 @@ struct Recording: Sendable {
             return Question(
                 try zip(texts, table.columns).map { text, column throws(RowError) in
                     try TextFormat.parse(TextFormat.string(text), as: column.type)
-                })
+                }, of: table.columns)
         } catch {
             return nil
         }
@@ -120,12 +118,28 @@ struct Recording: Sendable {
         }
     }
 
+    /// Whether the table has an answer, at the epoch that queries see.
+    func hasAnswer(to question: Question, _ sessions: Sessions) async throws(SessionError) -> Bool {
+        let tests: [String] = zip(table.columns, question.arguments).map {
+            "\(SQLText.typed($0.name)) = \(SQLText.literal(TextFormat.string($1))) AND "
+        }
+        let name: String = SQLText.typed(await coordinator.catalogForQueries()[table.id] ?? table)
+        return try await !sessions.open().rows(of: "SELECT 1 FROM \(name) WHERE \(tests.joined()) version = \(function.version)").isEmpty
+    }
+
     /// The arguments that views and sinks have now, for any version. A replay finds them.
     func questionsInUse(_ catalog: Catalog) async throws(CoordinationError) -> Set<Question> {
         let versions: [Recording] = catalog.relations(with: .topic(schema.topic)).compactMap { Recording($0, catalog, coordinator) }
         let graph: [GraphNode] = catalog.questionGraph(of: versions.flatMap { catalog.callers(of: $0.table.id) }, withAnswered: true)
-        let messages: Set<String> = try await coordinator.questions(of: graph, in: catalog)
+        let messages: [String] = try await coordinator.questions(of: graph, in: catalog)
         return Set(versions.flatMap { messages.compactMap($0.question) })
+    }
+}
+
+extension Catalog {
+    /// Whether a replay finds all arguments of a recorded function. It misses the rows of records that were deleted.
+    func replaysCalls(of function: Relation) -> Bool {
+        nodes(upTo: Set(callers(of: function.id).compactMap(\.node))).allSatisfy { self[$0.owner]?.lostRows == nil }
     }
 }
 

@@ -14,7 +14,7 @@ extension Releaser {
             return callers.isEmpty ? nil : Recording(table, plan.after, coordinator).map { ($0, callers) }
         }
         let graph: [GraphNode] = plan.after.questionGraph(of: functions.flatMap(\.1), withAnswered: false)
-        let messages: Set<String>
+        let messages: [String]
         do { messages = try await coordinator.questions(of: graph, in: plan.after) } catch {
             return ["the calls of recorded functions cannot be counted: \(error.message)"]
         }

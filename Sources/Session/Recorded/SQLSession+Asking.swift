@@ -7,6 +7,8 @@ internal import SQL
 /// A query that lacks an answer makes the call itself, and runs again. That is for trying a function, one argument at a time.
 extension SQLSession {
     private static let callsMax: Int = 20
+    static let callsHint: String =
+        "Call it in a materialized view. Only a plain query of the present rows makes calls itself, and up to \(callsMax)."
 
     /// - Parameter asked: the messages of the query's earlier tries.
     func ask(for error: SessionError, _ asked: inout Set<String>, among read: [RelationID], _ catalog: Catalog)
@@ -16,19 +18,35 @@ extension SQLSession {
         guard settings.asOf == nil, transaction?.pin == nil, asked.count < Self.callsMax, asked.insert(error.message).inserted,
             let own: Recording = all.first(where: { $0.question(in: error.message) != nil }),
             let question: Question = own.question(in: error.message)
-        else {
-            throw SessionError(
-                .execution, error.code, error.message,
-                hint: "A query makes up to \(Self.callsMax) calls, and none for an earlier epoch. Call it in a materialized view.")
-        }
-        if asked.count > 1 { await Doorbell().wait(atMost: own.spacing) }
+        else { throw error }
         do {
-            try await own.record([(question, .success(try await own.call([question])[0].get()))])
+            try await answer(question, error.message, own, catalog)
             seen = seen.merging(try await platform.coordinator.end(of: own.schema))
         } catch let failure as CallFailure {
             throw SessionError(.execution, .externalRoutineException, "\(own.table.name): \(failure.message)")
         } catch {
             throw SessionError(any: error)
         }
+    }
+
+    /// The table's lock lets one query call at a time, in the whole cluster. What a view asks already is left to the driver.
+    private func answer(_ question: Question, _ message: String, _ own: Recording, _ catalog: Catalog) async throws {
+        let (coordinator, sessions): (Coordinator, Sessions) = (platform.coordinator, platform.sessions)
+        for caller in catalog.callers(of: own.table.id) where await !coordinator.isSuspended(caller.id) {
+            let query: String = "SELECT 1 FROM \(caller.waitingRows) WHERE message = \(SQLText.literal(message)) LIMIT 1"
+            while try await !coordinator.isBeingBuilt(caller.id), try await !sessions.open().rows(of: query).isEmpty {
+                guard .now < deadline else { throw SessionError.late }
+                try await Task.sleep(for: .milliseconds(100))
+            }
+        }
+        let turn: TableTurn = coordinator.makeTurn()
+        defer { withExtendedLifetime(turn) {} }
+        guard case .taken = try await turn.take(own.schema.topic, waits: true, until: min(deadline, .now + .seconds(600))) else {
+            throw SessionError.late
+        }
+        try await coordinator.catchUp(with: own.schema)
+        guard try await !own.hasAnswer(to: question, sessions) else { return }
+        try await Task.sleep(for: own.spacing)
+        try await own.record([(question, .success(try await own.call([question])[0].get()))])
     }
 }

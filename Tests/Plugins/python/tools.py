@@ -107,8 +107,7 @@ class Burst:
 class Bursts:
     """The levels of a key, once it has been silent for ten seconds."""
 
-    def __init__(self):
-        self.levels = []
+    levels = []  # noqa: RUF012
 
     def process(self, context: Context[Burst], level: int):
         self.levels.append(level)

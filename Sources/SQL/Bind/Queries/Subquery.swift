@@ -11,9 +11,9 @@ struct SubqueryUse {
         case member([Expression])
         /// `x < ANY (…)`: the symbol, the operand and the key of the comparison function.
         case compared(String, Expression, key: String)
-        /// The call of a recorded function. The correlations are its arguments, and the plan has its answers. The value
-        /// reads first the arguments, and then these.
-        case answer(Expression, version: Expression)
+        /// The call of a recorded function with these arguments. The plan has its answers. The value reads first the
+        /// arguments, and then the answer.
+        case answer([Expression], value: Expression)
     }
 
     var kind: Kind
@@ -32,14 +32,15 @@ struct SubqueryUse {
     var operands: [Expression] {
         get {
             switch kind {
-            case .scalar, .exists, .answer: []
-            case .member(let operands): operands
+            case .scalar, .exists: []
+            case .member(let operands), .answer(let operands, _): operands
             case .compared(_, let operand, _): [operand]
             }
         }
         set {
             switch kind {
-            case .scalar, .exists, .answer: break
+            case .scalar, .exists: break
+            case .answer(_, let value): kind = .answer(newValue, value: value)
             case .member: kind = .member(newValue)
             case .compared(let symbol, _, let key): kind = .compared(symbol, newValue[0], key: key)
             }

@@ -255,15 +255,14 @@ struct SubqueryPlacement {
         switch use.kind {
         case .scalar: return try scalar(&plan, use)
         case .exists: return try exists(&plan, use)
-        case .answer(let value, let version):
-            let arguments: [Expression] = try translated(use.correlations).map { $0.guarded(by: guards) }
+        case .answer(_, let value):
+            let arguments: [Expression] = try operands(&plan, use)
             let (first, count): (Int, Int) = (plan.types.count, arguments.count)
             plan = .project(plan, plan.columns + arguments)
             let keys: [Expression] = arguments.enumerated().map {
                 Unnested.equal(.column(first + $0, type: $1.type), .column(first + count + $0, type: $1.type), isStrict: true)
             }
-            let isOwn: Expression = Unnested.equal(.column(use.plan.types.count - 1, type: .integer), version, isStrict: true)
-            _ = attach(&plan, .filter(use.plan, isOwn), keys, isAlways: false)
+            _ = attach(&plan, use.plan, keys, isAlways: false)
             return value.mappingColumns { first + $0 }
         case .member: return try member(&plan, use, try operands(&plan, use))
         case .compared(let symbol, _, let key):

@@ -13,6 +13,7 @@ from ..functions import EPOCH, MICROSECOND
 from .wire import Array, Bytes, Failure
 
 LOCAL_EPOCH: datetime = EPOCH.replace(tzinfo=None)
+UNREADABLE: object = object()
 
 
 def read_bits(data: Bytes, count: int) -> list[bool]:
@@ -44,11 +45,25 @@ class Layout:
         """Raises an error for None."""
         return Array(len(values), 0, [b"", write_bits(values)])
 
-    def read(self, array: Array) -> list[Any]:
+    def stored(self, array: Array) -> list[Any]:
         values = self.unpack(array)
-        if array.nulls:
-            values = [value if valid else None for value, valid in zip(values, read_bits(array.buffers[0], array.length), strict=True)]
+        if not array.nulls:
+            return values
+        return [value if valid else None for value, valid in zip(values, read_bits(array.buffers[0], array.length), strict=True)]
+
+    def read(self, array: Array) -> list[Any]:
+        values = self.stored(array)
         return values if self.load is None else [None if value is None else self.load(value) for value in values]
+
+    def read_each(self, array: Array) -> list[Any]:
+        """The same, but a value such as an infinite date is UNREADABLE, and no error."""
+        def one(value: Any) -> Any:
+            try:
+                return value if value is None or self.load is None else self.load(value)
+            except (ArithmeticError, ValueError, RecursionError):
+                return UNREADABLE
+
+        return list(map(one, self.stored(array)))
 
     def write(self, values: Sequence[Any]) -> Array:
         if self.dump is not None:
@@ -129,11 +144,12 @@ class Lists(Layout):
     blank: Any = ()
 
     def __init__(self, element: Layout) -> None:
-        super().__init__(element.name + "[]", dump=as_list)
+        load = element.load
+        super().__init__(element.name + "[]", (lambda values: [None if value is None else load(value) for value in values]) if load else None, as_list)
         self.element: Layout = element
 
     def unpack(self, array: Array) -> list[Any]:
-        return cut(self.element.read(array.children[0]), array)
+        return cut(self.element.stored(array.children[0]), array)
 
     def pack(self, values: Sequence[Any]) -> Array:
         return Array(len(values), 0, [b"", write_offsets(values)], [self.element.write(list(chain.from_iterable(values)))])

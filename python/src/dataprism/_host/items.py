@@ -24,8 +24,9 @@ class Call:
         # Of rows that came in, and of rows that go out.
         self.failures: list[Failure] = []
         self.invalid: list[Failure] = []
-        # It grows with each row, so another thread can see that the work goes on.
+        # One of these grows with each row, so another thread can see that the work goes on.
         self.done: list[Any] = []
+        self.steps: int = 0
 
     def each(self, code: Callable[..., Any], columns: list[list[Any]]) -> list[Any]:
         """The result for each row, or None for one that fails."""
@@ -103,7 +104,7 @@ class Aggregate(Item):
                 raise DeclarationError("it needs the methods add and result")
             self.arguments = hints.arguments(self.code.add, skip=1)
             self.results = [hints.field(None, hints.returned(self.code.result))]
-            plugin.save(self.code())
+            plugin.save(plugin.new(self.code))
         else:
             self.arguments = [hints.field(name, hints.element(hint, f"{name} must be a list[…], which gets the values of a group"))
                               for name, hint in hints.parameters(self.code)]
@@ -116,10 +117,11 @@ class Aggregate(Item):
 
     def run(self, call: Call) -> list[Array]:
         def update(saved: bytes | None, *columns: list[Any]) -> bytes:
-            state = self.code() if saved is None else plugin.restore(saved)
+            state = plugin.new(self.code) if saved is None else plugin.restore(saved)
             step = state.add if call.request.method == 1 else state.remove
             for row in zip(*columns, strict=True):
                 step(*row)
+                call.steps += 1
             return plugin.save(state)
 
         arrays = call.request.arrays

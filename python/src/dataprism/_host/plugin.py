@@ -1,5 +1,6 @@
 """What belongs to the plug-in's own files: the frames of a traceback, and the classes in a state."""
 
+import copy
 import io
 import linecache
 import os
@@ -33,7 +34,9 @@ def describe(error: Exception) -> str:
     if frames:
         lines.append("Traceback (most recent call last):")
     for code, number in frames[-6:]:
-        lines.append(f'  File "{os.path.basename(code.co_filename)}", line {number - code.co_firstlineno + 1} of {code.co_name}')
+        # An old version is kept as tools.v1.py.
+        name = os.path.basename(code.co_filename).partition(".")[0]
+        lines.append(f'  File "{name}.py", line {number - code.co_firstlineno + 1} of {code.co_name}')
         lines.append("    " + linecache.getline(code.co_filename, number).strip()[:120])
     return "\n".join(lines)
 
@@ -61,6 +64,15 @@ class Writer(pickle.Pickler):
 class Reader(pickle.Unpickler):
     def find_class(self, module: str, name: str) -> Any:
         return allowed(module, name)
+
+
+def new(kind: Any) -> Any:
+    """A first state. It gets its own copy of a list in the class's body, or all keys would share that. Constants stay."""
+    state = kind()
+    for name, value in (item for base in kind.__mro__[:-1] for item in vars(base).items()):
+        if value.__hash__ is None and not name.startswith("__") and not name.isupper() and getattr(state, name) is value:
+            setattr(state, name, copy.deepcopy(value))
+    return state
 
 
 def save(state: Any) -> bytes:

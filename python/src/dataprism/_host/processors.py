@@ -7,6 +7,7 @@ from typing import Any, get_args, get_origin
 
 from ..functions import Context, Declaration
 from . import hints, plugin
+from .columns import UNREADABLE
 from .hints import DeclarationError
 from .items import BIGINT, BYTEA, INTEGER, Call, Item
 from .wire import Array, Failure
@@ -24,14 +25,15 @@ class Processor(Item):
             raise DeclarationError("it must be a class with the method process(self, context: Context[Row], …)")
         self.arguments = hints.arguments(self.code.process, skip=2)
         self.results, self.values = hints.row_type(get_args(first[0][1])[0])
-        self.blank: bytes = plugin.save((self.code(), []))
+        self.blank: bytes = plugin.save((plugin.new(self.code), []))
 
     def copy(self, row: Any) -> Sequence[Any]:
         return detached(self.values(row))
 
     def run(self, call: Call) -> list[Array]:
         states, ends, times, *arguments = call.request.arrays
-        rows = list(zip(BIGINT.read(times), *self.read(arguments), strict=True))
+        columns = [field.layout.read_each(array) for field, array in zip(self.arguments, arguments, strict=True)]
+        rows = list(zip(BIGINT.read(times), *columns, strict=True))
         keys: list[Key] = []
         for number, (saved, (start, end)) in enumerate(zip(BYTEA.read(states), pairwise([0, *INTEGER.read(ends)]), strict=True)):
             key = Key(self, number, saved)
@@ -66,7 +68,7 @@ class Key:
     def restore(self) -> None:
         self.context: Context[Any] = Context()
         self.context._copy = self.processor.copy
-        self.state, timers = plugin.restore(self.saved) if self.saved else (self.processor.code(), ())
+        self.state, timers = plugin.restore(self.saved) if self.saved else (plugin.new(self.processor.code), ())
         self.context._timers = set(timers)
 
     def save(self) -> None:
@@ -97,7 +99,7 @@ class Key:
                     raise
                 call.failures.append(Failure(row, plugin.describe(error), self.number, time))
                 self.restore()
-            call.done.append(None)
+            call.steps += 1
         self.save()
 
     def step(self, time: int, values: tuple[Any, ...] | None) -> list[tuple[int, Sequence[Any]]]:
@@ -109,11 +111,13 @@ class Key:
                 raise ValueError("a timer that sets another one must choose a later time")
         else:
             for field, value in zip(self.processor.arguments, values, strict=True):
+                if value is UNREADABLE:
+                    raise ValueError(f"{field.name} has a value that Python cannot hold")
                 if value is None and not field.takes_null:
                     raise ValueError(f"{field.name} is NULL, and its type is not optional")
             self.state.process(context, *detached(values))
         if context._clears:
-            self.state, context._clears = self.processor.code(), False
+            self.state, context._clears = plugin.new(self.processor.code), False
         rows, context.rows = context.rows, []
         return [(time, row) for row in rows]
 

@@ -87,9 +87,10 @@ def serve(link: socket.socket, files: dict[str, dict[str, str]]) -> None:
         while True:
             time.sleep(0.2)
             with sending:
-                if call is not None and call.done and seen != (call, len(call.done)):
+                now = (call, len(call.done) + call.steps if call else 0)
+                if now[1] and now != seen:
                     link.sendall(bytes(8))
-                seen = (call, len(call.done) if call else 0)
+                seen = now
 
     faulthandler.enable(all_threads=False)
     faulthandler.register(signal.SIGUSR1, all_threads=False)
