@@ -7,7 +7,7 @@ OLD_KAFKA = echo "make: the command uses the system's librdkafka, which may be t
 NO_PARQUET = echo "make: the command cannot read or write Parquet" >&2
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build debug package image install demo demo-connectors quick test test-all oracle check format simulate mutants chaos bench bench-peers clean
+.PHONY: help setup build debug package image dist install demo demo-connectors quick test test-all oracle check format simulate mutants chaos bench bench-peers clean
 
 help: ## lists the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
@@ -34,6 +34,10 @@ package: build ## makes a Debian package that needs no Swift: apt install ./data
 image: build ## makes an OCI image of that package, for Docker, Podman and Kubernetes
 	@scripts/setup package image
 	@made=$$(packaging/deb) && packaging/image "$${made%% *}"
+
+dist: build ## fills dist/ with an archive and a wheel for any current Linux, the Debian package, the image, licences and checksums
+	@scripts/setup package image dist
+	@packaging/dist dist
 
 PREFIX ?= /usr/local
 install: TARGET = $(abspath $(patsubst ~%,$(HOME)%,$(PREFIX)))
@@ -108,4 +112,4 @@ bench-peers: build ## runs the same jobs on Dataprism, Flink (needs Java 17), Du
 	@bench/run peers nexmark
 
 clean: ## removes what was built, and the demo's data
-	@rm -rf .build .build-quick data bench/data dataprism_*.deb dataprism_*.oci.tar
+	@rm -rf .build .build-quick data bench/data dist dataprism_*.deb dataprism_*.oci.tar

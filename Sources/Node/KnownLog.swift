@@ -79,7 +79,7 @@ struct KnownLog {
         return ConfigurationFailure(
             """
             \(found), but the data directory \(settings.data) belongs to log \(id), so all records would be missing. Put that log back\(restore). \
-            If only a snapshot is left, see `dataprism snapshot found`. To accept the loss, delete \(path)
+            If only a snapshot is left, see `dataprism snapshot bootstrap`. To accept the loss, delete \(path)
             """)
     }
 }

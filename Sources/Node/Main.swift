@@ -9,22 +9,36 @@ struct Dataprism: AsyncParsableCommand {
         abstract: "Live events in, queryable views out.",
         discussion: """
             Try it:
-              dataprism dev examples/auctions.sql   runs a pipeline and shows its views
-              dataprism sql -c 'SELECT 1 AS one'    queries a running node
-              dataprism status                      shows what it is doing
-              dataprism cluster up --nodes 3        runs three nodes on this machine
+              dataprism new project shop && cd shop
+              dataprism dev --watch                      runs it and shows its views
+              dataprism push orders samples/orders.csv   sends it some records
+              dataprism tail revenue                     watches a view
 
             Settings come from flags, else from the environment (DATAPRISM_DATA, DATAPRISM_HTTP, …), else from a JSON or YAML file (--config).
             """,
         version: build,
-        subcommands: [
-            DevCommand.self, RunCommand.self, DescribeCommand.self, NodeCommand.self, SQLCommand.self,
-            StatusCommand.self, ReleaseCommand.self, TestCommand.self, VerifyCommand.self, WhyCommand.self,
-            PlanCommand.self, EraseCommand.self,
-            ClusterCommand.self, InitCommand.self, LoginCommand.self, LogoutCommand.self, TokenCommand.self,
-            AdminCommand.self, ConnectorCommand.self, SinkCommand.self, ReplayCommand.self, BackfillCommand.self,
-            LettersCommand.self, SnapshotCommand.self, BackupCommand.self,
-            LogCommand.self, NewCommand.self,
+        groupedSubcommands: [
+            CommandGroup(
+                name: "Daily",
+                subcommands: [
+                    NewCommand.self, DevCommand.self, TestCommand.self, PushCommand.self, TailCommand.self,
+                    SQLCommand.self, StatusCommand.self,
+                    ReleaseCommand.self,
+                ]),
+            CommandGroup(
+                name: "Data",
+                subcommands: [
+                    DescribeCommand.self, RunCommand.self, ConnectorCommand.self, SinkCommand.self, LettersCommand.self,
+                    BackfillCommand.self, ReplayCommand.self, EraseCommand.self,
+                ]),
+            CommandGroup(name: "Diagnosis", subcommands: [WhyCommand.self, PlanCommand.self, VerifyCommand.self]),
+            CommandGroup(
+                name: "Operations",
+                subcommands: [
+                    NodeCommand.self, ClusterCommand.self, InitCommand.self, AdminCommand.self, BackupCommand.self,
+                    SnapshotCommand.self, LogCommand.self,
+                ]),
+            CommandGroup(name: "Access", subcommands: [LoginCommand.self, LogoutCommand.self, TokenCommand.self]),
         ])
 
     /// The text of `--version`.
@@ -83,6 +97,8 @@ struct CommandFailure: Error, CustomStringConvertible {
     var json: String?
     /// The node has asked for a log-in.
     var isUnauthenticated: Bool = false
+    /// The node is away or busy, so another attempt may succeed.
+    var mayPass: Bool = false
 
     init(_ description: String) { self.description = description }
 

@@ -340,7 +340,7 @@ def test_drill_runs_without_sinks_and_changes_no_snapshot(folder):
     epoch = json.loads(drill.command("snapshot", "list", "--json"))["snapshots"][0]["epoch"]
     for words in ("create",), ("delete", epoch):
         assert "drill" in refusal(drill, "snapshot", *words, "--url", f"http://127.0.0.1:{drill.port}")
-    assert "drill" in refusal(drill, "backup", "resume", "--data", drill.data)
+    assert "test restore" in refusal(drill, "backup", "resume", "--data", drill.data)
     assert drill.stop() == 0
     assert (files(folder), posted(hook), written(folder)) == (before, [1], [1])
 
@@ -418,7 +418,7 @@ def test_backup_of_a_log_in_kafka_has_its_snapshots_and_says_so(cluster, broker,
     sell(a, 4)
     a.kill()
     shutil.rmtree(folder / "state")
-    assert "snapshot found" in refusal(a, "backup", "restore", folder / "backups", "--data", folder / "new" / "data")
+    assert "snapshot bootstrap" in refusal(a, "backup", "restore", folder / "backups", "--data", folder / "new" / "data")
     tool(a, "backup", "restore", folder / "backups", *flags, "--snapshots", folder / "state", "--data", a.data)
     assert total(a.start()) == (3, 7)
     a.command("snapshot", "verify", epoch)

@@ -511,7 +511,7 @@ def test_a_former_owner_gets_nothing_of_a_dropped_table(bare):
     bob.sql("INSERT INTO t VALUES (1)")
     bob.sql("DROP TABLE t")
     assert ada.status("TABLE previous.t") != 200
-    until("the end of its other version", lambda: admin.sql("TABLE dataprism.relations") == [])
+    until("the end of its other version", lambda: admin.sql("TABLE dataprism.versions") == [])
     assert "permission denied" in ada.refusal("CREATE TABLE other (id int) WITH (topic = 't')")
 
 
@@ -544,6 +544,7 @@ def test_a_release_goes_on_without_readers_that_were_dropped(db, folder, amends)
         db.execute(statement)
     assert db.execute("TABLE v").fetchall() == [(1, 1 + amends)]
     assert column(db, "SELECT name FROM dataprism.relations WHERE name IN ('reader', 's')") == []
+    assert "reader" not in column(db, "SELECT name FROM dataprism.versions")
 
 
 @pytest.mark.parametrize("key", ["", "PRIMARY KEY"])

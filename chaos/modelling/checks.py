@@ -72,7 +72,7 @@ def check_catalog(site: Site, world: World) -> list[dict]:
     compare("grants", "the catalog", grants,
             [*world.rights, *((role, f"{right} ON {each.name}") for each in world.relations.values() for role, right in each.grants)])
     compare("grants", TEAM, [each["name"] for each in site.ask("TABLE dataprism.roles") if TEAM in each["member_of"]], world.team)
-    return [each for each in listed if each["schema"] != "public"]
+    return site.ask("TABLE dataprism.versions")
 
 
 def rows_at(site: Site, name: str) -> list[Row]:

@@ -23,7 +23,7 @@ final class FileStream {
     /// The length of the byte order mark.
     private var markBytes = 0
     /// How many bytes of the file were taken, as stored.
-    private var taken: Int64 = 0
+    private(set) var taken: Int64 = 0
     /// If the file is watched: the hash of the first whole blocks of these bytes, what there is of the next block, and
     /// the last bytes.
     private var head = FileMark()

@@ -34,7 +34,8 @@ struct CaseFile {
     static let ending: String = "test"
 
     let path: String
-    private(set) var pipeline: String
+    /// What its line `pipeline` names.
+    private var named: String?
     private(set) var cases: [Case] = []
     /// The steps before the first case. Each case begins with them.
     private var common: [Step] = []
@@ -52,7 +53,6 @@ struct CaseFile {
 
     init(_ text: String, path: String) throws(ConfigurationFailure) {
         self.path = path
-        pipeline = (path as NSString).deletingPathExtension + ".sql"
         let lines: [Substring] = text.trimmingPrefix("\u{FEFF}").split(omittingEmptySubsequences: false) {
             $0 == "\n" || $0 == "\r\n"
         }
@@ -65,6 +65,18 @@ struct CaseFile {
             throw failure(one.line, "case \"\(one.name)\" expects nothing")
         }
         for index in cases.indices { cases[index].steps.insert(contentsOf: common, at: 0) }
+    }
+
+    /// The project that it is in, or else the SQL file beside it.
+    var pipeline: String {
+        if let named { return named }
+        let beside: String = (path as NSString).deletingPathExtension + ".sql"
+        guard let folder: String = Project.folder(around: (path as NSString).deletingLastPathComponent) else { return beside }
+        guard access(beside, F_OK) == 0 else { return folder }
+        // Other tools have a project.yaml, too.
+        guard case .success(let files) = Result(catching: { try Project(folder: folder).files() }) else { return beside }
+        func real(_ path: String) -> String { URL(fileURLWithPath: path).resolvingSymlinksInPath().path }
+        return (files.sql + files.standIns).map(real).contains(real(beside)) ? folder : beside
     }
 
     static func contents(of path: String) throws(ConfigurationFailure) -> [UInt8] {
@@ -105,7 +117,7 @@ struct CaseFile {
         if let kind: Step.Kind = kinds[word.lowercased()] { return steps.append(step(kind, rest, number)) }
         if word.lowercased() == "pipeline" {
             guard cases.isEmpty else { throw failure(number, "\"pipeline\" must stand before the first case") }
-            return pipeline = resolved(rest)
+            return named = resolved(rest)
         }
         if let other: Case = cases.first(where: { $0.name == rest }) {
             throw failure(number, "the case in line \(other.line) has the same name")

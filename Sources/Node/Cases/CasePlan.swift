@@ -30,19 +30,32 @@ struct CasePlan: Sendable {
     let name: String
     let catalog: Catalog
     private(set) var steps: [Step] = []
+    /// Those that its expectations depend on.
+    private(set) var alerts: [CaseAlert.Plan] = []
 
     /// Until a case sets the clock, it is the year 2100. So no record is too far ahead.
     static let firstClock: Int64 = 4_102_444_800_000_000
 
     var expectations: [Expectation] { steps.compactMap { if case .expect(let one) = $0 { one } else { nil } } }
 
-    /// The relations of a pipeline file. Its other statements, such as the rules of a release, play no part.
-    static func catalog(of path: String) throws(ConfigurationFailure) -> Catalog {
-        let text: String = String(decoding: try CaseFile.contents(of: path), as: UTF8.self)
+    /// What its expectations and alerts read.
+    var scanned: Set<RelationID> { Set(expectations.flatMap(\.relations) + alerts.flatMap(\.relations)) }
+
+    /// The relations of a pipeline. Its other statements, such as the rules of a release, play no part.
+    static func catalog(of source: PipelineSource) throws(ConfigurationFailure) -> Catalog {
+        let text: PipelineText = try ConfigurationFailure.of { try PipelineText(source, forTests: true) }
+        // So that CI finds a wrong rule or grant without a node.
+        if source.isProject { _ = try ConfigurationFailure.of { try Pipeline(text) } }
         var catalog: Catalog = .forFiles
         catalog.numbersIDs = true
         do throws(SQLError) {
-            for parsed in try SQLCompiler.parse(text, own: SQLSession.ownStatements) {
+            for parsed in try SQLCompiler.parse(text.text, own: SQLSession.ownStatements) {
+                if source.isProject, try parsed.draft(catalog, ConnectorRegistry.shared.descriptions) != nil {
+                    throw SQLError(
+                        code: .invalidTableDefinition, message: "a test cannot ask a source for its columns",
+                        position: parsed.position,
+                        hint: "Name them here, or write a CREATE TABLE with this name and the columns into tests/sources.sql.")
+                }
                 switch try SQLCompiler.bind(parsed, catalog: catalog, connectors: ConnectorRegistry.shared.descriptions)
                 {
                 case .create(let deployment, _): catalog.apply(deployment)
@@ -57,7 +70,7 @@ struct CasePlan: Sendable {
                 }
             }
         } catch {
-            throw ConfigurationFailure(Pipeline.describe(error, path, text))
+            throw ConfigurationFailure(text.describe(PipelineText.Problem(error)))
         }
         return catalog
     }
@@ -78,7 +91,10 @@ struct CasePlan: Sendable {
                     clock = time
                     continue
                 case .given, .delete: steps.append(try records(step, &line))
-                case .expect: steps.append(.expect(try expectation(step, &line)))
+                case .expect:
+                    steps.append(.expect(try expectation(step, &line)))
+                    line = step.line
+                    alerts = try CaseAlert.plans(behind: expectations.flatMap(\.relations), in: catalog)
                 }
                 clock = clock ?? Self.firstClock
             } catch let error as RowError {
@@ -142,9 +158,7 @@ struct CasePlan: Sendable {
             let cells: [(place: Int, text: String?)] = row.cells.map { (places[$0.key], $0.value) }.sorted {
                 $0.0 < $1.0
             }
-            let columns: [Column] = try cells.map { try Self.column($0.text, table.columns[$0.place].type) }
-            var bytes: [UInt8] = []
-            table.logForm.recordWriter(of: table, cells.map(\.place), columns)(0, &bytes)
+            let bytes: [UInt8] = try Self.record(of: table, cells)
             records.append(key: step.kind == .delete ? bytes : nil, value: step.kind == .delete ? nil : bytes)
         }
         if let name: String = step.origin {
@@ -152,6 +166,13 @@ struct CasePlan: Sendable {
                 only: Array(repeating: try Ingest.origin(named: name, [table]), count: records.count))
         }
         return .records(records, topic: Self.topic(of: table))
+    }
+
+    static func record(of table: TableSchema, _ cells: [(place: Int, text: String?)]) throws -> [UInt8] {
+        let columns: [Column] = try cells.map { try column($0.text, table.columns[$0.place].type) }
+        var bytes: [UInt8] = []
+        table.logForm.recordWriter(of: table, cells.map(\.place), columns)(0, &bytes)
+        return bytes
     }
 
     private static func column(_ text: String?, _ type: DataType) throws -> Column {
@@ -191,6 +212,9 @@ struct CasePlan: Sendable {
         guard statements.count == 1,
             case .query(let plan, let relations) = try SQLCompiler.bind(statements[0], catalog: catalog)
         else { throw CommandFailure("this is not one query") }
+        guard plan.readsSystem != true else {
+            throw CommandFailure("this reads the state of a node, and a case has none; expect the relation itself")
+        }
         return (Expectation(line: line, subject: subject, query: plan, relations: relations), plan.columns)
     }
 

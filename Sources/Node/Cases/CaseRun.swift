@@ -35,10 +35,13 @@ struct CaseRun {
     {
         // Whether there are records or a time that no epoch has seen.
         var (hasRecords, isBehind): (Bool, Bool) = (false, true)
-        for step in plan.steps {
+        var alerts: [CaseAlert] = plan.alerts.map(CaseAlert.init)
+        for (place, step) in plan.steps.enumerated() {
             switch step {
             case .clock(let time):
-                if hasRecords { try await workers.run() }
+                let runsAlerts: Bool = place > 0 && isBehind && !alerts.isEmpty
+                if hasRecords || runsAlerts { try await workers.run() }
+                if runsAlerts { try await Self.run(&alerts, on: workers) }
                 (workers.clock, hasRecords, isBehind) = (time, false, true)
             case .records(let records, let topic):
                 let parts: [RecordSet] = Self.parts(of: records, way)
@@ -50,9 +53,13 @@ struct CaseRun {
                 (hasRecords, isBehind) = (true, true)
             case .expect(let expectation):
                 if isBehind, way == .restart { try await workers.restart(through: store) }
-                if isBehind { try await workers.run() }
+                if isBehind {
+                    try await workers.run()
+                    try await Self.run(&alerts, on: workers)
+                }
                 (hasRecords, isBehind) = (false, false)
-                found.append(try await Self.rows(of: expectation, workers))
+                let batches: [Delta] = try await Self.rows(of: expectation.query, over: expectation.relations, workers)
+                found.append(Self.texts(batches, expectation.columns.map(\.place)))
             }
         }
         await findUnexpected(plan, workers)
@@ -67,13 +74,27 @@ struct CaseRun {
         return count == 0 ? [] : records.split(by: sets, into: count, placesFrom: nil)
     }
 
-    private static func rows(of expectation: CasePlan.Expectation, _ workers: CaseWorkers) async throws -> [[String?]] {
+    /// Alerts run before the clock moves and before each expectation, so that all ways show them the same rows.
+    private static func run(_ alerts: inout [CaseAlert], on workers: CaseWorkers) async throws {
+        for (place, plan) in alerts.map(\.plan).enumerated() {
+            let records: RecordSet
+            do {
+                let findings: [Delta] = try await rows(of: plan.query, over: plan.relations, workers)
+                records = try alerts[place].records(for: texts(findings, [0, 1, 2]), now: workers.clock)
+            } catch {
+                throw CommandFailure("alert \"\(plan.name)\" fails: \((error as? RowError)?.message ?? "\(error)")")
+            }
+            guard records.count > 0 else { continue }
+            workers.log.add(records, to: CasePlan.topic(of: plan.table), at: workers.clock)
+            try await workers.run()
+        }
+    }
+
+    private static func rows(of query: QueryPlan?, over ids: [RelationID], _ workers: CaseWorkers) async throws -> [Delta] {
         var scans: [RelationID: [Delta]] = [:]
-        for id in expectation.relations { scans[id] = await workers.rows(of: id) }
-        let batches: [Delta] =
-            try expectation.query.map { try QueryRunner.run($0.at(clock: workers.clock), scans: scans).batches }
+        for id in ids { scans[id] = await workers.rows(of: id) }
+        return try query.map { try QueryRunner.run($0.at(clock: workers.clock), scans: scans).batches }
             ?? scans.values.flatMap { $0 }
-        return texts(batches, expectation.columns.map(\.place))
     }
 
     private static func texts(_ batches: [Delta], _ places: [Int]) -> [[String?]] {
@@ -86,7 +107,7 @@ struct CaseRun {
     }
 
     private mutating func findUnexpected(_ plan: CasePlan, _ workers: CaseWorkers) async {
-        let seen: Set<RelationID> = Set(plan.expectations.flatMap(\.relations))
+        let seen: Set<RelationID> = plan.scanned
         for relation in workers.relations where !seen.contains(relation.id.deadLetters) {
             if let topic: String = relation.schema?.topic, seen.contains(.deadLetters(ofTopic: topic)) { continue }
             let isTable: Bool = relation.schema != nil

@@ -18,7 +18,7 @@ final class CaseWorkers {
     /// Only what the case looks at is computed.
     static func nodes(for plan: CasePlan) -> [GraphNode] {
         let catalog: Catalog = plan.catalog
-        var wanted: Set<RelationID> = Set(plan.expectations.flatMap(\.relations))
+        var wanted: Set<RelationID> = plan.scanned
         wanted.formUnion(wanted.compactMap { $0.ownerOfDeadLetters.map { RelationID($0) } })
         wanted.formUnion(catalog.ordered.filter { $0.schema != nil }.map(\.id))
         var needed: Set<OperatorID> = Set(wanted.compactMap { catalog[$0]?.node })
@@ -44,7 +44,7 @@ final class CaseWorkers {
                     LaneSetup.Table(schema: table, node: node.id, start: [:], keepsDeadLetters: true))
             }
             guard node.id == catalog[node.owner]?.node,
-                plan.expectations.contains(where: { $0.relations.contains(node.owner) })
+                plan.scanned.contains(node.owner)
             else { continue }
             nodes.append(node.collector(id: catalog.nextOperator + index))
         }

@@ -3,20 +3,36 @@ internal import Foundation
 
 /// The flags of every command that talks to a node.
 struct ClientFlags: ParsableArguments {
-    @Option(help: ArgumentHelp("The node (default: http://127.0.0.1:7070, or $DATAPRISM_URL).", valueName: "url"))
+    @Option(help: ArgumentHelp("The node (default: that of --env, $DATAPRISM_URL, or http://127.0.0.1:7070).", valueName: "url"))
     var url: String?
 
+    @OptionGroup var environment: EnvironmentFlag
     @OptionGroup var credentials: CredentialFlags
 
     @Flag(help: "Print the node's JSON answer unchanged.")
     var json = false
 
     var client: NodeClient {
-        get throws(ConfigurationFailure) {
-            let given: Credentials = try credentials.read()
-            let url: NodeURL = try Self.url(url, prefersTLS: given.authority != nil)
-            return try NodeClient(url, given.completed(by: try RememberedLogIn(url: url).read() ?? Credentials()))
+        get throws(ConfigurationFailure) { try client(for: nil) }
+    }
+
+    /// - Parameter project: the one that has the environments, if it is not this folder's.
+    func client(for project: Project?) throws(ConfigurationFailure) -> NodeClient {
+        let given: Credentials = try credentials.read()
+        let url: NodeURL = try Self.url(try address(in: project), prefersTLS: given.authority != nil)
+        return try NodeClient(url, given.completed(by: try RememberedLogIn(url: url).read() ?? Credentials()))
+    }
+
+    private func address(in project: Project?) throws(ConfigurationFailure) -> String? {
+        guard let name: String = environment.name else { return url }
+        guard let folder: String = project?.folder ?? Project.folder(around: ".") else {
+            throw ConfigurationFailure("env: this folder is in no project; name the node with --url")
         }
+        let own: String? = try Project(folder: folder).environment(name).url
+        guard let address: String = url ?? own ?? ProcessInfo.processInfo.environment["DATAPRISM_URL"] else {
+            throw ConfigurationFailure("env: \"\(name)\" has no url in \(Project.fileName); add one, or give --url")
+        }
+        return address
     }
 
     /// `HOST:PORT` means plain HTTP, unless `prefersTLS`, or the user has logged in there with TLS.

@@ -1,3 +1,4 @@
+internal import ArgumentParser
 internal import AsyncHTTPClient
 internal import Connectors
 internal import Coordination
@@ -75,12 +76,13 @@ struct NodeClient: Sendable {
 
     /// The same for bodies that need not fit into memory.
     func exchange<Value>(
-        _ method: String, _ path: String, body: HTTPClientRequest.Body? = nil, timeout: TimeAmount = .seconds(330),
+        _ method: String, _ path: String, headers: [String: String] = [:], body: HTTPClientRequest.Body? = nil, timeout: TimeAmount = .seconds(330),
         read: (HTTPClientResponse) async throws -> Value
     ) async throws -> Value {
         var request = HTTPClientRequest(url: url + path)
         request.method = HTTPMethod(rawValue: method)
         request.body = body
+        for (name, value) in headers { request.headers.add(name: name, value: value) }
         request.tlsConfiguration = tls
         if let authorization { request.headers.add(name: "Authorization", value: authorization) }
         do {
@@ -94,9 +96,24 @@ struct NodeClient: Sendable {
             throw failure
         } catch is CancellationError {
             throw CancellationError()
+        } catch let code as ExitCode {
+            throw code
         } catch {
-            throw CommandFailure(failure(error))
+            var broken: CommandFailure = CommandFailure(failure(error))
+            broken.mayPass = true
+            throw broken
         }
+    }
+
+    func decoded<Value: Decodable>(_ body: String) throws(CommandFailure) -> Value {
+        do { return try JSONDecoder().decode(Value.self, from: Data(body.utf8)) } catch {
+            throw CommandFailure("\(url) does not answer as a node of this release does")
+        }
+    }
+
+    /// For a part of a path, or a parameter's value.
+    static func escaped(_ text: String) -> String {
+        text.addingPercentEncoding(withAllowedCharacters: CharacterSet(charactersIn: "0"..."z").intersection(.alphanumerics)) ?? text
     }
 
     /// The node does not know who asks.
@@ -176,6 +193,19 @@ struct NodeClient: Sendable {
 }
 
 extension NodeClient.Answer {
+    /// Throws the node's error, if it is one.
+    ///
+    /// - Parameter hidingPosition: for a statement that the user has not written.
+    func checked(hidingPosition: Bool = false) throws(CommandFailure) -> Self {
+        guard status != 200 else { return self }
+        var failure: CommandFailure = CommandFailure(answer: body)
+        failure.mayPass = [429, 502, 503, 504].contains(status)
+        if hidingPosition, let position: String = OrderedRow(body[...])?["position"] {
+            failure.description.replace(" at character \(position)", with: "")
+        }
+        throw failure
+    }
+
     init(_ response: HTTPClientResponse) async throws {
         let data = try await response.body.collect(upTo: NodeClient.answerBytesMax)
         self.init(status: Int(response.status.code), headers: [:], body: String(buffer: data))

@@ -2,50 +2,53 @@ internal import AsyncHTTPClient
 internal import Coordination
 internal import Foundation
 internal import NIOCore
+internal import SQL
 internal import Session
 
 /// Asks a node for the steps of a release.
 struct ReleaseClient: Sendable {
-    private let node: NodeClient
+    let node: NodeClient
 
     init(_ node: NodeClient) { self.node = node }
 
     private static let path: String = "/admin/v1/releases"
+    /// It has ``PipelineName/folder``. Nodes of earlier releases would refuse a parameter.
+    static let folderHeader: String = "Dataprism-Folder"
 
     /// A blocked release is an answer, and no error. Returns the JSON too.
     func post<Value: Decodable>(
-        _ step: String, _ options: [String: String?], text: String? = nil
+        _ step: String, _ options: [String: String?], text: PipelineText? = nil
     ) async throws -> (value: Value, json: String) {
-        let query: [String] = options.compactMap { name, value in
-            value?.addingPercentEncoding(
-                withAllowedCharacters: CharacterSet(charactersIn: "0"..."z").intersection(.alphanumerics)
-            )
-            .map { "\(name)=\($0)" }
+        let query: [String] = options.merging(["file": text?.name.name]) { $1 }.compactMap { name, value in
+            value.map { "\(name)=\(NodeClient.escaped($0))" }
         }
         let answer: NodeClient.Answer = try await node.exchange(
             "POST", "\(Self.path)/\(step)?\(query.joined(separator: "&"))",
-            body: text.map { .bytes(ByteBuffer(string: $0)) }, timeout: .hours(24)
+            headers: text?.name.folder.map { [Self.folderHeader: $0] } ?? [:],
+body: text.map { .bytes(ByteBuffer(string: $0.text)) }, timeout: .hours(24)
         ) { try await NodeClient.Answer($0) }
         guard answer.status == 200 || answer.body.hasPrefix("{\"code\":\"blocked\"") else {
-            throw CommandFailure(answer: answer.body, about: text)
+            var failure: CommandFailure = CommandFailure(answer: answer.body, about: text?.text)
+            let problem: PipelineText.Problem = PipelineText.Problem(answer: answer.body)
+            guard let text, text.name.isProject || problem.position != nil else { throw failure }
+            failure.description = text.describe(problem)
+            // The position is one in a text that the user has never seen.
+            if text.name.isProject {
+                failure.json = (["code": JSON(problem.code), "message": JSON(failure.description)] as JSON).text
+            }
+            throw failure
         }
-        return (try decoded(answer.body), answer.body)
+        return (try node.decoded(answer.body), answer.body)
     }
 
     func listed() async throws -> (value: [ReleaseLine], json: String) {
         let answer: NodeClient.Answer = try await node.request("GET", Self.path)
         guard answer.status == 200 else { throw CommandFailure(answer: answer.body) }
-        let all: [String: [ReleaseLine]] = try decoded(answer.body)
+        let all: [String: [ReleaseLine]] = try node.decoded(answer.body)
         return (all["releases"] ?? [], answer.body)
     }
 
     func list() async throws -> [ReleaseLine] { try await listed().value }
-
-    private func decoded<Value: Decodable>(_ body: String) throws(CommandFailure) -> Value {
-        do { return try JSONDecoder().decode(Value.self, from: Data(body.utf8)) } catch {
-            throw CommandFailure("\(node.url) does not answer as a node of this release does")
-        }
-    }
 
     /// Tells how far the build is while `body` runs.
     func showingProgress<Value>(_ body: () async throws -> Value) async rethrows -> Value {

@@ -8,7 +8,7 @@ internal import Logging
 /// `dataprism backup`.
 struct BackupCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "backup", abstract: "Backs up a log with its snapshots, checks a backup, and restores it.",
+        commandName: "backup", abstract: "Backs up a log with its snapshots, and restores it.",
         discussion: """
             A backup has the log and its snapshots at one moment. Nodes go on meanwhile. Later backups to the same
             place copy only what is new. Of a log in Kafka, a backup has the snapshots and no records.
@@ -16,8 +16,8 @@ struct BackupCommand: AsyncParsableCommand {
             Examples:
               dataprism backup create /backups/shop --data data
               dataprism backup create s3://backups/shop --keep 14
-              dataprism backup verify /backups/shop
-              dataprism backup restore /backups/shop --data /tmp/trial --drill
+              dataprism verify --backup /backups/shop
+              dataprism backup restore /backups/shop --data /tmp/trial --test
             """,
         subcommands: [Create.self, List.self, Verify.self, Restore.self, Resume.self])
 
@@ -126,7 +126,7 @@ struct BackupCommand: AsyncParsableCommand {
                 Examples:
                   dataprism backup verify /backups/shop
                   dataprism backup verify s3://backups/shop --number 12 --json
-                """)
+                """, shouldDisplay: false)
 
         @OptionGroup var choice: Choice
         @Flag(help: "Print JSON lines instead of text.") var json = false
@@ -160,19 +160,19 @@ struct BackupCommand: AsyncParsableCommand {
             discussion: """
                 Stop the nodes and move their log away first. Then start them as always. Records that came after the backup are lost. Sinks stay stopped until you run `backup resume`.
 
-                With --drill, the nodes may run on. The command restores to another folder, runs the pipeline there until it is ready, and counts the rows of its views. You can then start a node on that folder. In a drill, no sink writes and no snapshot changes.
+                With --test, the nodes may run on. The command restores to another folder, runs the pipeline there until it is ready, and counts the rows of its views. You can then start a node on that folder. In a test restore, no sink writes and no snapshot changes.
 
                 For a log in Kafka, it brings the backup's snapshot back to that log.
 
                 Examples:
                   mv data/log data/log.old
                   dataprism backup restore /backups/shop --data data
-                  dataprism backup restore s3://backups/shop --data /tmp/trial --drill
+                  dataprism backup restore s3://backups/shop --data /tmp/trial --test
                 """)
 
         @OptionGroup var choice: Choice
         @OptionGroup var flags: LogFlags
-        @Flag(help: "Only try the backup: sinks are off, and snapshots are read-only.") var drill = false
+        @OptionGroup var trial: TestRestoreFlag
 
         func run() async throws {
             let settings = try await flags.settings()
@@ -181,15 +181,15 @@ struct BackupCommand: AsyncParsableCommand {
                 guard let directory = settings.log.directory, reader.backup.export == nil else {
                     return try await bringBack(reader, settings)
                 }
-                let read = try await reader.read(into: (directory, CopyMark(drill ? .drill : .restored)))
+                let read = try await reader.read(into: (directory, CopyMark(trial.isOn ? .drill : .restored)))
                 var report = BackupReport(reader.backup, read.check, read.findings)
                 report.add("records", JSON(read.records), "the log has \(Display.count(read.records)) records")
-                if drill {
+                if trial.isOn {
                     report.add(views: try await Self.rows(settings, directory))
                 } else {
                     report.add(held: read.check)
                 }
-                report.show("is restored to \(directory)" + (drill ? " as a drill" : ""), json: flags.json)
+                report.show("is restored to \(directory)" + (trial.isOn ? " as a test" : ""), json: flags.json)
             }
         }
 
@@ -205,7 +205,7 @@ struct BackupCommand: AsyncParsableCommand {
                 let found = await $0.coordinator.status().views.mapValues { Int($0.rows) }
                 rows.with { $0 = found }
             }
-            guard let found = rows.with({ $0 }) else { throw CommandFailure("the drill ended before it was ready") }
+            guard let found = rows.with({ $0 }) else { throw CommandFailure("the trial.isOn ended before it was ready") }
             return found
         }
 
@@ -213,9 +213,9 @@ struct BackupCommand: AsyncParsableCommand {
             guard let export = reader.backup.export else {
                 throw CommandFailure("this is the backup of an embedded log; restore it with --log embedded:DIRECTORY")
             }
-            guard settings.log.directory == nil, !drill else {
+            guard settings.log.directory == nil, !trial.isOn else {
                 throw CommandFailure(
-                    "this is the backup of a log in Kafka, so it has no records. Name that log with --log, without --drill, to bring its snapshot back. To try it, or if the log is lost, run: dataprism snapshot found \(choice.place)"
+                    "this is the backup of a log in Kafka, so it has no records. Name that log with --log, without --test, to bring its snapshot back. To try it, or if the log is lost, run: dataprism snapshot bootstrap \(choice.place)"
                 )
             }
             let files = OutgoingFiles(reader.store.state)
@@ -250,7 +250,7 @@ struct BackupCommand: AsyncParsableCommand {
             let resumed = try await reporting {
                 let opening = try await LogOpening(settings, for: .records, Logger.node(json: flags.json))
                 var home = opening.home
-                guard !home.isDrill else { throw CommandFailure("this log is a drill; restore it without --drill") }
+                guard !home.isDrill else { throw CommandFailure("this log is a test restore; restore it without --test") }
                 // They may have been renamed or dropped since.
                 let now = try await opening.check()
                 if var held = home.held {
@@ -272,4 +272,12 @@ struct BackupCommand: AsyncParsableCommand {
             print(resumed.isEmpty ? "nothing was stopped" : "resumed " + resumed.joined(separator: ", "))
         }
     }
+}
+
+struct TestRestoreFlag: ParsableArguments {
+    @Flag(help: "Make a test restore: sinks are off, and snapshots are read-only.") var test: Bool = false
+    /// Its name up to release 0.3.0.
+    @Flag(help: .hidden) var drill: Bool = false
+
+    var isOn: Bool { test || drill }
 }

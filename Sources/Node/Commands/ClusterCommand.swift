@@ -47,7 +47,9 @@ struct ClusterCommand: AsyncParsableCommand {
         @Flag(help: "Print one line of JSON when the cluster is ready.") var json = false
         @OptionGroup var change: ReplaceFlags
         @OptionGroup var plugins: PluginFlags
-        @Argument(help: "A pipeline to deploy: a file of CREATE statements.") var file: String?
+    @OptionGroup var environment: EnvironmentFlag
+    @OptionGroup var variables: VariableFlags
+        @Argument(help: "A pipeline to deploy: a project's folder, or a file of CREATE statements.") var file: String?
 
         func run() async throws {
             try LocalCluster.check(nodes: nodes, workers: workers, http: http)
@@ -58,8 +60,9 @@ struct ClusterCommand: AsyncParsableCommand {
                 throw ConfigurationFailure("postgres: \(postgres); the first port can be 1 to \(65_536 - nodes)")
             }
             if let log { _ = try LogLocation.given(log) }
-            try plugins.load()
-            let pipeline = try file.map { try Pipeline(path: $0) }
+            let source: PipelineSource? = try file.map { try PipelineSource($0, environment, variables) }
+            let loaded: [String] = try plugins.load(with: [source?.project])
+            let pipeline = try source.map { try Pipeline(PipelineText($0)) }
             let directory = ClusterDirectory(path: data)
             let lock = try directory.take()
             defer { withExtendedLifetime(lock) {} }
@@ -74,7 +77,7 @@ struct ClusterCommand: AsyncParsableCommand {
                 try await withThrowingTaskGroup(of: Void.self) { group in
                     group.addTask { for await _ in signals { break } }
                     group.addTask {
-                        try cluster.start(names, http: http, postgres: postgres, plugins: plugins.plugins)
+                        try cluster.start(names, http: http, postgres: postgres, plugins: loaded)
                         try await cluster.waitUntilReady()
                         if let pipeline, let first = cluster.children.first {
                             try await pipeline.deploy(to: cluster.client(of: first), replacing: replace, force: force)

@@ -13,7 +13,7 @@ struct ConnectorCommand: AsyncParsableCommand {
               dataprism connector check shop
               dataprism connector pause orders
             """,
-        subcommands: [Check.self, Pause.self, Resume.self, Reset.self])
+        subcommands: [Check.self, Pause.self, Resume.self, Reset.self, Skip.self])
 
     /// One line of what `CHECK CONNECTOR` answers.
     struct Finding: Decodable {
@@ -123,6 +123,13 @@ struct ConnectorCommand: AsyncParsableCommand {
         @OptionGroup var target: Target
 
         func run() async throws { try await target.send("resume") }
+    }
+
+    struct Skip: AsyncParsableCommand {
+        static let configuration: CommandConfiguration = SinkCommand.Skip.configuration
+        @OptionGroup var target: SinkCommand.Target
+
+        func run() async throws { try await target.send("SKIP") }
     }
 
     struct Reset: AsyncParsableCommand {

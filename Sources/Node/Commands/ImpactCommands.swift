@@ -44,7 +44,7 @@ struct WhyCommand: AsyncParsableCommand {
 /// `dataprism plan`.
 struct PlanCommand: AsyncParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
-        commandName: "plan", abstract: "Foretells what would happen, and changes nothing.",
+        commandName: "plan", abstract: "Predicts the effects of an outage.",
         discussion: """
             Example:
               dataprism plan stop orders
@@ -55,7 +55,7 @@ struct PlanCommand: AsyncParsableCommand {
         static let configuration: CommandConfiguration = CommandConfiguration(
             abstract: "Says what happens if a source, a view, a sink's target, a node or the log stops.",
             discussion: """
-                It names the views that freeze, the promises that break and the buffers that overflow, and says how long
+                It names the views that freeze, the freshness targets that are missed and the buffers that overflow, and says how long
                 catching up takes. The times come from the rates of the last seconds.
 
                 Examples:
@@ -74,7 +74,7 @@ struct PlanCommand: AsyncParsableCommand {
         @OptionGroup var flags: ClientFlags
 
         private static let titles: [(aspect: String, title: String)] = [
-            ("promise", "Promises"), ("buffer", "Buffers, the first to overflow first"), ("memory", "Memory"),
+            ("promise", "Freshness targets"), ("buffer", "Buffers, the first to overflow first"), ("memory", "Memory"),
             ("catch-up", "Catching up"),
         ]
 

@@ -6,7 +6,7 @@ internal import Log
 /// `dataprism init`.
 struct InitCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "init", abstract: "Makes the certificates, secrets and settings of a closed cluster.",
+        commandName: "init", abstract: "Makes the certificates, secrets and settings of a secured cluster.",
         discussion: """
             Each host gets a folder with all that its node needs. Only you can read the files. Run the command again to
             renew certificates, or to add a host or a client. It keeps the authorities, keys, secrets and settings that

@@ -7,7 +7,7 @@ internal import Reading
 /// `dataprism log`.
 struct LogCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "log", abstract: "Reads, checks and copies an event log, and appends to it.",
+        commandName: "log", abstract: "Reads, appends to and repairs an event log.",
         discussion: """
             You can use these commands while nodes run, unless a command says otherwise.
 
@@ -16,7 +16,6 @@ struct LogCommand: AsyncParsableCommand {
               dataprism log topics --log kafka://127.0.0.1:9092/dataprism
               dataprism log read orders --partition 0 --from 0 --limit 10
               echo '{"id":1}' | dataprism log append orders
-              dataprism log backup /backups/monday
             """,
         subcommands: [
             Topics.self, Read.self, Append.self, Verify.self, Backup.self, Restore.self, AcceptLoss.self, Compact.self,

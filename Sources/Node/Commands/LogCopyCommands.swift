@@ -14,7 +14,7 @@ extension LogCommand {
                 Examples:
                   dataprism log verify --log embedded:data/log
                   dataprism log verify --log embedded:/backups/monday --json
-                """)
+                """, shouldDisplay: false)
 
         @OptionGroup var place: Place
         @OptionGroup var snapshots: SnapshotsFlag
@@ -94,7 +94,7 @@ extension LogCommand {
 
                 Example:
                   dataprism log backup /backups/monday --log embedded:data/log
-                """)
+                """, shouldDisplay: false)
 
         @Argument(help: "A new or empty directory.") var directory: String
         @OptionGroup var place: Place
@@ -119,18 +119,18 @@ extension LogCommand {
                 Example:
                   mv data/log data/log.old
                   dataprism log restore /backups/monday --log embedded:data/log
-                """)
+                """, shouldDisplay: false)
 
         @Argument(help: "A directory that `log backup` made.") var backup: String
         @OptionGroup var place: Place
         @OptionGroup var snapshots: SnapshotsFlag
-        @Flag(help: "Only try the backup: on this log, sinks are off and snapshots are read-only.") var drill = false
+        @OptionGroup var trial: TestRestoreFlag
         @OptionGroup var plugins: PluginFlags
 
         func run() async throws {
             try plugins.load()
             let findings = try await LogCommand.copy(
-                from: backup, to: place.directory(), as: drill ? .drill : .restored, place, snapshots)
+                from: backup, to: place.directory(), as: trial.isOn ? .drill : .restored, place, snapshots)
             if let lack = findings.lack { complain("warning: \(lack)") }
             // Backups of earlier releases lack the snapshots that were not beside the log.
             guard let failure = findings.failure else { return }

@@ -4,7 +4,53 @@ internal import Foundation
 /// `dataprism new`.
 struct NewCommand: ParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
-        commandName: "new", abstract: "Begins a plug-in.", subcommands: [NewPluginCommand.self])
+        commandName: "new", abstract: "Creates a project or a plug-in.", subcommands: [NewProjectCommand.self, NewPluginCommand.self])
+
+    static func write(_ files: [(path: String, text: String)], to folder: URL) throws(ConfigurationFailure) {
+        for (path, text) in files {
+            let file: URL = folder.appending(path: path)
+            do {
+                try FileManager.default.createDirectory(at: file.deletingLastPathComponent(), withIntermediateDirectories: true)
+                try Data((text + "\n").utf8).write(to: file)
+                if text.hasPrefix("#!") { try FileManager.default.setAttributes([.posixPermissions: 0o755], ofItemAtPath: file.path) }
+            } catch {
+                throw ConfigurationFailure("cannot write \(file.path): \(error.localizedDescription)")
+            }
+        }
+    }
+}
+
+/// `dataprism new project`.
+struct NewProjectCommand: ParsableCommand {
+    static let configuration: CommandConfiguration = CommandConfiguration(
+        commandName: "project", abstract: "Makes a project that runs, with tests and a CI job.",
+        discussion: """
+            Examples:
+              dataprism new project shop
+              dataprism new project . --empty
+            """)
+
+    @Argument(help: ArgumentHelp("The folder. Its name is the project's.", valueName: "name"))
+    var name: String
+
+    @Flag(help: "Leave out the example.")
+    var empty: Bool = false
+
+    func run() throws {
+        let folder: URL = URL(fileURLWithPath: name).standardizedFileURL
+        let template: ProjectTemplate = ProjectTemplate(name: folder.lastPathComponent, hasExample: !empty)
+        guard Project.isName(template.name) else {
+            throw ConfigurationFailure("\"\(template.name)\" is no name for a project; use up to 63 letters, digits, - and _")
+        }
+        let there: [String] = template.files.map(\.path).filter { access(folder.appending(path: $0).path, F_OK) == 0 }
+        // A new repository often has these.
+        if let other: String = there.first(where: { $0 != "README.md" && $0 != ".gitignore" }) {
+            throw ConfigurationFailure("\(name)/\(other) is there already; choose another folder")
+        }
+        try NewCommand.write(template.files.filter { !there.contains($0.path) }, to: folder)
+        print("Made the project \(template.name). Next:\n" + (name == "." ? "" : "  cd \(name)\n") + template.steps)
+        if there.contains(".gitignore") { print("Add /data/ to your .gitignore.") }
+    }
 }
 
 /// `dataprism new plugin`.
@@ -32,15 +78,7 @@ struct NewPluginCommand: ParsableCommand {
         guard !files.fileExists(atPath: folder.path) else {
             throw ConfigurationFailure("\(name) is there already; choose another name")
         }
-        for (path, text) in template.files {
-            let file: URL = folder.appending(path: path)
-            do {
-                try files.createDirectory(at: file.deletingLastPathComponent(), withIntermediateDirectories: true)
-                try Data((text + "\n").utf8).write(to: file)
-            } catch {
-                throw ConfigurationFailure("cannot write \(file.path): \(error.localizedDescription)")
-            }
-        }
+        try NewCommand.write(template.files.map { ($0, $1) }, to: folder)
         print("Made \(name). Next:\n  cd \(name)\n" + PluginTemplate.steps.map { "  " + $0 }.joined(separator: "\n"))
     }
 

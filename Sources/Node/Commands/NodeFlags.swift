@@ -159,7 +159,7 @@ extension ClusterFlags {
 }
 
 extension NodeFlags {
-    func settings(_ serve: ServeFlags? = nil, _ cluster: ClusterFlags? = nil) async throws -> NodeSettings {
+    func settings(_ serve: ServeFlags? = nil, _ cluster: ClusterFlags? = nil, project: Project? = nil) async throws -> NodeSettings {
         var flags: NodeSettings.Flags = NodeSettings.Flags(
             data: data, log: log, workers: workers, memory: memory, stateMemory: stateMemory, stateDisk: stateDisk,
             backlogDisk: backlogDisk, files: files, postTo: postTo, snapshots: snapshots, archive: archive,
@@ -169,6 +169,7 @@ extension NodeFlags {
         serve?.add(to: &flags)
         if let cluster { flags.cluster = try cluster.given() }
         var settings: NodeSettings = try await NodeSettings.load(flags)
+        settings.plugins = PluginFlags.paths(settings.plugins, with: project)
         try PluginFlags.load(settings.plugins)
         if serve != nil, let paths: HTTPSFiles.Paths = settings.httpsPaths { settings.https = try HTTPSFiles(paths) }
         guard check else { return settings }

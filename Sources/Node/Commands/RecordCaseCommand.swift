@@ -18,8 +18,10 @@ struct RecordCaseCommand: AsyncParsableCommand {
                 --where "orders: region = 'north'" --name 'the wrong sum of 1 March'
             """)
 
-    @Argument(help: "The pipeline: a file of CREATE statements.")
-    var file: String
+    @Argument(help: PipelineSource.help)
+    var file: String?
+
+    @OptionGroup var variables: VariableFlags
 
     @Option(help: ArgumentHelp("A view to expect rows of (default: all); may be repeated.", valueName: "view"))
     var view: [String] = []
@@ -52,9 +54,13 @@ struct RecordCaseCommand: AsyncParsableCommand {
 
     private static let limitMax: Int = 30_000
 
+    private var source: PipelineSource {
+        get throws { try PipelineSource(file, flags.environment, variables) }
+    }
+
     func run() async throws {
-        try plugins.load()
-        let catalog: Catalog = try CasePlan.catalog(of: file)
+        try plugins.load(with: [source.project])
+        let catalog: Catalog = try CasePlan.catalog(of: source)
         let views: [Relation] = try chosen(of: catalog)
         var read: Set<RelationID> = Set(views.map(\.id))
         for relation in catalog.ordered.reversed() where read.contains(relation.id) {
@@ -84,10 +90,10 @@ struct RecordCaseCommand: AsyncParsableCommand {
     private func chosen(of catalog: Catalog) throws(ConfigurationFailure) -> [Relation] {
         let all: [Relation] = catalog.ordered.filter { $0.isQueryable || $0.kind == .sink }
         if let unknown: String = view.first(where: { name in !all.contains { $0.name == name } }) {
-            throw ConfigurationFailure("view: \(file) has no materialized view \"\(unknown)\"")
+            throw ConfigurationFailure("view: \(file ?? "the project") has no materialized view \"\(unknown)\"")
         }
         let views: [Relation] = all.filter { view.isEmpty ? $0.isQueryable : view.contains($0.name) }
-        guard !views.isEmpty else { throw ConfigurationFailure("\(file) has no materialized view") }
+        guard !views.isEmpty else { throw ConfigurationFailure("\(file ?? "the project") has no materialized view") }
         return views
     }
 
@@ -146,7 +152,7 @@ struct RecordCaseCommand: AsyncParsableCommand {
             WHERE \((terms + ["true"]).joined(separator: " AND "))
             ORDER BY _append_time DESC, _partition DESC, _offset DESC LIMIT \(limit + 1)
             """
-        let rows: [[String?]] = try await flags.client.long(query).body.utf8.split(separator: 0x0A).compactMap {
+        let rows: [[String?]] = try await flags.client(for: source.project).long(query).body.utf8.split(separator: 0x0A).compactMap {
             OrderedRow(Substring($0))?.values
         }
         if rows.count > limit {

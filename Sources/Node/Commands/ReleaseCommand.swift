@@ -1,4 +1,5 @@
 internal import ArgumentParser
+internal import SQL
 internal import Session
 
 /// `dataprism release`.
@@ -10,12 +11,12 @@ struct ReleaseCommand: AsyncParsableCommand {
             views, sinks and subscribers. If a GATE rule of the file blocks the release, the exit code is 3.
 
             Examples:
-              dataprism release plan shop.sql
+              dataprism release plan --env production
               dataprism release apply shop.sql
               dataprism release rollback
             """,
         subcommands: [
-            Plan.self, Stage.self, Diff.self, Switch.self, Rollback.self, Apply.self, List.self, Discard.self,
+            Plan.self, Preview.self, Apply.self, Stage.self, Diff.self, Switch.self, Rollback.self, List.self, Discard.self,
             Finish.self,
         ])
 
@@ -30,20 +31,42 @@ struct ReleaseCommand: AsyncParsableCommand {
     }
 
     struct File: ParsableArguments {
-        @Argument(help: "The pipeline: a file of CREATE statements and GATE rules.")
-        var file: String
+        @Argument(help: PipelineSource.help)
+        var file: String?
 
-        @Option(help: "What releases know the file by (default: its name, without the folder).")
+        @Option(help: "What releases know a single file by, in any folder (default: its name and its folder).")
         var name: String?
 
+        @OptionGroup var variables: VariableFlags
         @OptionGroup var flags: ClientFlags
+
+        func read() throws -> Request {
+            let source: PipelineSource = try PipelineSource(file, flags.environment, variables)
+            guard name == nil || !source.isProject else {
+                throw ConfigurationFailure("name: a project has its name in \(Project.fileName)")
+            }
+            let client: ReleaseClient = ReleaseClient(try flags.client(for: source.project))
+            var text: PipelineText = try PipelineText(source)
+            if let name { text.name = PipelineName(name) }
+            return Request(client: client, text: text)
+        }
+    }
+
+    /// A pipeline, and the node that is to get it.
+    struct Request {
+        let client: ReleaseClient
+        let text: PipelineText
 
         func post<Value: Decodable>(_ step: String, _ options: [String: String?]) async throws -> (
             value: Value, json: String
         ) {
-            let (client, text): (ReleaseClient, String) = (ReleaseClient(try flags.client), try Pipeline.read(file))
-            let all: [String: String?] = options.merging(["file": name ?? Pipeline.name(of: file)]) { $1 }
-            return try await client.showingProgress { try await client.post(step, all, text: text) }
+            try await client.showingProgress { try await client.post(step, options, text: text) }
+        }
+
+        func grant(_ flags: ClientFlags) async throws {
+            guard !text.grants.statements.isEmpty else { return }
+            try await text.grants.run(on: client.node)
+            if !flags.json { print("the grants are applied") }
         }
     }
 
@@ -86,12 +109,38 @@ struct ReleaseCommand: AsyncParsableCommand {
 
     struct Plan: AsyncParsableCommand {
         static let configuration: CommandConfiguration = describe(
-            "Says what a file would change, and what that takes. It changes nothing.", "plan shop.sql")
+            "Says what a release would change, and what that takes. It changes nothing.", "plan shop.sql")
         @OptionGroup var file: File
 
         func run() async throws {
-            let answer: (value: ReleaseForecast, json: String) = try await file.post("plan", [:])
-            show(answer.value.lines, or: answer.json, file.flags)
+            let request: Request = try file.read()
+            let answer: (value: ReleaseForecast, json: String) = try await request.post("plan", [:])
+            let grants: [String] = request.text.grants.statements.map { "then: " + TableText.printable($0.parsed.text) }
+            show(answer.value.lines + grants, or: answer.json, file.flags)
+        }
+    }
+
+    struct Preview: AsyncParsableCommand {
+        static let configuration: CommandConfiguration = describe(
+            "Stages a change, prints its diff, and discards it. For pull requests.", "preview --env staging")
+        @OptionGroup var file: File
+
+        func run() async throws {
+            let request: Request = try file.read()
+            let earlier: [Int] = try await request.client.list().map(\.number)
+            let staged: (value: ReleaseOutcome, json: String) = try await request.post("stage", [:])
+            guard let number: Int = staged.value.release?.number else { return try show(staged, file.flags) }
+            var failure: (any Error)?
+            do {
+                let diff: (value: ReleaseDiff, json: String) = try await request.client.post("diff", ["release": "\(number)"])
+                show(diff.value.lines, or: diff.json, file.flags)
+                if diff.value.isBlocked { throw blocked }
+            } catch { failure = error }
+            // The same change may have been staged on purpose before.
+            if !earlier.contains(number) {
+                let _: ReleaseOutcome = try await request.client.post("discard", ["release": "\(number)"]).value
+            }
+            if let failure { throw failure }
         }
     }
 
@@ -104,7 +153,7 @@ struct ReleaseCommand: AsyncParsableCommand {
         @Flag(help: "Return while it is still being built.") var noWait: Bool = false
 
         func run() async throws {
-            try show(try await file.post("stage", staging.options.merging(["wait": "\(!noWait)"]) { $1 }), file.flags)
+            try show(try await file.read().post("stage", staging.options.merging(["wait": "\(!noWait)"]) { $1 }), file.flags)
         }
     }
 
@@ -129,8 +178,20 @@ struct ReleaseCommand: AsyncParsableCommand {
             "Asks the gate, and moves all views, sinks and subscribers to the new version.", "switch")
         @OptionGroup var target: Target
         @Flag(help: "Switch even if a rule is broken, or if history is missing.") var force: Bool = false
+        @OptionGroup var variables: VariableFlags
 
-        func run() async throws { try show(try await target.post("switch", ["force": "\(force)"]), target.flags) }
+        func run() async throws {
+            let answer: (value: ReleaseOutcome, json: String) = try await target.post("switch", ["force": "\(force)"])
+            try show(answer, target.flags)
+            guard let name: String = answer.value.release?.source, PipelineName(name).isProject else { return }
+            let own: PipelineText? = try Project.folder(around: ".").map {
+                try PipelineText(PipelineSource($0, target.flags.environment, variables))
+            }
+            guard let own, own.name.name == name else {
+                return complain("note: if \(name) has new grants, run dataprism release apply in its folder")
+            }
+            try await Request(client: ReleaseClient(try target.flags.client), text: own).grant(target.flags)
+        }
     }
 
     struct Rollback: AsyncParsableCommand {
@@ -143,13 +204,15 @@ struct ReleaseCommand: AsyncParsableCommand {
 
     struct Apply: AsyncParsableCommand {
         static let configuration: CommandConfiguration = describe(
-            "Stages a file, asks the gate, and switches.", "apply shop.sql", "apply shop.sql --json > release.json")
+            "Stages a change, asks the gate, and switches.", "apply shop.sql", "apply shop.sql --json > release.json")
         @OptionGroup var file: File
         @OptionGroup var staging: Staging
         @Flag(help: "Switch even if a rule is broken, or if history is missing.") var force: Bool = false
 
         func run() async throws {
-            try show(try await file.post("apply", staging.options.merging(["force": "\(force)"]) { $1 }), file.flags)
+            let request: Request = try file.read()
+            try show(try await request.post("apply", staging.options.merging(["force": "\(force)"]) { $1 }), file.flags)
+            try await request.grant(file.flags)
         }
     }
 

@@ -10,23 +10,23 @@ internal import Session
 /// `dataprism dev`.
 struct DevCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "dev", abstract: "Runs a pipeline file on one node and shows its views.",
+        commandName: "dev", abstract: "Runs a project or an SQL file, and shows its views.",
         discussion: """
-            The file holds CREATE statements. If you run it again on the same data directory, it continues: unchanged
-            statements stay, new ones are added. If statements were changed or removed, the command shows the difference
-            and stops, unless you give --replace. Relations that the file never had are left alone.
+            On the same data directory, it continues: unchanged statements stay, and new ones are added. If statements were changed or removed, it shows the difference and stops, unless you give --replace. Relations that the pipeline never had are left alone.
 
             Examples:
-              dataprism dev examples/auctions.sql
+              dataprism dev --watch
               dataprism dev orders.sql --data ./data --http 127.0.0.1:7070
               dataprism dev orders.sql --replace
-              dataprism dev orders.sql --watch
             """)
 
-    @Argument(help: "The pipeline: a file of CREATE statements.")
-    var file: String
+    @Argument(help: PipelineSource.help)
+    var file: String?
 
-    @Flag(help: "Release the file whenever it is saved. It implies --replace.")
+    @OptionGroup var environment: EnvironmentFlag
+    @OptionGroup var variables: VariableFlags
+
+    @Flag(help: "Release each change when it is saved. It implies --replace.")
     var watch: Bool = false
 
     @OptionGroup var change: ReplaceFlags
@@ -34,9 +34,11 @@ struct DevCommand: AsyncParsableCommand {
     @OptionGroup var serve: ServeFlags
 
     func run() async throws {
-        let settings = try await node.settings(serve)
+        let source: PipelineSource = try PipelineSource(file, environment, variables)
+        let changes: PipelineWatch? = watch ? PipelineWatch(source) : nil
+        let settings = try await node.settings(serve, project: source.project)
         try settings.checkDeployable()
-        let pipeline = try Pipeline(path: file)
+        let pipeline = try Pipeline(PipelineText(source))
         if node.check { return node.report(settings, pipeline) }
         let assembly = try await NodeAssembly(settings, logger: Logger.node(json: node.json))
         let (json, replace, force) = (node.json, change.replace || watch, change.force)
@@ -52,8 +54,7 @@ struct DevCommand: AsyncParsableCommand {
             }
             await assembly.coordinator.awaitPipeline(false)
             let news: Mutexed<[String]> = display.news
-            let watcher: Task<Void, Never>? =
-                watch ? Task { await pipeline.watch(assembly, force: force, json: json, news: news) } : nil
+            let watcher: Task<Void, Never>? = changes.map { changes in Task { await changes.run(assembly, force: force, json: json, news: news) } }
             defer { watcher?.cancel() }
             try await display.run(assembly)
         }
@@ -124,17 +125,21 @@ struct RunCommand: AsyncParsableCommand {
               dataprism run job.sql --data /tmp/job --workers 2 --json
             """)
 
-    @Argument(help: "The pipeline: a file of CREATE statements.")
-    var file: String
+    @Argument(help: PipelineSource.help)
+    var file: String?
+
+    @OptionGroup var environment: EnvironmentFlag
+    @OptionGroup var variables: VariableFlags
 
     @OptionGroup var node: NodeFlags
 
     func run() async throws {
-        var settings = try await node.settings()
+        let source: PipelineSource = try PipelineSource(file, environment, variables)
+        var settings = try await node.settings(project: source.project)
         // Nobody goes on from the middle of a job.
         settings.snapshotInterval = nil
         try settings.checkDeployable()
-        let pipeline = try Pipeline(path: file)
+        let pipeline = try Pipeline(PipelineText(source))
         if node.check { return node.report(settings, pipeline) }
         let assembly = try await NodeAssembly(settings, logger: Logger.node(json: node.json))
         let started = ContinuousClock.now

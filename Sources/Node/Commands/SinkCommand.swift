@@ -12,7 +12,7 @@ struct SinkCommand: AsyncParsableCommand {
             Examples:
               dataprism sink pause revenue_post
               dataprism sink skip revenue_post
-            """,
+            """, shouldDisplay: false,
         subcommands: [Pause.self, Resume.self, Skip.self, Resync.self])
 
     struct Target: ParsableArguments {
@@ -60,7 +60,7 @@ struct SinkCommand: AsyncParsableCommand {
             abstract: "Makes the refused row that a sink waits at a dead letter, so that the sink goes on.",
             discussion: """
                 Examples:
-                  dataprism sink skip revenue_post
+                  dataprism connector skip revenue_post
                   dataprism sql -c 'SELECT * FROM "revenue_post.dead"'
                 """)
 

@@ -21,7 +21,7 @@ extension SnapshotCommand {
 
                 Example:
                   dataprism snapshot export 1234 monday.snapshot
-                """)
+                """, shouldDisplay: false)
         @OptionGroup var flags: ClientFlags
         @OptionGroup var snapshot: SnapshotArgument
         @Argument(help: "A new file on this machine.") var file: String
@@ -63,7 +63,7 @@ extension SnapshotCommand {
                 Examples:
                   dataprism snapshot import monday.snapshot
                   dataprism snapshot import monday.snapshot --offline --data data --snapshots s3://shop/state
-                """)
+                """, shouldDisplay: false)
         @OptionGroup var flags: ClientFlags
         @Argument(help: "A file that `snapshot export` wrote.") var file: String
         @Flag(help: "Write to the log and the place of snapshots directly, without a node.") var offline = false
@@ -94,7 +94,7 @@ extension SnapshotCommand {
             if offline {
                 print("if you did not expect that, check that --snapshots is what the nodes have, and import again")
             }
-            print("delete such a snapshot only if `dataprism snapshot verify` on a running node fails, too")
+            print("delete such a snapshot only if `dataprism verify --snapshot` on a running node fails, too")
         }
 
         private func send(_ source: ArchiveFile) async throws -> SnapshotImport.Outcome {

@@ -13,11 +13,9 @@ struct SnapshotCommand: AsyncParsableCommand {
             Examples:
               dataprism snapshot list
               dataprism snapshot create          makes one now, for example before an upgrade
-              dataprism snapshot verify 1234     reads the snapshot of epoch 1234 and compares its checksums
-              dataprism snapshot export 1234 monday.snapshot
             """,
         subcommands: [
-            Create.self, List.self, Show.self, Verify.self, Delete.self, Export.self, Import.self, Found.self,
+            Create.self, List.self, Show.self, Verify.self, Delete.self, Export.self, Import.self, Bootstrap.self, Found.self,
         ])
 
     struct Create: AsyncParsableCommand {
@@ -108,13 +106,15 @@ struct SnapshotCommand: AsyncParsableCommand {
                 Examples:
                   dataprism snapshot verify 1234
                   dataprism snapshot verify 1234 --recompute
-                """)
+                """, shouldDisplay: false)
         @OptionGroup var flags: ClientFlags
         @OptionGroup var snapshot: SnapshotArgument
         @Flag(help: "Replay the log, too, and compare the rows of all views.") var recompute = false
 
-        func run() async throws {
-            let path = "\(snapshot.epoch)/verify" + (recompute ? "?recompute=true" : "")
+        func run() async throws { try await Self.run(snapshot.epoch, recompute: recompute, flags) }
+
+        static func run(_ epoch: Epoch, recompute: Bool, _ flags: ClientFlags) async throws {
+            let path = "\(epoch)/verify" + (recompute ? "?recompute=true" : "")
             guard let answer = try await SnapshotArgument.post(path, flags) else { return }
             let text =
                 "\(answer["files"] ?? "") files with \(answer["rows"] ?? "") rows, \(answer["bytes"] ?? "") bytes"

@@ -12,6 +12,9 @@ struct StatusCommand: AsyncParsableCommand {
               dataprism status --json | jq .views
             """)
 
+    @Flag(help: "Also list the versions that releases have staged, or keep for a rollback.")
+    var all: Bool = false
+
     @OptionGroup var flags: ClientFlags
 
     func run() async throws {
@@ -39,8 +42,12 @@ struct StatusCommand: AsyncParsableCommand {
                 "memory: views \(size("views")) of \(size("viewsMax")); queries \(size("queries")), answers \(size("answers")), buffers \(size("buffers")) of \(size("othersMax"))"
             )
         }
+        let hidden: Set<String> = all ? [] : Set(answer.headers["dataprism-version-schemas"]?.components(separatedBy: ",") ?? [])
         func table(_ title: String, _ key: String, _ columns: [(String, ([String: Any]) -> String)]) {
-            guard var entries = status[key] as? [String: [String: Any]], !entries.isEmpty else { return }
+            var entries = (status[key] as? [String: [String: Any]] ?? [:]).filter { name, _ in
+                !hidden.contains { name.hasPrefix($0 + ".") }
+            }
+            guard !entries.isEmpty else { return }
             for (name, fields) in entries {
                 for task in fields["tasks"] as? [[String: Any]] ?? [] { entries["\(name)/\(task["task"] ?? 0)"] = task }
             }
@@ -79,6 +86,7 @@ struct StatusCommand: AsyncParsableCommand {
                 ("last error", { "\($0["lastError"] ?? "")" }),
             ])
         table("sink", "sinks", [("rows", { number($0["rows"]) })])
+        if !hidden.isEmpty { print("\nreleases keep other versions; --all shows them") }
         let notes = Self.notes(status).flatMap(\.lines)
         if !notes.isEmpty { print("\n" + notes.joined(separator: "\n")) }
     }

@@ -6,9 +6,9 @@ internal import Foundation
 /// `dataprism test`.
 struct TestCommand: AsyncParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
-        commandName: "test", abstract: "Runs the test cases of pipelines. It needs no server.",
+        commandName: "test", abstract: "Runs test cases. It needs no server.",
         discussion: """
-            The cases of orders.sql stand beside it, in orders.test:
+            A project has its cases in tests/*.test. Those of a single orders.sql stand beside it, in orders.test:
 
               case a region adds up its orders
                 given orders
@@ -45,13 +45,17 @@ struct TestCommand: AsyncParsableCommand {
         @Option(help: ArgumentHelp("Also write the results there, as JUnit's XML.", valueName: "file"))
         var junit: String?
 
+    @OptionGroup var environment: EnvironmentFlag
+    @OptionGroup var variables: VariableFlags
         @OptionGroup var plugins: PluginFlags
 
         func run() async throws {
-            try plugins.load()
+            let files: [CaseFile] = try (paths.isEmpty ? ["."] : paths).flatMap(Self.files).map { try CaseFile(path: $0) }
+            let sources: [PipelineSource] = try files.map { try PipelineSource($0.pipeline, environment, variables) }
+            try plugins.load(with: sources.map { try $0.project })
             PluginPurity.beginCheck()
             let began: ContinuousClock.Instant = .now
-            let cases: [(plan: CasePlan, path: String, line: Int)] = try chosen()
+            let cases: [(plan: CasePlan, path: String, line: Int)] = try chosen(files, sources)
             let results: [CaseResult] = try await CaseRun.withStore { store in
                 var results: [CaseResult] = []
                 for (plan, path, line) in cases {
@@ -74,17 +78,15 @@ struct TestCommand: AsyncParsableCommand {
         }
 
         /// All files are checked before any case runs.
-        private func chosen() throws(ConfigurationFailure) -> [(plan: CasePlan, path: String, line: Int)] {
+        private func chosen(_ files: [CaseFile], _ sources: [PipelineSource]) throws(ConfigurationFailure) -> [(plan: CasePlan, path: String, line: Int)] {
             var catalogs: [String: Catalog] = [:]
             var cases: [(plan: CasePlan, path: String, line: Int)] = []
-            let files: [String] = (paths.isEmpty ? ["."] : paths).flatMap(Self.files)
-            for path in files {
-                let file: CaseFile = try CaseFile(path: path)
+            for (file, source) in zip(files, sources) {
                 for one in file.cases where name.isEmpty || name.contains(where: { one.name.contains($0) }) {
-                    if catalogs[file.pipeline] == nil {
-                        catalogs[file.pipeline] = try CasePlan.catalog(of: file.pipeline)
+                    if catalogs[source.path] == nil {
+                        catalogs[source.path] = try CasePlan.catalog(of: source)
                     }
-                    cases.append((try CasePlan(one, of: file, catalogs[file.pipeline] ?? Catalog()), path, one.line))
+                    cases.append((try CasePlan(one, of: file, catalogs[source.path] ?? Catalog()), file.path, one.line))
                 }
             }
             guard cases.isEmpty else { return cases }

@@ -2,34 +2,77 @@ internal import ArgumentParser
 internal import AsyncHTTPClient
 internal import Coordination
 internal import Foundation
+internal import Log
 internal import NIOCore
 internal import SQL
 
-/// `dataprism verify`. It sends one `VERIFY` statement.
+/// `dataprism verify`.
 struct VerifyCommand: AsyncParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
-        commandName: "verify", abstract: "Computes views anew, and compares their rows with those that are served.",
+        commandName: "verify", abstract: "Checks views and sinks, a log, a snapshot or a backup.",
         discussion: """
-            Sources and sinks of databases are compared with their tables there.
-            The cluster goes on meanwhile. The exit code is 4 if rows differ, and 5 if a view could not be compared.
+            It computes views anew, and compares their rows with those that are served. Sources and sinks are compared with their other side. The cluster goes on meanwhile. The exit code is 4 if rows differ, and 5 if a view could not be compared.
+
+            With --log, --snapshot or --backup, it reads all that is stored there. The exit code is 1 if that is damaged.
 
             Examples:
               dataprism verify
               dataprism verify revenue
               dataprism verify orders revenue_out --repair
+              dataprism verify --backup /backups/shop
+              dataprism verify --log embedded:data/log
             """)
 
     @Argument(help: "Materialized views, tables with a key, or sinks (default: all).")
     var views: [String] = []
 
-    @Flag(help: "Mend the sources and sinks that differ from their other side.")
+    @Flag(help: "Repair the sources and sinks that differ from their other side.")
     var repair: Bool = false
 
+    @Option(help: ArgumentHelp("Check this backup's folder or s3://BUCKET/PREFIX. It needs no node.", valueName: "place"))
+    var backup: String?
+
+    @Option(help: ArgumentHelp("With --backup: which one (default: the newest).", valueName: "n"))
+    var number: Int?
+
+    @Option(help: "Check this log, embedded:DIRECTORY, and its snapshots. It needs no node.")
+    var log: String?
+
+    @Option(help: ArgumentHelp("With --log: the nodes' --snapshots (default: where they have noted it).", valueName: "place"))
+    var snapshots: String?
+
+    @Option(help: ArgumentHelp("Let the node check the snapshot of this epoch.", valueName: "epoch"))
+    var snapshot: Epoch?
+
+    @Flag(help: "With --snapshot: also replay the log, and compare the rows of all views.")
+    var recompute: Bool = false
+
+    @OptionGroup var plugins: PluginFlags
     @OptionGroup var flags: ClientFlags
 
     private static let (differsCode, uncheckedCode): (Int32, Int32) = (4, 5)
 
+    func validate() throws {
+        guard [backup != nil, log != nil, snapshot != nil, repair || !views.isEmpty].count(where: \.self) <= 1 else {
+            throw ValidationError("verify one thing at a time: relations, --backup, --log or --snapshot")
+        }
+        if number != nil, backup == nil { throw ValidationError("--number needs --backup") }
+        if snapshots != nil, log == nil { throw ValidationError("--snapshots needs --log") }
+        if recompute, snapshot == nil { throw ValidationError("--recompute needs --snapshot") }
+    }
+
     func run() async throws {
+        var shared: [String] = plugins.plugins.map { "--plugins=\($0)" }
+        if flags.json { shared.append("--json") }
+        if let number { shared.append("--number=\(number)") }
+        if let snapshots { shared.append("--snapshots=\(snapshots)") }
+        if let backup { return try await BackupCommand.Verify.parse(shared + ["--", backup]).run() }
+        if let log { return try await LogCommand.Verify.parse(shared + ["--log=\(log)"]).run() }
+        guard let snapshot else { return try await verifyRelations() }
+        try await SnapshotCommand.Verify.run(snapshot, recompute: recompute, flags)
+    }
+
+    private func verifyRelations() async throws {
         let node: NodeClient = try flags.client
         let watch: Task<Void, any Error> = Task { try await Self.tellProgress(node) }
         defer { watch.cancel() }
@@ -74,7 +117,7 @@ struct VerifyCommand: AsyncParsableCommand {
                 { print("  " + line) }
                 print(
                     isCopy
-                        ? "  hint: dataprism verify \(view) --repair mends it"
+                        ? "  hint: dataprism verify \(view) --repair fixes it"
                         : "  hint: dataprism replay \(view) builds it again, while it goes on answering")
             default: print("\(view): not compared\(note)")
             }

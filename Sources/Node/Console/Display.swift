@@ -57,10 +57,14 @@ struct Display: Sendable {
     }
 
     static func bar(_ title: String, _ done: Int64, _ total: Int64) -> String {
+        "\(title) \(bar(done, of: total))  \(count(done)) of \(count(total))"
+    }
+
+    static func bar(_ done: Int64, of total: Int64) -> String {
         let share = total > 0 ? min(Double(done) / Double(total), 1) : 1
         let filled = Int(share * 30)
         return
-            "\(title) [\(String(repeating: "█", count: filled))\(String(repeating: "░", count: 30 - filled))] \(Int(share * 100)) %  \(count(done)) of \(count(total))"
+            "[\(String(repeating: "█", count: filled))\(String(repeating: "░", count: 30 - filled))] \(Int(share * 100)) %"
     }
 
     /// How far a sink is behind, from microseconds; nothing of what is no sink.
@@ -149,7 +153,7 @@ struct Display: Sendable {
             ])
         } else {
             let (catalog, version) = await assembly.coordinator.catalog()
-            if views.version != version { views = (version, catalog.ordered.count(where: \.isQueryable)) }
+            if views.version != version { views = (version, catalog.listed.count(where: \.isQueryable)) }
             print(
                 "epoch \(status.committedEpoch), \(Self.count(Int64(status.recordsPerSecond))) records/s, \(views.count) views"
             )
@@ -198,7 +202,7 @@ struct Display: Sendable {
         for line in status.inputNotes.flatMap(\.lines) { add(line) }
         head.append("")
         let (catalog, _) = await assembly.coordinator.catalog()
-        let views = catalog.ordered.filter(\.isQueryable)
+        let views = catalog.listed.filter(\.isQueryable)
         let cells = views.map { relation in
             let view = status.views[relation.name]
             return [relation.name, Self.count(Int64(view?.rows ?? 0)), Self.state(view)].map(TableText.printable)

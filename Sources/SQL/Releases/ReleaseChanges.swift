@@ -27,7 +27,8 @@ struct ReleaseChanges {
         var dropped: Set<RelationID> = draft.dropped
         if let name: String = draft.file {
             file = Release.File(name: name, relations: written.map(\.name.text))
-            formerFile = findFormerFile(named: name)
+            formerFile = try findFormerFile(of: PipelineName(stored: name), isForced: draft.acceptsLoss)
+            if !draft.acceptsLoss { try checkOtherProjects() }
             let had: [Relation] = missing(from: formerFile)
             for (place, old) in renames(among: had) { written[place].old = old }
             dropped.formUnion(Set(had.map(\.id)).subtracting(written.compactMap(\.old?.id)))
@@ -84,19 +85,74 @@ struct ReleaseChanges {
 
     // MARK: Files and renames
 
-    /// A file goes on from the one with its name. Else it goes on from one of whose relations it has more than half.
-    private func findFormerFile(named name: String) -> Release.File? {
-        let files: [Release.File] = catalog.releases.files
-        if let same: Release.File = files.first(where: { $0.name == name }) { return same }
-        let shares: [(file: Release.File, share: Double)] = files.map { file in
-            let (there, lacking): (Int, [Relation]) = (
-                file.relations.count { catalog[named: $0] != nil }, missing(from: file)
-            )
-            // With no name in common, it is another file of the same shape.
-            guard there > lacking.count else { return (file, 0) }
-            return (file, Double(there - lacking.count + renames(among: lacking).count) / Double(max(there, 1)))
+    /// How much of an earlier file the draft has.
+    private struct Overlap {
+        let file: Release.File
+        let name: PipelineName
+        /// Its relations that exist, and those of them that the draft has under the same and under other names.
+        let there: Int
+        let same: Int
+        let renamed: Int
+        let dropsTable: Bool
+
+        /// With no name in common, it is another file of the same shape.
+        var share: Double { same == 0 ? 0 : Double(same + renamed) / Double(there) }
+    }
+
+    private func overlap(with file: Release.File) -> Overlap {
+        let (there, lacking): ([String], [Relation]) = (
+            file.relations.filter { catalog[named: $0] != nil }, missing(from: file)
+        )
+        let renamed: [RelationID] = renames(among: lacking).values.map(\.id)
+        return Overlap(
+            file: file, name: PipelineName(stored: file.name), there: there.count,
+            same: Set(there).intersection(written.map(\.name.text)).count, renamed: renamed.count,
+            dropsTable: lacking.contains { $0.schema != nil && !renamed.contains($0.id) })
+    }
+
+    /// A file goes on from the one with its name and folder. A checkout may be anywhere, so the name also counts if enough
+    /// relations agree. Else it goes on from a file of whose relations it has more than half.
+    private mutating func findFormerFile(of own: PipelineName, isForced: Bool) throws(SQLError) -> Release.File? {
+        if let same: Release.File = catalog.releases.files.first(where: { $0.name == own.stored }) { return same }
+        let all: [Overlap] = catalog.releases.files.map(overlap).sorted { $0.share > $1.share }
+        let namesakes: [Overlap] = all.filter { $0.name.name == own.name }
+        for other in namesakes {
+            let goesOn: Bool =
+                if own.folder == nil {
+                    other.same > 0 || namesakes.count == 1
+                } else if own.isProject {
+                    other.same > 0 || isForced
+                } else if other.name.folder == nil {
+                    other.same + other.renamed > 0
+                } else {
+                    other.share >= 0.5 || other.same > 0 && !other.dropsTable
+                }
+            if goesOn || other.there == 0 { return other.file }
         }
-        return shares.filter { $0.share > 0.5 }.max { $0.share < $1.share }?.file
+        if let other: Overlap = namesakes.first {
+            let some: String = other.file.relations.prefix(3).map { "\"\($0)\"" }.joined(separator: ", ")
+            guard !own.isProject else {
+                throw SQLError(
+                    code: .duplicateObject,
+                    message: "another \(own.name) was released from another folder, with other relations: \(some)",
+                    hint: "Give this one another name in project.yaml. To replace that one, apply with --force.")
+            }
+            notes.append("another \(own.name) was released before. Its relations are left alone, such as \(some)")
+        }
+        return all.first { $0.share > 0.5 && (!$0.name.isProject || isForced && $0.share == 1) }?.file
+    }
+
+    /// Nobody takes a relation from a project by accident.
+    private func checkOtherProjects() throws(SQLError) {
+        for other in catalog.releases.files where other.name != formerFile?.name {
+            let name: PipelineName = PipelineName(stored: other.name)
+            guard name.isProject else { continue }
+            let theirs: Set<String> = Set(other.relations).subtracting(formerFile?.relations ?? [])
+            guard let taken = written.first(where: { $0.old != nil && theirs.contains($0.name.text) }) else { continue }
+            var error: SQLError = taken.statement.error(.duplicateTable, "\"\(taken.name.text)\" belongs to \(name.name)")
+            error.hint = "Release that project instead, or choose another name. To take it over, apply with --force."
+            throw error
+        }
     }
 
     /// The relations of a file that neither the draft nor another file has.

@@ -2,9 +2,9 @@ package import Dataflow
 
 extension ReleaseDraft {
     /// Reads a pipeline file. `name` is nil for a text that only adds and changes relations.
-    package init(text: String, file name: String?, own: [any OwnStatement.Type]) throws(SQLError) {
-        self.init(source: name ?? "a statement", tag: "APPLY RELEASE")
-        file = name
+    package init(text: String, file name: PipelineName?, own: [any OwnStatement.Type]) throws(SQLError) {
+        self.init(source: name?.name ?? "a statement", tag: "APPLY RELEASE")
+        file = name?.stored
         for parsed in try SQLCompiler.parse(text, own: own) {
             var statement: Statement = Statement(parsed.text)
             statement.position = parsed.position
@@ -14,7 +14,7 @@ extension ReleaseDraft {
             } else if CreateText(parsed.text) != nil, !parsed.isWrite {
                 if parsed.lacksColumns { lackingColumns[statements.count] = parsed }
                 statements.append(statement)
-            } else if words == ["create", "schema"] || words == ["create", "connection"] {
+            } else if parsed.isPrelude {
                 schemas.append(statement)
             } else if words.first == "comment" || words == ["create", "index"] || words == ["create", "unique"] {
                 additions.append(statement)

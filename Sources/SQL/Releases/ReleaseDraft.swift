@@ -60,7 +60,7 @@ package struct ReleaseDraft: StatementAction {
     package var schema: String?
     package var role: Standby.Role = .staged
 
-    /// For a pipeline file: its name. Relations that it had and no longer has are dropped.
+    /// For a pipeline file: its ``PipelineName/stored``. Relations that it had and no longer has are dropped.
     package var file: String?
     /// The statements whose columns come from their sources, by their places.
     package var lackingColumns: [Int: ParsedStatement] = [:]

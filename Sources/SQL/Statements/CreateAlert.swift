@@ -105,11 +105,7 @@ extension SQLText {
     /// The query of an alert, with the present names of its inputs. One that is gone is found by its name.
     package static func query(of alert: Alert, in catalog: Catalog) -> String {
         var inputs: [String: RelationID] = [:]
-        for (name, id) in alert.inputs {
-            inputs[name] =
-                (catalog.heir(of: id) ?? catalog[named: name]
-                ?? catalog.ordered.last { $0.firstName == id.label && $0.standby == nil })?.id
-        }
+        for (name, id) in alert.inputs { inputs[name] = catalog.input(id, named: name)?.id }
         guard inputs.contains(where: { catalog[$0.value]?.name != $0.key }) else { return alert.query }
         var view: Relation = Relation(
             name: "", kind: .view, columns: [], node: nil, dependencies: Array(inputs.values),
@@ -121,8 +117,22 @@ extension SQLText {
 }
 
 extension Catalog {
+    /// The relations that an alert reads now, itself or by their dead letters.
+    package func watched(by alert: Alert) -> [Relation] {
+        let ids: [RelationID] = alert.inputs.flatMap { name, id -> [RelationID] in
+            guard let owner: String = id.ownerOfDeadLetters else { return input(id, named: name).map { [$0.id] } ?? [] }
+            let tables: [Relation] = relations(with: .topic(owner)).filter { $0.standby == nil }
+            return input(RelationID(owner), named: owner).map { [$0.id] } ?? tables.map(\.id)
+        }
+        return Set(ids).sorted().compactMap { self[$0] }
+    }
+
+    fileprivate func input(_ id: RelationID, named name: String) -> Relation? {
+        heir(of: id) ?? self[named: name] ?? ordered.last { $0.firstName == id.label && $0.standby == nil }
+    }
+
     /// The relation itself, or the version that releases have put in its place.
-    fileprivate func heir(of first: RelationID) -> Relation? {
+    private func heir(of first: RelationID) -> Relation? {
         if let own: Relation = self[first], own.standby == nil { return own }
         var id: RelationID = first
         for release in releases.all where release.state == .switched || release.state == .rolledBack {

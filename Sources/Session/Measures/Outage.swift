@@ -38,7 +38,7 @@ struct Outage {
     var snapshotAge: Double?
 
     var measures: Measures { survey.measures }
-    private var relations: [Relation] { survey.catalog.shown.filter { $0.kind != .view } }
+    private var relations: [Relation] { survey.catalog.listed.filter { $0.kind != .view } }
 
     init(_ part: Part, for length: Double, _ survey: Survey, sharing: [RelationID]) {
         (self.survey, self.part, self.length) = (survey, part, length)
@@ -92,7 +92,7 @@ struct Outage {
 
     // MARK: What freezes
 
-    enum Motion {
+    enum Motion: Equatable {
         /// The outage does not reach it. It may have no new rows anyway.
         case untouched(moves: Bool)
         /// With the reason.
@@ -110,8 +110,47 @@ struct Outage {
         var isTouched: Bool { if case .untouched = self { false } else { true } }
     }
 
-    /// Follows the outage through the operators.
+    /// Follows the outage through the operators and alerts. No edge leads to an alert, so each in a chain takes a round.
     var motions: [OperatorID: Motion] {
+        let all: [Relation] = survey.catalog.relations(with: .alert)
+        var (alerts, found): ([RelationID: Motion], [OperatorID: Motion]) = ([:], motions(alerts: [:]))
+        for _ in all {
+            let before: [RelationID: Motion] = alerts
+            for table in all { alerts[table.id] = table.alert.flatMap { motion(of: $0, found) } }
+            guard alerts != before else { break }
+            found = motions(alerts: alerts)
+        }
+        return found
+    }
+
+    /// With one of these words, a query's rows may change while its inputs do not.
+    private static let restless: Set<Substring> = [
+        "now", "current_timestamp", "localtimestamp", "current_date", "clock_timestamp", "statement_timestamp", "dataprism",
+    ]
+
+    /// nil if the outage does not reach it.
+    private func motion(of alert: Alert, _ motions: [OperatorID: Motion]) -> Motion? {
+        var (open, seen): ([Relation], Set<RelationID>) = (survey.catalog.watched(by: alert), [])
+        var (inputs, text): ([Motion], String) = ([], alert.query)
+        while let input: Relation = open.popLast() {
+            guard seen.insert(input.id).inserted else { continue }
+            if case .view(let view) = part, view.id == input.id {
+                inputs.append(.frozen(""))
+            } else if let node: OperatorID = input.node {
+                inputs.append(motions[node] ?? .untouched(moves: false))
+            } else {
+                open += input.dependencies.compactMap { survey.catalog[$0] }
+                text += " " + input.statement
+            }
+        }
+        guard inputs.contains(where: \.isTouched) else { return nil }
+        guard !inputs.contains(where: \.moves),
+            Self.restless.isDisjoint(with: text.lowercased().split { !$0.isLetter && $0 != "_" })
+        else { return .partly("The alert sees the old rows of what stops. Time or its other inputs can still fire it.") }
+        return .frozen("The alert sees no new rows, so it neither fires nor resolves.")
+    }
+
+    private func motions(alerts: [RelationID: Motion]) -> [OperatorID: Motion] {
         var motions: [OperatorID: Motion] = [:]
         var (still, cut): (Set<RelationID>, Set<OperatorID>) = (Set(stopped.map(\.id)), [])
         var reason: String = "It gets no new rows."
@@ -126,7 +165,7 @@ struct Outage {
             switch node.kind {
             case _ where cut.contains(node.id): motions[node.id] = .frozen(reason)
             case .source(let table):
-                motions[node.id] = still.contains(table) ? .frozen(reason) : .untouched(moves: rate(of: table) != 0)
+                motions[node.id] = still.contains(table) ? .frozen(reason) : alerts[table] ?? .untouched(moves: rate(of: table) != 0)
             case .watermark(let tables):
                 let held: [RelationID] = tables.filter(still.contains)
                 motions[node.id] =

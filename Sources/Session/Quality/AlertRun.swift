@@ -15,7 +15,6 @@ struct AlertRun {
     static let (failedID, pendingMark): (String, String) = ("failed", " pending")
     /// The id of a pending row that keeps the alert from firing while it is dropped, for so many microseconds at most.
     static let (endingID, endingTime): (String, Int64) = ("ending", 60_000_000)
-    private static let firingsMax: Int = 1_000
     /// Microseconds for which a resolved row stays.
     private static let keptTime: Int64 = 86_400_000_000
 
@@ -24,12 +23,6 @@ struct AlertRun {
         let labels: String
         let annotations: String
         let pending: Int64
-    }
-
-    private struct State {
-        let status: String
-        let start: Int64
-        let expiry: Int64?
     }
 
     func run() async throws(SessionError) {
@@ -92,32 +85,20 @@ struct AlertRun {
         var settings: SessionSettings = SessionSettings()
         (settings.style, settings.searchPath) = (table.style, [Namespace.standard])
         let client: Client = table.owner.map { Client(.owner($0), address: "") } ?? .node
-        let severity: [(String, String)] = alert.severity.map { [("severity", SQLText.literal($0))] } ?? []
-        let own: [(String, String)] = [("alertname", SQLText.literal(table.name))] + severity
-        func values(_ names: [String]) -> [(String, String)] {
-            names.map { ($0, "left(q.\(SQLText.identifier($0))::text, 1000)") }
-        }
-        let summary: [(String, String)] = alert.summary.map { [("summary", SQLText.literal($0))] } ?? []
-        let query: String = """
-            SELECT md5(l), l, min(a), count(*) FROM (SELECT \(Self.object(own + values(alert.labels)))::text AS l,
-            \(Self.object(summary + values(alert.annotations)))::text AS a
-            FROM (\(SQLText.query(of: alert, in: catalog.with(SystemTable.objects)))
-            ) AS q) AS f GROUP BY l LIMIT \(Self.firingsMax + 1)
-            """
+        let query: String = AlertStep.query(of: alert, named: table.name, in: catalog.with(SystemTable.objects))
         do throws(SessionError) {
             let rows: [[Datum]] = try await sessions.open(settings, for: client).rows(of: query)
-            guard rows.count <= Self.firingsMax else {
+            guard rows.count <= AlertStep.firingsMax else {
                 throw SessionError(
                     .execution, .programLimitExceeded,
-                    "it would fire more than \(Self.firingsMax) times at once; give it fewer labels")
+                    "it would fire more than \(AlertStep.firingsMax) times at once; give it fewer labels")
             }
             var found: [String: Finding] = [:]
             for row in rows {
                 let texts: [String] = row.map { TextFormat.string($0) }
-                let more: String = texts[3] == "1" ? "" : " || \(Self.object([("rows", SQLText.literal(texts[3]))]))"
                 found[texts[0]] = Finding(
                     labels: "\(SQLText.literal(texts[1]))::jsonb",
-                    annotations: "\(SQLText.literal(texts[2]))::jsonb\(more)", pending: alert.pending)
+                    annotations: "\(SQLText.literal(texts[2]))::jsonb", pending: alert.pending)
             }
             return found
         } catch {
@@ -125,8 +106,8 @@ struct AlertRun {
             // A cluster that recovers is no news at once, and a rename may have come between.
             let isPassing: Bool = error.origin != .statement && error.origin != .execution
             let finding: Finding = Finding(
-                labels: Self.object(own + [("problem", "'its query fails'")]),
-                annotations: Self.object([("error", SQLText.literal(String(error.message.prefix(1_000))))]),
+                labels: AlertStep.labels(of: alert, named: table.name, [("problem", "'its query fails'")]),
+                annotations: AlertStep.object([("error", SQLText.literal(String(error.message.prefix(1_000))))]),
                 pending: isPassing ? 60_000_000 : 2_000_000)
             return [Self.failedID: finding]
         }
@@ -141,12 +122,6 @@ struct AlertRun {
             } catch { continue }
         }
         return false
-    }
-
-    private static func object(_ fields: [(String, String)]) -> String {
-        guard !fields.isEmpty else { return "'{}'::jsonb" }
-        let list: String = fields.map { "\(SQLText.literal($0.0)), \($0.1)" }.joined(separator: ", ")
-        return "jsonb_strip_nulls(jsonb_build_object(\(list)))"
     }
 
     // MARK: The states
@@ -165,43 +140,19 @@ struct AlertRun {
     /// The statements that bring the table up to date. If it `isBlind`, a row may be missing although its trouble goes on.
     private func changes(of stored: [[Datum]], for found: [String: Finding], isBlind: Bool) -> [String] {
         let (name, now): (String, Int64) = (SQLText.typed(table), WallClock.microseconds)
-        var states: [String: State] = [:]
+        var states: [String: AlertStep.State] = [:]
         for row in stored {
             guard case .text(let id) = row[0], case .text(let status) = row[1], case .timestamptz(let start) = row[2]
             else { continue }
             let expiry: Int64? = if case .timestamptz(let time) = row[3] { time } else { nil }
-            states[id] = State(status: status, start: start, expiry: expiry)
+            states[id] = AlertStep.State(status: status, start: start, expiry: expiry)
         }
-        let expiry: String = Self.time(alert.repeats.map { now + 4 * $0 })
-        func isDue(_ state: State) -> Bool {
-            guard let length: Int64 = alert.repeats, let end: Int64 = state.expiry else {
-                return (alert.repeats == nil) != (state.expiry == nil)
-            }
-            return end <= now + 3 * length || end > now + 5 * length
-        }
-        var (rows, gone, resolved, kept): ([String], [String], [String], [String]) = ([], [], [], [])
-        for (id, finding) in found {
-            func put(_ id: String, _ status: String, since start: Int64) {
-                rows.append(
-                    "(\(SQLText.literal(id)), '\(status)', \(finding.labels), \(finding.annotations), "
-                        + "\(Self.time(start)), \(Self.time(nil)), \(expiry))")
-            }
-            let (state, pending): (State?, State?) = (states.removeValue(forKey: id), states[id + Self.pendingMark])
-            if let state, state.status == "firing" {
-                if isDue(state) { put(id, "firing", since: state.start) }
-            } else if finding.pending == 0 || now - (pending?.start ?? now) >= finding.pending {
-                put(id, "firing", since: now)
-            } else if states.removeValue(forKey: id + Self.pendingMark) == nil {
-                put(id + Self.pendingMark, "pending", since: now)
-            }
-        }
-        for (id, state) in states {
-            if isBlind, state.status != "resolved", !id.hasPrefix(Self.failedID) {
-                if state.status == "firing", isDue(state) { kept.append(id) }
-            } else if state.status == "firing" {
-                resolved.append(id)
-            } else {
-                gone.append(id)
+        let step: AlertStep = AlertStep(alert, states, found: found.mapValues(\.pending), now: now, isBlind: isBlind)
+        let expiry: String = Self.time(step.expiry)
+        let rows: [String] = step.written.compactMap { id, finding, state in
+            found[finding].map {
+                "(\(SQLText.literal(id)), '\(state.status)', \($0.labels), \($0.annotations), "
+                    + "\(Self.time(state.start)), \(Self.time(nil)), \(expiry))"
             }
         }
         func each(_ ids: [String], _ head: String) -> [String] {
@@ -212,8 +163,8 @@ struct AlertRun {
         var statements: [String] = Self.parts(rows).map {
             "INSERT INTO \(name) VALUES \($0) ON CONFLICT (id) DO UPDATE SET \(update)"
         }
-        statements += each(resolved, Self.resolving(name, at: Self.time(now)))
-        return statements + each(kept, "UPDATE \(name) SET expires_at = \(expiry)") + each(gone, "DELETE FROM \(name)")
+        statements += each(step.resolved, Self.resolving(name, at: Self.time(now)))
+        return statements + each(step.kept, "UPDATE \(name) SET expires_at = \(expiry)") + each(step.gone, "DELETE FROM \(name)")
     }
 
     /// Lists that are short enough for one statement.

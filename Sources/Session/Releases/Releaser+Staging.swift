@@ -21,14 +21,14 @@ extension Releaser {
             // Its client has lost the connection, and asks again.
             if let same: Release = catalog.releases.open.last(where: {
                 $0.digest == draft.digest && $0.staged.user == user && $0.isAutomatic == isAutomatic
-                    && $0.file?.name == draft.file
+                    && $0.isOf(draft)
             }), !draft.statements.isEmpty, draft.rebuilt.isEmpty, draft.operations.isEmpty, !replacing {
                 return (same, [])
             }
             try draft.checkVersions(in: catalog)
             let (plan, prelude): (ReleasePlan, [CatalogOperation]) = try await permitted(draft, catalog)
             guard !plan.isEmpty else {
-                let open: [Release] = catalog.releases.open.filter { $0.file?.name == draft.file }
+                let open: [Release] = catalog.releases.open.filter { $0.isOf(draft) && $0.formerFile?.name == plan.release.formerFile?.name }
                 // The file was mended by taking its change back.
                 if !isAutomatic, let own: Release = open.last(where: { $0.state == .blocked && $0.staged.user == user })
                 {
@@ -163,6 +163,13 @@ extension Releaser {
                     "SWITCH RELEASE \(other.number) brings it back with its rows. FINISH RELEASE \(other.number) drops them."
             )
         }
+    }
+}
+
+extension Release {
+    /// Whether its file has the draft's name, in whichever folder.
+    fileprivate func isOf(_ draft: ReleaseDraft) -> Bool {
+        file.map { PipelineName(stored: $0.name).name } == draft.file.map { PipelineName(stored: $0).name }
     }
 }
 

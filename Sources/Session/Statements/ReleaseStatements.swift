@@ -6,6 +6,8 @@ package import SQL
 package struct ReleaseOptions: Sendable {
     /// The name of the pipeline file.
     package var file: String?
+    /// As in ``PipelineName/folder``.
+    package var folder: String?
     package var keep: Int64 = Releaser.standardKeep
     package var force: Bool = false
     package var replace: Bool = false
@@ -47,7 +49,7 @@ package struct ReleaseOptions: Sendable {
 
     package func draft(_ text: String) throws(SessionError) -> ReleaseDraft {
         do throws(SQLError) {
-            var draft: ReleaseDraft = try ReleaseDraft(text: text, file: file, own: SQLSession.ownStatements)
+            var draft: ReleaseDraft = try ReleaseDraft(text: text, file: file.map { PipelineName($0, folder: folder) }, own: SQLSession.ownStatements)
             (draft.keep, draft.acceptsLoss) = (keep, force)
             return draft
         } catch { throw SessionError(error) }

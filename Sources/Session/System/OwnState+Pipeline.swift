@@ -2,17 +2,18 @@ internal import Actors
 internal import Coordination
 internal import Dataflow
 internal import Log
+internal import SQL
 
 /// How tables, views, sinks and nodes are doing. The figures are those of `/status` and `/admin/v1`.
 extension OwnState {
-    static let ofPipeline: [SystemTable] = [views, sources, sinks]
+    static let ofPipeline: [SystemTable] = [views, sources, sinks, versions]
     static let ofNodes: [SystemTable] = [status, nodes, workers, partitions, snapshots, queries, subscriptions]
 
     private typealias Running = Of<PipelineStatus>
 
     private static func running(_ context: SystemContext, where isWanted: (Relation) -> Bool) async -> [Running] {
         let status: PipelineStatus = await context.coordinator.status()
-        return each(context) { isWanted($0) ? [status] : [] }
+        return listed(context) { isWanted($0) ? [status] : [] }
     }
 
     private static let views: SystemTable = table(
@@ -64,6 +65,20 @@ extension OwnState {
             .text("error") { item in item.inner(item.connector?.lastError) },
         ]
     ) { await running($0) { $0.kind == .sink } }
+
+    /// What releases have staged, or keep for a rollback.
+    private static let versions: SystemTable = table(
+        "versions", of: Running.self,
+        Of.names + [
+            .text("kind") { $0.relation.statementName.lowercased() },
+            .text("owner") { $0.relation.owner ?? Access.admin },
+            .count("rows") { $0.view?.rows },
+            .count("memory") { $0.view?.bytes },
+        ]
+    ) { context in
+        let status: PipelineStatus = await context.coordinator.status()
+        return each(context) { $0.standby == nil ? [] : [status] }
+    }
 
     // MARK: Nodes
 

@@ -1,6 +1,7 @@
 internal import Coordination
 internal import Dataflow
 internal import Foundation
+internal import HTTPTypes
 internal import Hummingbird
 internal import Session
 
@@ -102,6 +103,8 @@ extension AdminRoutes {
                     throw Failure(.badRequest(SQLState.characterNotInRepertoire.text), "the body is not valid UTF-8")
                 }
                 call.text = text
+                call.options.folder = HTTPField.Name(ReleaseClient.folderHeader).flatMap { request.headers[$0] }
+                    .map { String(decoding: $0.utf8.prefix(64), as: UTF8.self) }
             }
             let releaser: Releaser = Releaser(routes.sessions, for: context.client)
             return try await context.whileConnected { [call] in try await run(releaser, call) }

@@ -12,7 +12,7 @@ struct AdminRoutes {
     let sessions: Sessions
 
     /// A new route is an entry here. Its command is a type in `AdminCommand`.
-    static let all: [AdminRoute] = own + ofReleases + ofMending + ofConnectors
+    static let all: [AdminRoute] = own + ofReleases + ofMending + ofConnectors + [.input]
 
     private static let own: [AdminRoute] = [
         .show(

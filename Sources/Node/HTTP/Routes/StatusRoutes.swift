@@ -1,8 +1,11 @@
 internal import Actors
 internal import Coordination
+internal import Dataflow
 internal import Foundation
+internal import HTTPTypes
 internal import Hummingbird
 internal import NIOCore
+internal import SQL
 internal import Session
 
 /// Reports how the node is doing: `/status`, `/healthz`, `/readyz` and `/metrics`.
@@ -30,8 +33,14 @@ struct StatusRoutes {
         for warning in certificates?.warnings ?? [] { status.warnings = (status.warnings ?? []) + [warning] }
         status.postgres = postgres
         let data = try encoder.encode(status)
+        var headers: HTTPFields = [.contentType: "application/json"]
+        let catalog: Catalog = await coordinator.catalog().0
+        let schemas: [String] = catalog.namespaces.keys.filter { catalog.isForStandby(schema: $0) }
+        if !schemas.isEmpty, let name: HTTPField.Name = HTTPField.Name("Dataprism-Version-Schemas") {
+            headers[name] = schemas.sorted().joined(separator: ",")
+        }
         return Response(
-            status: .ok, headers: [.contentType: "application/json"],
+            status: .ok, headers: headers,
             body: ResponseBody(byteBuffer: ByteBuffer(bytes: data)))
     }
 

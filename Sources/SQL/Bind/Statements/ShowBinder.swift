@@ -40,7 +40,7 @@ enum ShowBinder {
         case "schemas" where catalog.relation(name, in: nil) == nil:
             return ShowResult(
                 columns: [ColumnSchema(name: "name", type: .text, isNullable: false)],
-                rows: catalog.namespaces.keys.sorted().map { [.text($0)] })
+                rows: catalog.namespaces.keys.filter { !catalog.isForStandby(schema: $0) }.sorted().map { [.text($0)] })
         default: break
         }
         let inPublic: Relation? = name.hasPrefix("public.") ? catalog[named: String(name.dropFirst(7))] : nil
@@ -72,8 +72,13 @@ enum ShowBinder {
     private static func list(_ catalog: Catalog, _ names: [String], _ row: (Relation) -> [String]?) -> ShowResult {
         ShowResult(
             columns: names.map { ColumnSchema(name: $0, type: .text, isNullable: false) },
-            rows: catalog.shown.compactMap { relation in
+            rows: catalog.listed.compactMap { relation in
                 row(relation).map { ([relation.name] + $0).map { .text($0) } }
             })
     }
+}
+
+extension Catalog {
+    /// What lists show: not the versions of releases that do not serve.
+    package var listed: [Relation] { shown.filter { $0.standby == nil } }
 }

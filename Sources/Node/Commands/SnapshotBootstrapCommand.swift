@@ -6,18 +6,27 @@ internal import Foundation
 internal import Log
 
 extension SnapshotCommand {
-    /// `dataprism snapshot found`.
+    /// Its name up to release 0.3.0.
     struct Found: AsyncParsableCommand {
+        static let configuration: CommandConfiguration = CommandConfiguration(
+            abstract: Bootstrap.configuration.abstract, discussion: Bootstrap.configuration.discussion, shouldDisplay: false)
+        @OptionGroup var command: Bootstrap
+
+        func run() async throws { try await command.run() }
+    }
+
+    /// `dataprism snapshot bootstrap`.
+    struct Bootstrap: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Founds a new log from a snapshot, if the old log is lost.",
+            abstract: "Bootstraps a new log from a snapshot, if the old log is lost.",
             discussion: """
                 It takes the newest snapshot that is whole, and says what is gone. The new log has all relations, and the rows of views, as of that snapshot. Start nodes on it as always. Nothing is changed where the snapshot is.
 
                 If you have a backup of the log, use `dataprism backup restore` instead.
 
                 Examples:
-                  dataprism snapshot found s3://shop/state --data data
-                  dataprism snapshot found monday.snapshot --log embedded:d/log
+                  dataprism snapshot bootstrap s3://shop/state --data data
+                  dataprism snapshot bootstrap monday.snapshot --log embedded:d/log
                 """)
 
         @Argument(help: "What the nodes had as --snapshots, a folder of snapshots, a backup's place, or an export.")
@@ -124,7 +133,7 @@ extension SnapshotCommand {
                 _ = try await target.delete(Array(try await target.sizes().keys))
             }
             throw CommandFailure(
-                "\(source) has no snapshot \(epoch.map { "of epoch \($0) " } ?? "")that can found a log. It must be whole, and made by a release that has this command"
+                "\(source) has no snapshot \(epoch.map { "of epoch \($0) " } ?? "")that can bootstrap a log. It must be whole, and made by a release that has this command"
             )
         }
 
@@ -150,7 +159,7 @@ extension SnapshotCommand {
             ]
             print(
                 TableText.printable(
-                    "founded a log in \(directory) from the snapshot of epoch \(manifest.epoch). Gone are:"))
+                    "bootstrapped a log in \(directory) from the snapshot of epoch \(manifest.epoch). Gone are:"))
             print(
                 "  all records and statements after \(BackupReport.text(ofTime: manifest.time)), and all idempotency keys"
             )

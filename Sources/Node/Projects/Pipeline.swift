@@ -16,19 +16,19 @@ struct ReplaceFlags: ParsableArguments {
     var force = false
 }
 
-/// A pipeline file. Deploying it is a release without a gate.
+/// A pipeline file or a project. Deploying it is a release without a gate.
 struct Pipeline: Sendable {
-    let path: String
-    let text: String
+    let text: PipelineText
     private let draft: ReleaseDraft
 
     var statementCount: Int { draft.statements.count }
 
-    /// Reads a file of CREATE statements, and checks it. Each may use those before it.
-    init(path: String) throws {
-        (self.path, text) = (path, try Self.read(path))
+    /// Checks the statements. Each may use those before it.
+    init(_ text: PipelineText) throws(CommandFailure) {
+        self.text = text
+        var whole: Catalog?
         do throws(SQLError) {
-            draft = try ReleaseDraft(text: text, file: Self.name(of: path), own: SQLSession.ownStatements)
+            draft = try ReleaseDraft(text: text.text, file: text.name, own: SQLSession.ownStatements)
             let connectors: [ConnectorDescription] = ConnectorRegistry.shared.descriptions
             var (catalog, checked): (Catalog, ReleaseDraft) = (.forFiles, draft)
             catalog.numbersIDs = true
@@ -39,30 +39,12 @@ struct Pipeline: Sendable {
                 (checked.additions, checked.rules) = ([], [])
                 break
             }
-            _ = try ReleasePlan(checked, catalog, connectors, by: Release.Act(user: "", time: 0))
+            let plan: ReleasePlan = try ReleasePlan(checked, catalog, connectors, by: Release.Act(user: "", time: 0))
+            if checked.statements.count == draft.statements.count { whole = plan.after }
         } catch {
-            throw CommandFailure(Self.describe(error, path, text))
+            throw CommandFailure(text.describe(PipelineText.Problem(error)))
         }
-    }
-
-    static func read(_ path: String) throws(CommandFailure) -> String {
-        do { return try String(contentsOfFile: path, encoding: .utf8) } catch {
-            throw CommandFailure("\(path): cannot be read: \(error.localizedDescription)")
-        }
-    }
-
-    /// What releases know a file by. It is the same on every machine.
-    static func name(of path: String) -> String { URL(fileURLWithPath: path).lastPathComponent }
-
-    /// The error, with its line and a mark under the place.
-    static func describe(_ error: SQLError, _ path: String, _ text: String) -> String {
-        var lines = ["\(path): \(error.code): \(error.message)"]
-        if let position = error.position, let place = ErrorPlace(position, in: text) {
-            lines = ["\(path):\(place.line):\(place.column): \(error.code): \(error.message)"] + place.lines("  ")
-        }
-        if let detail = error.detail { lines.append("  detail: \(detail)") }
-        if let hint = error.hint { lines.append("  hint: \(hint)") }
-        return lines.joined(separator: "\n")
+        if let whole { try text.grants.check(against: whole) }
     }
 
     /// - Throws: ``CommandFailure`` with the difference, if a relation was changed or removed.
@@ -96,50 +78,30 @@ struct Pipeline: Sendable {
         }
         var draft: ReleaseDraft = draft
         draft.acceptsLoss = force
-        if !replacing, await !node.coordinator.catalog().0.ordered.isEmpty {
-            try Self.refuseChanges(try await releaser.plan(draft, measuring: false))
+        do {
+            if !replacing, await !node.coordinator.catalog().0.ordered.isEmpty {
+                try Self.refuseChanges(try await releaser.plan(draft, measuring: false))
+            }
+            let release: Release? = try await releaser.run(draft, atStart: atStart)
+            if await !node.coordinator.catalog().0.releases.open.contains(where: { $0.number == release?.number }) {
+                try await text.grants.run(in: node.sessions)
+            }
+            return release
+        } catch let error as SessionError where text.name.isProject && !Task.isCancelled {
+            throw CommandFailure(text.describe(PipelineText.Problem(error)))
         }
-        return try await releaser.run(draft, atStart: atStart)
     }
 
     /// Deploys the file on a cluster, through one of its nodes.
     func deploy(to node: NodeClient, replacing: Bool, force: Bool) async throws {
-        let (client, name): (ReleaseClient, String) = (ReleaseClient(node), Self.name(of: path))
+        let client: ReleaseClient = ReleaseClient(node)
         while try await client.list().contains(where: { $0.state == "building" }) {
             try await Task.sleep(for: .milliseconds(200))
         }
-        if !replacing {
-            try Self.refuseChanges(try await client.post("plan", ["file": name, "measure": "false"], text: text).value)
-        }
-        let options: [String: String?] = ["file": name, "gate": "false", "force": "\(force)", "keep": "1 minute"]
+        if !replacing { try Self.refuseChanges(try await client.post("plan", ["measure": "false"], text: text).value) }
+        let options: [String: String?] = ["gate": "false", "force": "\(force)", "keep": "1 minute"]
         let _: ReleaseOutcome = try await client.post("apply", options, text: text).value
-    }
-
-    /// Releases the file whenever it has changed, until the task is cancelled. If that fails, the last version goes on.
-    func watch(_ node: NodeAssembly, force: Bool, json: Bool, news: Mutexed<[String]>) async {
-        var (released, seen): (String, String) = (text, text)
-        while true {
-            do { try await Task.sleep(for: .milliseconds(150)) } catch { return }
-            // An editor may be in the middle of saving it.
-            guard case .success(let now) = Result(catching: { try Self.read(path) }) else { continue }
-            defer { seen = now }
-            guard now == seen, now != released else { continue }
-            released = now
-            var (event, message): (String, String) = ("released", "\(path): nothing changes")
-            do {
-                if let release: Release = try await Pipeline(path: path).deploy(to: node, replacing: true, force: force)
-                {
-                    let changes: [String] = release.members.map { "\($0.change.rawValue) \($0.name)" }
-                    message = "\(path): release \(release.number) is switched: \(changes.joined(separator: ", "))"
-                }
-            } catch {
-                guard !Task.isCancelled else { return }
-                (event, message) = ("not released", "\(error)\nthe last version goes on")
-            }
-            news.with { [message] in $0 = message.split(separator: "\n").map(String.init) }
-            if json { print(json: ["event": JSON(event), "message": JSON(message)]) } else { print(message) }
-            fflush(nil)
-        }
+        try await text.grants.run(on: node)
     }
 
     private static func indent(_ text: String, _ mark: String) -> String {

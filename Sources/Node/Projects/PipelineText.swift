@@ -1,0 +1,183 @@
+internal import Coordination
+internal import Dataflow
+internal import Foundation
+internal import SQL
+internal import Session
+
+/// A file or a project as the one text that a release takes. It knows where each part comes from.
+struct PipelineText: Sendable {
+    struct File: Sendable {
+        let path: String
+        /// With the values of its variables. nil for a seed, whose statement nobody has written.
+        let text: String?
+
+        /// The error, with its line and a mark under the place.
+        func describe(_ problem: Problem, at position: Int?) -> String {
+            var lines: [String] = ["\(name(at: position)): \(problem.code): \(problem.message)"]
+            if let place: ErrorPlace = place(position), !place.content.mayHoldSecret { lines += place.lines("  ") }
+            if let detail: String = problem.detail { lines.append("  detail: \(detail)") }
+            if let hint: String = problem.hint { lines.append("  hint: \(hint)") }
+            return lines.joined(separator: "\n")
+        }
+
+        func name(at position: Int?) -> String { place(position).map { "\(path):\($0.line):\($0.column)" } ?? path }
+
+        private func place(_ position: Int?) -> ErrorPlace? {
+            guard let position, let text else { return nil }
+            return ErrorPlace(position, in: text)
+        }
+
+        /// Errors of `body` are about this file.
+        func reading<Value>(_ body: () throws(SQLError) -> Value) throws(CommandFailure) -> Value {
+            do { return try body() } catch { throw CommandFailure(describe(Problem(error), at: error.position)) }
+        }
+    }
+
+    struct Statement: Sendable {
+        let file: File
+        let parsed: ParsedStatement
+
+        var place: String { file.name(at: parsed.position) }
+
+        /// - Parameter position: within the statement.
+        func describe(_ problem: Problem, at position: Int? = nil) -> String {
+            file.describe(problem, at: parsed.position + (position ?? 1) - 1)
+        }
+    }
+
+    /// An error of the compiler, of this process's node, or of another.
+    struct Problem: Error {
+        var code: String
+        var message: String
+        var position: Int?
+        var detail: String?
+        var hint: String?
+
+        /// What the message has in quotes.
+        var names: [String] {
+            message.split(separator: "\"", omittingEmptySubsequences: false).enumerated().filter { $0.offset % 2 == 1 }
+                .map { String($0.element) }
+        }
+    }
+
+    let path: String
+    var name: PipelineName
+    private(set) var text: String = ""
+    /// The statements about rights, which are not in the text.
+    private(set) var grants: ProjectGrants = ProjectGrants()
+    /// A project's statements, and where each begins in the text.
+    private var parts: [(start: Int, statement: Statement)] = []
+
+    /// - Parameter forTests: whether a project's stand-ins count.
+    init(_ source: PipelineSource, forTests: Bool = false) throws {
+        path = source.path
+        let url: URL = URL(fileURLWithPath: path)
+        let place: URL = (source.isProject ? url : url.deletingLastPathComponent()).resolvingSymlinksInPath()
+        let folder: String = String(Ingest.hash(Array(place.path.utf8)), radix: 16)
+        guard let project: Project = try source.project else {
+            (name, text) = (PipelineName(url.lastPathComponent, folder: folder), try Self.read(path))
+            return
+        }
+        name = PipelineName(project: project.name, folder: folder)
+        var statements: [Statement] = []
+        for statement in try Self.statements(of: project, source, forTests: forTests) where try !grants.add(statement) {
+            statements.append(statement)
+        }
+        var start: Int = 1
+        for statement in try Self.ordered(statements) {
+            parts.append((start, statement))
+            text += statement.parsed.text + ";\n"
+            start += statement.parsed.text.unicodeScalars.count + 2
+        }
+        guard let largest = parts.max(by: { $0.statement.parsed.text.utf8.count < $1.statement.parsed.text.utf8.count })
+        else { throw CommandFailure("\(name.name) has no tables or views yet; write them into a file that ends with .sql") }
+        guard text.utf8.count > SQLSession.textBytesMax else { return }
+        throw CommandFailure(
+            "\(name.name) has \(text.utf8.count) bytes of SQL and seeds; the limit is \(SQLSession.textBytesMax). "
+                + "The largest part is \(largest.statement.place). Load large data into a table with dataprism push")
+    }
+
+    static func read(_ path: String) throws(CommandFailure) -> String {
+        do { return String(try String(contentsOfFile: path, encoding: .utf8).trimmingPrefix("\u{FEFF}")) } catch {
+            throw CommandFailure("\(path): cannot be read: \(error.localizedDescription)")
+        }
+    }
+
+    private static func statements(of project: Project, _ source: PipelineSource, forTests: Bool) throws -> [Statement] {
+        let (files, declared): (Project.Files, [String: String]) = (
+            try project.files(), try project.environment(source.environment).variables
+        )
+        let variables: [String: String] = declared.merging(source.variables) { $1 }
+        var unused: Set<String> = Set(source.variables.keys).subtracting(declared.keys)
+        func parse(_ text: String, _ file: File) throws -> [Statement] {
+            try file.reading { () throws(SQLError) in try SQLCompiler.parse(text, own: SQLSession.ownStatements) }
+                .map { Statement(file: file, parsed: $0) }
+        }
+        func load(_ path: String) throws -> [Statement] {
+            let written: String = try read(path)
+            unused = unused.filter { !written.contains("${\($0)}") }
+            let text: String = try File(path: path, text: written).reading { () throws(SQLError) in
+                try SQLText.filling(written, with: variables)
+            }
+            return try parse(text, File(path: path, text: text))
+        }
+        if let unknown: String = Set(project.seedTypes.keys).subtracting(files.seeds.map(Seed.name)).min() {
+            throw ConfigurationFailure("\(project.path(Project.fileName)): there is no file seeds/\(unknown).csv")
+        }
+        let seeds: [Statement] = try files.seeds.flatMap { path in
+            try parse(
+                try Seed.statement(path, types: project.seedTypes[Seed.name(path)] ?? [:]), File(path: path, text: nil))
+        }
+        let (own, standIns): ([Statement], [Statement]) = (
+            try seeds + files.sql.flatMap(load), forTests ? try files.standIns.flatMap(load) : []
+        )
+        if let name: String = unused.min() { throw ConfigurationFailure("var: the project has no variable \"\(name)\"") }
+        let replaced: Set<String> = Set(standIns.compactMap(\.parsed.createdName))
+        return own.filter { replaced.isEmpty || $0.parsed.createdName.map(replaced.contains) != true } + standIns
+    }
+
+    private static func ordered(_ statements: [Statement]) throws(CommandFailure) -> [Statement] {
+        var seen: [String: Statement] = [:]
+        for statement in statements {
+            guard let name: String = statement.parsed.createdName,
+                let first: Statement = seen.updateValue(statement, forKey: name)
+            else { continue }
+            let reason: String = first.file.text == nil ? ". A seed needs no CREATE statement" : ""
+            throw CommandFailure("\(statement.place): \"\(name)\" is already defined in \(first.place)\(reason)")
+        }
+        do { return try StatementOrder.of(statements.map(\.parsed)).map { statements[$0] } } catch {
+            let lines: [String] = error.places.map { "\n  \(statements[$0].place): \(statements[$0].parsed.createdName ?? "")" }
+            throw CommandFailure("these relations read each other in a cycle:" + lines.joined())
+        }
+    }
+
+    /// An error about the text, at its place in the user's files.
+    func describe(_ problem: Problem) -> String {
+        guard !parts.isEmpty else { return File(path: path, text: text).describe(problem, at: problem.position) }
+        if let position: Int = problem.position, let part = parts.last(where: { $0.start <= position }) {
+            return part.statement.describe(problem, at: position - part.start + 1)
+        }
+        // The error of a rule begins with its text. Others name their relation.
+        let statements: [Statement] = parts.map(\.statement)
+        let meant: Statement? =
+            statements.first { problem.message.hasPrefix($0.parsed.text + ":") }
+            ?? problem.names.first.flatMap { name in statements.first { $0.parsed.createdName == name } }
+        return meant?.describe(problem) ?? File(path: name.name, text: nil).describe(problem, at: nil)
+    }
+}
+
+extension PipelineText.Problem {
+    init(_ error: SQLError) {
+        self.init(
+            code: error.code.text, message: error.message, position: error.position, detail: error.detail, hint: error.hint)
+    }
+
+    init(_ error: SessionError) { self.init(answer: Failure(error).json.text) }
+
+    init(answer body: String) {
+        let row: OrderedRow? = OrderedRow(body[...])
+        self.init(
+            code: row?["code"] ?? "error", message: row?["message"] ?? body, position: row?["position"].flatMap { Int($0) },
+            detail: row?["detail"], hint: row?["hint"])
+    }
+}

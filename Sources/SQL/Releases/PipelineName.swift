@@ -1,0 +1,22 @@
+/// What releases know a pipeline file or a project by.
+package struct PipelineName: Sendable {
+    package let name: String
+    /// A hash of the folder from which it was released. nil if the client has not told it.
+    package let folder: String?
+
+    private static let projectMark: String = "project "
+
+    package init(_ name: String, folder: String? = nil) { (self.name, self.folder) = (name, folder) }
+
+    package init(project: String, folder: String?) { self.init(Self.projectMark + project, folder: folder) }
+
+    package init(stored: String) {
+        let parts: [Substring] = stored.split(separator: "\n", maxSplits: 1)
+        self.init(parts.first.map(String.init) ?? stored, folder: parts.dropFirst().first.map(String.init))
+    }
+
+    /// As in ``Release/File/name``.
+    package var stored: String { folder.map { "\(name)\n\($0)" } ?? name }
+
+    package var isProject: Bool { name.hasPrefix(Self.projectMark) && !name.contains(".") }
+}
