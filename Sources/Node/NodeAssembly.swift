@@ -17,6 +17,7 @@ struct NodeAssembly {
     let settings: NodeSettings
     let coordinator: Coordinator
     let sessions: Sessions
+    let edited: EditedCode
     private let queries = QueryMetrics()
     private let directory: DataDirectory
     private let log: any StoredLog
@@ -38,6 +39,8 @@ struct NodeAssembly {
         self.logger = logger
         if let path: String = settings.adminTokenFile { _ = try KeeperToken.read(path) }
         directory = try DataDirectory(settings.data)
+        edited = EditedCode(data: settings.data, logger)
+        edited.warn(logger)
         let memory = MemoryLimit.budget(settings.memory)
         settings.state?.apply(folder: settings.data, logger)
         StateDisk.backlog.open(

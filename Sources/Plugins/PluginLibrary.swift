@@ -1,3 +1,4 @@
+internal import Actors
 internal import CPlugin
 internal import Dataflow
 internal import Foundation
@@ -39,19 +40,25 @@ package enum PluginLibrary {
         }
     }
 
-    /// The Python code at these paths, by file.
-    package static func pythonTexts(_ paths: [String]) throws -> [String: String] {
-        let files: [String] = try paths.flatMap(files).filter { $0.hasSuffix(".py") }
-        let folders: Set<String> = Set(files.map { URL(filePath: $0).deletingLastPathComponent().path })
-        return Dictionary(try folders.flatMap { try PythonPlugin.modules(in: $0).values.map { ($0.path, $0.text) } }) { $1 }
+    /// The names and texts of the Python files at these paths, or why they cannot be read.
+    package static func pythonTexts(_ paths: [String]) -> [String] {
+        do {
+            let files: [String] = try paths.flatMap(files).filter { $0.hasSuffix(".py") }
+            let folders: Set<String> = Set(files.map { URL(filePath: $0).deletingLastPathComponent().path })
+            return try folders.flatMap { try PythonPlugin.modules(in: $0).values.map { $0.path + $0.text } }.sorted()
+        } catch {
+            return ["\(error)"]
+        }
     }
 
     /// Loads the Python files again, all or none. Returns the keys of their items. Running views keep the code that they have.
-    package static func reload(_ paths: [String], _ settings: HostSettings) throws(PluginFailure) -> Set<String> {
-        var (known, all): ([PluginSignature], [PluginRegistry.Entry]) = ([], [])
-        for path in paths {
-            for file in try files(at: path) where file.hasSuffix(".py") {
-                all += try entries(of: file, settings, beside: &known) ?? []
+    package static func reload(_ paths: [String], _ settings: HostSettings) async throws -> Set<String> {
+        let all: [PluginRegistry.Entry] = try await OwnThread().run { () throws(ConnectorError) in
+            var known: [PluginSignature] = []
+            do {
+                return try paths.flatMap(files).filter { $0.hasSuffix(".py") }.flatMap { try entries(of: $0, settings, beside: &known) ?? [] }
+            } catch {
+                throw ConnectorError("\(error)")
             }
         }
         all.forEach(PluginRegistry.add)

@@ -23,19 +23,26 @@ struct PluginFlags: ParsableArguments {
     }
 
     /// The same flags, for another process.
-    var arguments: [String] { plugins.flatMap { ["--plugins", $0] } + given.flatMap { ["--\($0)", $1] } }
+    func arguments(loading paths: [String]) -> [String] { paths.flatMap { ["--plugins", $0] } + given.flatMap { ["--\($0)", $1] } }
 
-    /// For commands without a node's settings.
-    func load() throws(ConfigurationFailure) {
-        let environment: [String: String] = ProcessInfo.processInfo.environment
-        let listed: String = environment["DATAPRISM_PLUGINS"] ?? ""
-        try Self.load(
-            plugins.isEmpty ? listed.split(separator: ":").map(String.init) : plugins,
-            try HostSettings { given[$0] ?? environment[SettingPlaces.variable($0)] })
+    /// For commands without a node's settings. Returns the paths.
+    @discardableResult
+    func load(with projects: [Project?] = []) throws(ConfigurationFailure) -> [String] {
+        let listed: String = ProcessInfo.processInfo.environment["DATAPRISM_PLUGINS"] ?? ""
+        let all: [String] = projects.reduce(plugins.isEmpty ? listed.split(separator: ":").map(String.init) : plugins, Self.paths)
+        try Self.load(all, try HostSettings { given[$0] ?? ProcessInfo.processInfo.environment[SettingPlaces.variable($0)] })
+        return all
     }
 
     static func load(_ paths: [String], _ hosts: HostSettings) throws(ConfigurationFailure) {
         try ConfigurationFailure.of("plugins: ") { try PluginLibrary.load(paths, hosts) }
+    }
+
+    /// The paths, and a project's folder of plug-ins.
+    static func paths(_ paths: [String], with project: Project?) -> [String] {
+        func real(_ path: String) -> String { URL(fileURLWithPath: path).resolvingSymlinksInPath().path }
+        guard let own: String = project?.pluginFolder, !paths.map(real).contains(real(own)) else { return paths }
+        return paths + [own]
     }
 
     /// The names of the plug-ins.

@@ -145,12 +145,10 @@ extension HostNote.Failure {
 }
 
 extension RowFailure {
-    private static let hostCode: SQLState = SQLState("39000")
-
-    static func ofHost(_ message: String) -> RowFailure { RowFailure(hostCode, message) }
+    static func ofHost(_ message: String) -> RowFailure { RowFailure(.ioError, message) }
 
     /// Whether no row is to blame: the process has ended, or nobody waits for it.
-    var isOfHost: Bool { code == Self.hostCode || code == .queryCanceled }
+    var isOfHost: Bool { code == .ioError || code == .queryCanceled }
 }
 
 extension Column {

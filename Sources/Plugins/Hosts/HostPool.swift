@@ -22,13 +22,12 @@ final class HostPool: Sendable {
     private let bytesMax: Int
     /// The one that was used last is last.
     private let idle: Mutex<[(process: HostProcess, since: Int64)]> = Mutex([])
-    private let queries: Atomic<Int> = Atomic(0)
+    /// Each query that calls holds one. Views and recorded functions have their own bounds.
+    private let places: [NSLock] = (0..<8).map { _ in NSLock() }
 
     /// Seconds for loading the plug-in. It may fetch a model.
     private static let startLimit: Double = 300
     private static let triesMax: Int = 3
-    /// More queries wait. Views and recorded functions have their own bounds.
-    private static let queriesMax: Int = 8
     /// Nanoseconds after which a process that is not needed ends, unless it is the last.
     private static let idleMax: Int64 = 600_000_000_000
 
@@ -71,13 +70,12 @@ final class HostPool: Sendable {
 
     /// A process that was killed, or has leaked, is replaced. That repeats the call, unless it `isOnce`.
     func call(_ message: HostMessage, limit: Double, isOnce: Bool = false) throws(RowFailure) -> HostReader {
-        let counts: Bool = !isOnce && !OutsideWork.isForView
-        while counts, queries.add(1, ordering: .relaxed).newValue > Self.queriesMax {
-            queries.subtract(1, ordering: .relaxed)
+        var place: NSLock?
+        while !isOnce, !OutsideWork.isForView, place == nil {
             try LongWork.check()
-            usleep(2_000)
+            place = places.first { $0.try() } ?? (places[0].lock(before: Date(timeIntervalSinceNow: 0.002)) ? places[0] : nil)
         }
-        defer { if counts { queries.subtract(1, ordering: .relaxed) } }
+        defer { place?.unlock() }
         var tries: Int = 0
         while true {
             try LongWork.check()

@@ -50,6 +50,12 @@ final class HostProcess: @unchecked Sendable {
         close(lifeline)
     }
 
+    /// For a moment. Its end of the lifeline is closed last.
+    private func awaitExit() {
+        var watched: pollfd = pollfd(fd: lifeline, events: 0, revents: 0)
+        poll(&watched, 1, 300)
+    }
+
     /// Says how it has ended.
     private func end() -> String {
         guard pid > 0 else { return "has ended" }
@@ -93,7 +99,7 @@ final class HostProcess: @unchecked Sendable {
                 try wait(for: event, limit)
             } else {
                 // Python closes its socket a moment before it exits.
-                usleep(50_000)
+                awaitExit()
                 throw .ended(end())
             }
         }
@@ -115,9 +121,9 @@ final class HostProcess: @unchecked Sendable {
         // The whole machine may have been frozen.
         silence += min(MonotonicClock.nanoseconds - began, 50_000_000)
         guard Double(silence) > limit * 1e9 else { return }
-        // Python prints where it is.
+        // Python prints where it is, and ends.
         kill(pid, SIGUSR1)
-        usleep(50_000)
+        awaitExit()
         throw .silent(seconds: limit)
     }
 

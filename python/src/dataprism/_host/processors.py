@@ -3,7 +3,7 @@
 import copy
 from collections.abc import Sequence
 from itertools import pairwise
-from typing import Any, get_args, get_origin
+from typing import Any, cast, get_args, get_origin
 
 from ..functions import Context, Declaration
 from . import hints, plugin
@@ -19,7 +19,7 @@ STEPS_MAX: int = 8192
 
 class Processor(Item):
     def __init__(self, declared: Declaration) -> None:
-        self.code: Any = declared.code
+        self.code: Any = cast(Any, declared.code)
         first = hints.parameters(self.code.process, skip=1)[:1] if hasattr(self.code, "process") else []
         if not first or get_origin(first[0][1]) is not Context:
             raise DeclarationError("it must be a class with the method process(self, context: Context[Row], …)")

@@ -93,7 +93,7 @@ def serve(link: socket.socket, files: dict[str, dict[str, str]]) -> None:
                 seen = now
 
     faulthandler.enable(all_threads=False)
-    faulthandler.register(signal.SIGUSR1, all_threads=False)
+    faulthandler.register(signal.SIGUSR1, all_threads=False, chain=True)
     plugin.paths.update(file["path"] for file in files.values())
     items: list[Item] = []
     link.sendall(wire.encode([], load(items)))

@@ -1,0 +1,120 @@
+internal import Actors
+internal import ArgumentParser
+internal import Connectors
+internal import Coordination
+internal import Dataflow
+internal import Foundation
+internal import SQL
+internal import Session
+
+/// What a command may do to the deployed pipeline.
+struct ReplaceFlags: ParsableArguments {
+    @Flag(help: "Release what was changed or removed in the file. Everything that depends on it follows.")
+    var replace = false
+
+    @Flag(help: "With --replace, also drop what cannot be computed again because its records were deleted.")
+    var force = false
+}
+
+/// A pipeline file or a project. Deploying it is a release without a gate.
+struct Pipeline: Sendable {
+    let text: PipelineText
+    private let draft: ReleaseDraft
+
+    var statementCount: Int { draft.statements.count }
+
+    /// Checks the statements. Each may use those before it.
+    init(_ text: PipelineText) throws(CommandFailure) {
+        self.text = text
+        var whole: Catalog?
+        do throws(SQLError) {
+            draft = try ReleaseDraft(text: text.text, file: text.name, own: SQLSession.ownStatements)
+            let connectors: [ConnectorDescription] = ConnectorRegistry.shared.descriptions
+            var (catalog, checked): (Catalog, ReleaseDraft) = (.forFiles, draft)
+            catalog.numbersIDs = true
+            // Only a node asks sources for their columns. So the check ends before the first source that must be asked.
+            for (place, statement) in draft.lackingColumns.sorted(by: { $0.key < $1.key }) {
+                guard try statement.draft(draft.withPrelude(catalog, connectors), connectors) != nil else { continue }
+                checked.statements.removeSubrange(place...)
+                (checked.additions, checked.rules) = ([], [])
+                break
+            }
+            let plan: ReleasePlan = try ReleasePlan(checked, catalog, connectors, by: Release.Act(user: "", time: 0))
+            if checked.statements.count == draft.statements.count { whole = plan.after }
+        } catch {
+            throw CommandFailure(text.describe(PipelineText.Problem(error)))
+        }
+        if let whole { try text.grants.check(against: whole) }
+    }
+
+    /// - Throws: ``CommandFailure`` with the difference, if a relation was changed or removed.
+    private static func refuseChanges(_ forecast: ReleaseForecast) throws(CommandFailure) {
+        let differences: [String] = forecast.relations.compactMap { line in
+            guard let old: String = line.oldStatement else { return nil }
+            guard let new: String = line.newStatement else {
+                return "  \"\(line.name)\" is deployed, but not in the file:\n\(indent(old, "-"))"
+            }
+            return "  \"\(line.name)\" is deployed as\n\(indent(old, "-"))\n  the file has\n\(indent(new, "+"))"
+        }
+        guard !differences.isEmpty else { return }
+        let notes: String = forecast.notes.map { "\n  note: \($0)" }.joined()
+        throw CommandFailure(
+            "the data directory runs another pipeline:\n\(differences.joined(separator: "\n"))\(notes)\n  hint: use --replace to release these changes; to run the deployed pipeline as it is, use dataprism node, or cluster up without a file"
+        )
+    }
+
+    /// Deploys the file on the node of this process. Returns nil if it changes nothing.
+    ///
+    /// - Parameters:
+    ///   - atStart: whether it may leave a release open that waits for a database.
+    ///   - edited: the keys of plug-ins' items whose views are built again.
+    @discardableResult
+    func deploy(to node: NodeAssembly, replacing: Bool, force: Bool = false, atStart: Bool = false, edited: Set<String> = []) async throws
+        -> Release?
+    {
+        let releaser: Releaser = Releaser(node.sessions, for: .node)
+        // The last process has begun it, and the driver completes it.
+        while let open: Release = await node.coordinator.catalog().0.releases.open.first(where: \.isAutomatic) {
+            if atStart, try await releaser.mayStart(draft, beside: open) { return open }
+            try await Task.sleep(for: .milliseconds(100))
+        }
+        var draft: ReleaseDraft = draft
+        draft.acceptsLoss = force
+        let callers: [Relation] = await node.coordinator.catalog().0.relations(with: .plugins)
+        draft.rebuilt = Set(callers.filter { $0.standby == nil && $0.schema == nil && !edited.isDisjoint(with: $0.plugins ?? []) }.map(\.id))
+        if !draft.rebuilt.isEmpty {
+            draft.prepare = { _, catalog in catalog.sharing = .nothing }
+            // After a restart, the old versions would run the new code.
+            draft.keep = 0
+        }
+        do {
+            if !replacing, await !node.coordinator.catalog().0.ordered.isEmpty {
+                try Self.refuseChanges(try await releaser.plan(draft, measuring: false))
+            }
+            let release: Release? = try await releaser.run(draft, atStart: atStart)
+            if await !node.coordinator.catalog().0.releases.open.contains(where: { $0.number == release?.number }) {
+                try await text.grants.run(in: node.sessions)
+            }
+            return release
+        } catch let error as SessionError where text.name.isProject && !Task.isCancelled {
+            throw CommandFailure(text.describe(PipelineText.Problem(error)))
+        }
+    }
+
+    /// Deploys the file on a cluster, through one of its nodes.
+    func deploy(to node: NodeClient, replacing: Bool, force: Bool) async throws {
+        let client: ReleaseClient = ReleaseClient(node)
+        while try await client.list().contains(where: { $0.state == "building" }) {
+            try await Task.sleep(for: .milliseconds(200))
+        }
+        if !replacing { try Self.refuseChanges(try await client.post("plan", ["measure": "false"], text: text).value) }
+        let options: [String: String?] = ["gate": "false", "force": "\(force)", "keep": "1 minute"]
+        let _: ReleaseOutcome = try await client.post("apply", options, text: text).value
+        try await text.grants.run(on: node)
+    }
+
+    private static func indent(_ text: String, _ mark: String) -> String {
+        text.split(separator: "\n", omittingEmptySubsequences: false).map { "    \(mark) \($0)" }.joined(
+            separator: "\n")
+    }
+}

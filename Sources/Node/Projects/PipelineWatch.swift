@@ -1,0 +1,78 @@
+internal import Actors
+internal import Dataflow
+internal import Foundation
+internal import Logging
+internal import Plugins
+internal import SQL
+
+/// `dev --watch`: releases a file or a project whenever it has changed.
+struct PipelineWatch: Sendable {
+    private let source: PipelineSource
+    private let first: [String]?
+
+    /// Make it before the pipeline is read, so that no change is missed.
+    init(_ source: PipelineSource) { (self.source, first) = (source, Self.stamps(of: source)) }
+
+    /// They differ after each change. nil while a single file is missing, as when an editor saves it.
+    private static func stamps(of source: PipelineSource) -> [String]? {
+        do {
+            guard let project: Project = try source.project else { return [try PipelineText.read(source.path)] }
+            let files: Project.Files = try project.files()
+            return ([project.path(Project.fileName)] + files.sql + files.seeds + files.plugins).map { path in
+                var status: stat = stat()
+                _ = stat(path, &status)
+                return "\(path) \(status.st_size) \(status.st_ctim.tv_sec) \(status.st_ctim.tv_nsec)"
+            }
+        } catch {
+            return source.isProject ? ["\(error)"] : nil
+        }
+    }
+
+    /// Runs until the task is cancelled. If a release fails, the last version goes on.
+    func run(_ node: NodeAssembly, force: Bool, json: Bool, news: Mutexed<[String]>) async {
+        var code: [String] = PluginLibrary.pythonTexts(node.settings.plugins)
+        var (released, seen): ([String]?, [String]?) = (first.map { $0 + code }, nil)
+        var edited: Set<String> = []
+        while true {
+            do { try await Task.sleep(for: .milliseconds(150)) } catch { return }
+            let paths: [String] = plugins(of: node)
+            let texts: [String] = PluginLibrary.pythonTexts(paths)
+            guard let now: [String] = Self.stamps(of: source).map({ $0 + texts }) else { continue }
+            defer { seen = now }
+            // An editor or git may be in the middle of writing.
+            guard now == seen, now != released else { continue }
+            released = now
+            var (event, message): (String, String) = ("released", "")
+            do {
+                if texts != code {
+                    edited.formUnion(try await PluginLibrary.reload(paths, node.settings.hosts))
+                    code = texts
+                }
+                message = try await release(node, force: force, edited: edited)
+                if !exchange(&edited, with: []).isEmpty { _ = EditedCode(data: node.settings.data, Logger.node(json: json)) }
+            } catch {
+                guard !Task.isCancelled else { return }
+                (event, message) = ("not released", "\(error)\nthe last version goes on")
+            }
+            news.with { [message] in $0 = message.split(separator: "\n").map(String.init) }
+            if json { print(json: ["event": JSON(event), "message": JSON(message)]) } else { print(message) }
+            fflush(nil)
+        }
+    }
+
+    /// A project may have got its first plug-in since the start.
+    private func plugins(of node: NodeAssembly) -> [String] {
+        do { return PluginFlags.paths(node.settings.plugins, with: try source.project) } catch { return node.settings.plugins }
+    }
+
+    /// Returns what to tell the user.
+    private func release(_ node: NodeAssembly, force: Bool, edited: Set<String>) async throws -> String {
+        let pipeline: Pipeline = try Pipeline(PipelineText(source))
+        let title: String = source.isProject ? pipeline.text.name.name : source.path
+        guard let release: Release = try await pipeline.deploy(to: node, replacing: true, force: force, edited: edited) else {
+            return "\(title): \(source.isProject ? "no relation" : "nothing") changes"
+        }
+        let changes: [String] = release.members.map { "\($0.change.rawValue) \($0.name)" }
+        return "\(title): release \(release.number) is switched: \(changes.joined(separator: ", "))"
+    }
+}
