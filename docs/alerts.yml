@@ -169,3 +169,10 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "A database keeps {{ $value | humanize1024 }}B of its log for a source on {{ $labels.instance }}."
+
+      - alert: DataprismFunctionFails
+        expr: rate(dataprism_function_failures_total[5m]) > 0.5 * rate(dataprism_function_calls_total[5m])
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "Most calls of the recorded function {{ $labels.function }} fail."

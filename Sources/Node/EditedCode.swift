@@ -14,11 +14,13 @@ struct EditedCode: Sendable {
         guard !now.isEmpty else { return }
         do {
             if let stored: Data = FileManager.default.contents(atPath: file.path) {
-                keys = Set(try JSONDecoder().decode([String: Int].self, from: stored).filter { now[$0] ?? $1 != $1 }.keys)
+                keys = Set(
+                    try JSONDecoder().decode([String: Int].self, from: stored).filter { now[$0] ?? $1 != $1 }.keys)
             }
             try JSONEncoder().encode(now).write(to: file, options: .atomic)
         } catch {
-            logger.warning("edits of Python functions cannot be noticed", metadata: ["file": "\(file.path)", "error": "\(error)"])
+            logger.warning(
+                "edits of Python functions cannot be noticed", metadata: ["file": "\(file.path)", "error": "\(error)"])
         }
     }
 

@@ -56,7 +56,9 @@ package enum PluginLibrary {
         let all: [PluginRegistry.Entry] = try await OwnThread().run { () throws(ConnectorError) in
             var known: [PluginSignature] = []
             do {
-                return try paths.flatMap(files).filter { $0.hasSuffix(".py") }.flatMap { try entries(of: $0, settings, beside: &known) ?? [] }
+                return try paths.flatMap(files).filter { $0.hasSuffix(".py") }.flatMap {
+                    try entries(of: $0, settings, beside: &known) ?? []
+                }
             } catch {
                 throw ConnectorError("\(error)")
             }
@@ -74,7 +76,10 @@ package enum PluginLibrary {
         guard isFolder.boolValue else { return [path.hasPrefix("/") ? path : "./" + path] }
         do {
             return try FileManager.default.contentsOfDirectory(atPath: path)
-                .filter { $0.hasSuffix(".so") || $0.hasSuffix(".py") && !["_", "test_", "conftest."].contains(where: $0.hasPrefix) }
+                .filter {
+                    $0.hasSuffix(".so")
+                        || $0.hasSuffix(".py") && !["_", "test_", "conftest."].contains(where: $0.hasPrefix)
+                }
                 .filter { !$0.hasPrefix(".") }.sorted().map { "\(path)/\($0)" }
         } catch {
             throw PluginFailure("\(path) cannot be read: \(error.localizedDescription)")
@@ -138,7 +143,8 @@ package enum PluginLibrary {
             do throws(PluginFailure) {
                 found.append(
                     PluginItem(
-                        pointer: items + place, signature: try signature(of: items[place], in: text(plugin.name) ?? file),
+                        pointer: items + place,
+                        signature: try signature(of: items[place], in: text(plugin.name) ?? file),
                         pool: pool, number: place, adds: items[place].add != nil, removes: items[place].remove != nil))
             } catch {
                 throw PluginFailure("\(file): \(text(items[place].name) ?? "item \(place + 1)"): \(error)")
@@ -159,7 +165,9 @@ package enum PluginLibrary {
             }
             guard other.title == new.title, other.kind == new.kind else { continue }
             // Two builds of one plug-in have most of their items in common.
-            if other.plugin == new.plugin, other.arguments == new.arguments, other.results == new.results { return false }
+            if other.plugin == new.plugin, other.arguments == new.arguments, other.results == new.results {
+                return false
+            }
             throw PluginFailure(
                 "plug-in \"\(other.plugin)\" has another \(new.title); raise the version, or rename one")
         }

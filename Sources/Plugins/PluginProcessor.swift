@@ -98,13 +98,15 @@ struct PluginProcessor: KeyedProcessor, @unchecked Sendable {
         let told: Told = Told(keys: input[0].count)
         let output: ArrowArray = invoke(local, input, until: until, told)
         let made: ArrowImport = ArrowImport(output)
-        if let whole = told.failures.first(where: { !(0..<input[0].count).contains($0.key) || $0.row >= input[2].count }) {
+        if let whole = told.failures.first(where: { !(0..<input[0].count).contains($0.key) || $0.row >= input[2].count }
+        ) {
             throw RowFailure(.externalRoutineException, whole.message)
         }
         var invalid: [RowError] = []
         return Outcome(
             keys: [told.states.finish(), Column(told.wakes, of: .bigint), Column(told.taken, of: .integer)],
-            rows: output.release == nil ? rowTypes.map { Column(nulls: 0, of: $0) } : try made.columns(rowTypes, &invalid),
+            rows: output.release == nil
+                ? rowTypes.map { Column(nulls: 0, of: $0) } : try made.columns(rowTypes, &invalid),
             failures: told.failures, invalid: invalid)
     }
 
@@ -119,7 +121,9 @@ struct PluginProcessor: KeyedProcessor, @unchecked Sendable {
         return message
     }
 
-    private func invoke(_ local: UnsafePointer<DataprismItem>, _ input: [Column], until: Int64, _ told: Told) -> ArrowArray {
+    private func invoke(_ local: UnsafePointer<DataprismItem>, _ input: [Column], until: Int64, _ told: Told)
+        -> ArrowArray
+    {
         let arrays: UnsafeMutablePointer<ArrowArray> = .allocate(capacity: 2)
         defer { arrays.deallocate() }
         arrays[0] = ArrowExport.batch(input[3...].map { ArrowInput($0) }, count: input[2].count)
@@ -138,7 +142,9 @@ struct PluginProcessor: KeyedProcessor, @unchecked Sendable {
         }
         own.fail = { call, key, row, time, message in
             Told.of(call).failures.append(
-                .init(key: Int(key), row: Int(row), time: time, message: message.map { String(cString: $0) } ?? "it has failed"))
+                .init(
+                    key: Int(key), row: Int(row), time: time,
+                    message: message.map { String(cString: $0) } ?? "it has failed"))
         }
         input[0].withText { starts, states in
             input[1].withValues(as: Int32.self) { ends in

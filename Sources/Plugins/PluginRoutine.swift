@@ -29,15 +29,20 @@ struct PluginRoutine: @unchecked Sendable {
     /// `dataprism_plugin.h` says what each method gets and gives.
     init(_ item: PluginItem, _ method: Method = .compute) {
         let (own, isAggregate): (PluginSignature, Bool) = (item.signature, item.signature.kind == .aggregate)
-        var inputs: [(name: String?, type: DataType, isList: Bool)] = own.arguments.map { ($0.name, $0.type, isAggregate) }
+        var inputs: [(name: String?, type: DataType, isList: Bool)] = own.arguments.map {
+            ($0.name, $0.type, isAggregate)
+        }
         if isAggregate, item.adds { inputs = [("state", .bytea, false)] + (method == .compute ? [] : inputs) }
         (self.item, self.method, parts) = (item, method, inputs.map { ($0.type, $0.isList) })
         input = LentSchema(
-            batch: inputs.map { $0.isList ? LentSchema(listOf: $0.type, name: $0.name) : LentSchema($0.type, name: $0.name) })
+            batch: inputs.map {
+                $0.isList ? LentSchema(listOf: $0.type, name: $0.name) : LentSchema($0.type, name: $0.name)
+            })
         givesBatch = own.kind == .table
         types = method == .compute ? (givesBatch ? [.integer] : []) + own.results.map(\.type) : [.bytea]
         let names: [String?] = ["_input"] + own.results.map(\.name)
-        output = givesBatch ? LentSchema(batch: zip(types, names).map { LentSchema($0, name: $1) }) : LentSchema(types[0])
+        output =
+            givesBatch ? LentSchema(batch: zip(types, names).map { LentSchema($0, name: $1) }) : LentSchema(types[0])
     }
 
     private final class Failures {

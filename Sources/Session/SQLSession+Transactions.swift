@@ -80,6 +80,9 @@ extension SQLSession {
             {
                 return try await hold(grant: own, in: open, catalog)
             }
+            if open.isReadOnly, !isInTransaction, let own = action as? Action, !own.isReadOnly {
+                try refuseIfReadOnly(own.name, in: open)
+            }
             return try await platform.run(action, version, isInTransaction: isInTransaction)
         default: return try await execute(bound, catalog)
         }

@@ -179,3 +179,16 @@ tests:
         eval_time: 20m
         exp_samples:
           - {labels: '{}', value: 1}
+
+  - interval: 1m
+    name: one of two recorded functions fails
+    input_series:
+      - {series: 'dataprism_function_calls_total{job="dataprism",instance="a",function="down"}', values: '0+10x30'}
+      - {series: 'dataprism_function_failures_total{job="dataprism",instance="a",function="down"}', values: '0+10x30'}
+      - {series: 'dataprism_function_calls_total{job="dataprism",instance="a",function="well"}', values: '0+10x30'}
+      - {series: 'dataprism_function_failures_total{job="dataprism",instance="a",function="well"}', values: '0+1x30'}
+    promql_expr_test:
+      - expr: count by (alertname, function) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="DataprismFunctionFails",function="down"}', value: 1}

@@ -77,7 +77,9 @@ def test_all_kinds_agree_with_sql_after_changes_and_a_kill(bare: Bare) -> None:
     stop, zero, large, text = (message for message, in ask(bare, 'SELECT DISTINCT message FROM v0.dead ORDER BY 1'))
     assert "StopIteration" in stop and "the int, which the type bigint" in large and "the str 'one'" in text
     assert zero.startswith("quotient: ZeroDivisionError") and zero.endswith('File "tools.py", line 2 of inverse\n    return 100 // number')
-    assert verified(bare)
+    groups = ask(bare, "TABLE v2 ORDER BY 1")
+    assert ask(bare, "TABLE v2 ORDER BY 1", bare.append("t", [{"id": 1000, "n": 100}, {"id": 1005, "n": 99}])["token"]) == groups[1:]
+    assert ask(bare, "DELETE FROM t WHERE id >= 1000; TABLE v2 ORDER BY 1") == groups and verified(bare)
     bare.sql("CREATE MATERIALIZED VIEW drawn AS SELECT lottery(n) FROM t")
     assert "lottery(bigint) version 1 is not pure" in str(bare.sql("VERIFY drawn"))
 
@@ -191,6 +193,12 @@ def test_watch_takes_up_a_saved_file(node: Single, folder: Path) -> None:
     for version, factor in [(1, 11), (2, 12)]:
         written(folder, SCORE.format(version, factor))
         until("the new rows", lambda: ask(node, "TABLE v") == [(factor,)])
+    node.stop()
+    written(folder, SCORE.format(2, 13))
+    with open(node.log_path, "ab") as log:
+        node.process = subprocess.Popen(node.process.args, stdout=log, stderr=log, env=node.environment)
+    node.wait_ready()
+    assert ask(node, "TABLE v") == [(13,)] and "has kept its version" in Path(node.log_path).read_text()
 
 
 def test_mistakes_are_named_at_the_start(bare: Bare, folder: Path) -> None:

@@ -106,6 +106,7 @@ def test_a_row_waits_for_its_answer_and_no_replay_asks_again(bare: Bare, service
     bare.start().sql("REPLAY v; CREATE MATERIALIZED VIEW again AS SELECT id, f(x) FROM t")
     assert ask(bare, "TABLE v ORDER BY 1") == ask(bare, "TABLE again ORDER BY 1") == rows and verified(bare)
     assert connect(bare).execute("SELECT f(%s), f('a')", ["new"]).fetchall() == [(service.answers["new"], service.answers["a"])]
+    assert ask(bare, "SELECT id, f(x) FROM t ORDER BY 1") == rows and len(ask(bare, "SELECT f(x || '2') FROM t")) == 7
     assert set(service.asked.values()) == {1}
     assert "other objects depend" in refusal(bare, "DROP FUNCTION f") and "not a table" in refusal(bare, "DROP TABLE f")
     refusal(bare, "DROP CONNECTION c")
@@ -200,6 +201,8 @@ def test_a_release_counts_its_calls_and_waits_for_them(bare: Bare, service: Serv
     assert ask(bare, "TABLE v ORDER BY 1") == rows and service.asked.total() == 6
     bare.sql("CREATE OR REPLACE FUNCTION f(x text) RETURNS text RECORDED WITH (connection = 'c', result = 'echo.x')")
     assert ask(bare, "TABLE v ORDER BY 1") == list(enumerate("abac")) and verified(bare)
+    file.write_text(service.pipeline().replace("'n'", "'typo'"))
+    assert "calls have failed for 4 rows" in " ".join(bare.command("release", "apply", file).split())
 
 
 def test_a_case_gives_its_own_answers_and_a_job_waits_for_real_ones(service: Service, folder: Path) -> None:

@@ -480,3 +480,15 @@ def test_savepoints_do_not_copy_all_rows(bare, db):
     assert resident() - before < 100 << 20
     db.execute("ROLLBACK TO s123; UPDATE t SET text = 'y' WHERE id > 100; COMMIT")
     assert db.execute("SELECT count(*), max(id), sum(length(text)) FROM t").fetchone() == (1123, 122, 1101 * 400 + 22)
+
+
+def test_a_query_fails_only_for_rows_that_its_joins_give(db: psycopg.Connection) -> None:
+    db.execute("CREATE TABLE a (id int); CREATE TABLE b (id int, n int); INSERT INTO a VALUES (1), (2); INSERT INTO b VALUES (1, 5), (2, 10)")
+    outer = "SELECT 10 / coalesce(b.n, 0) FROM a LEFT JOIN b USING (id) ORDER BY 1"
+    assert db.execute(outer).fetchall() == [(1,), (2,)]
+    assert db.execute("SELECT 1 / (id - 1) FROM a WHERE NOT EXISTS (SELECT FROM b WHERE b.id = a.id)").fetchall() == []
+    db.execute("INSERT INTO a VALUES (3); SET default_transaction_read_only = on")
+    with pytest.raises(psycopg.errors.DivisionByZero):
+        db.execute(outer)
+    with pytest.raises(psycopg.errors.ReadOnlySqlTransaction):
+        db.execute("CREATE ROLE reader")

@@ -109,11 +109,13 @@ final class APIClient {
     }
 
     func addresses(of url: URL) async throws(ConnectorError) -> [String] {
-        try await reach.addresses(of: try Self.host(of: url), port: url.port ?? (url.scheme?.lowercased() == "https" ? 443 : 80))
+        try await reach.addresses(
+            of: try Self.host(of: url), port: url.port ?? (url.scheme?.lowercased() == "https" ? 443 : 80))
     }
 
     /// With `known` addresses, the request goes out once at most. Its error `isMissing` if it has not.
-    func send(_ url: URL, _ headers: HTTPHeaders, form: String? = nil, to known: [String]? = nil) async throws(ConnectorError)
+    func send(_ url: URL, _ headers: HTTPHeaders, form: String? = nil, to known: [String]? = nil)
+        async throws(ConnectorError)
         -> HTTPClientResponse
     {
         let host: String = try Self.host(of: url)

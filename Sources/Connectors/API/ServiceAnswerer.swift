@@ -40,7 +40,9 @@ private final class ServiceAnswerer: Answerer {
 
     func answer(_ arguments: [Column]) async throws(CallFailure) -> [Result<Datum, CallFailure>] {
         let base: String = options.text("base_url") ?? ""
-        let path: String = filled(options.text("url") ?? "") { APIClient.escaped(TextFormat.string(arguments[$0].datum(at: 0))) }
+        let path: String = filled(options.text("url") ?? "") {
+            APIClient.escaped(TextFormat.string(arguments[$0].datum(at: 0)))
+        }
         // Neither the function nor an argument may choose where the connection's secrets go.
         guard let url: URL = URL(string: base + path), let home: URL = URL(string: base), url.user == nil,
             url.host == home.host, url.port == home.port, !url.pathComponents.contains("..")
@@ -51,18 +53,23 @@ private final class ServiceAnswerer: Answerer {
         do throws(ConnectorError) {
             var headers: HTTPHeaders = access.headers
             let body: String? = body(of: arguments)
-            if body != nil, !headers.contains(name: "Content-Type") { headers.add(name: "Content-Type", value: "application/json") }
+            if body != nil, !headers.contains(name: "Content-Type") {
+                headers.add(name: "Content-Type", value: "application/json")
+            }
             answer = try await client.whole(home, try await client.send(url, headers, form: body, to: access.addresses))
         } catch {
             // The path may have an argument.
-            throw CallFailure(error.isMissing ? .outage : .passing, error.message.replacing(APIClient.shown(url), with: base))
+            throw CallFailure(
+                error.isMissing ? .outage : .passing, error.message.replacing(APIClient.shown(url), with: base))
         }
-        let shown: String = "the service answers \(answer.status): \(APIClient.shown(answer.body, without: access.headers))"
+        let shown: String =
+            "the service answers \(answer.status): \(APIClient.shown(answer.body, without: access.headers))"
         switch answer.status {
         case 200...299: return try values(in: answer.body, count: arguments[0].count, shown: shown)
         case 300...399, 401, 403, 405, 407, 429, 502, 503:
             if answer.status == 401 { lookup.withLock { $0 = nil } }
-            throw CallFailure(.outage, shown, wait: APIClient.wait(after: answer) ?? (answer.status == 429 ? .seconds(1) : nil))
+            throw CallFailure(
+                .outage, shown, wait: APIClient.wait(after: answer) ?? (answer.status == 429 ? .seconds(1) : nil))
         case 408, 409, 425, 500...: throw CallFailure(.passing, shown)
         default: throw CallFailure(.lasting, shown)
         }
@@ -76,7 +83,9 @@ private final class ServiceAnswerer: Answerer {
                 if case .success(let last)? = await former?.value { client.token = last.token }
                 do throws(ConnectorError) {
                     return .success(
-                        Access(headers: try await client.logIn(), addresses: try await client.addresses(of: url), token: client.token))
+                        Access(
+                            headers: try await client.logIn(), addresses: try await client.addresses(of: url),
+                            token: client.token))
                 } catch {
                     return .failure(error)
                 }
@@ -91,7 +100,9 @@ private final class ServiceAnswerer: Answerer {
     private func filled(_ template: String, _ value: (_ parameter: Int) -> String) -> String {
         let parts: [Substring] = template.split(separator: "{", omittingEmptySubsequences: false)
         return parts.dropFirst().reduce(String(parts[0])) { text, part in
-            guard let place: Int = parameters.firstIndex(where: { part.hasPrefix($0 + "}") }) else { return text + "{" + part }
+            guard let place: Int = parameters.firstIndex(where: { part.hasPrefix($0 + "}") }) else {
+                return text + "{" + part
+            }
             return text + value(place) + part.dropFirst(parameters[place].count + 1)
         }
     }
@@ -113,21 +124,29 @@ private final class ServiceAnswerer: Answerer {
         return each { JSONFormat.appendRow(parameters, arguments, row: $0, to: &$1) }
     }
 
-    private func values(in body: [UInt8], count: Int, shown: String) throws(CallFailure) -> [Result<Datum, CallFailure>] {
-        var (list, path): (JSONPath, JSONPath) = (JSONPath(options.text("records") ?? ""), JSONPath(options.text("result") ?? ""))
+    private func values(in body: [UInt8], count: Int, shown: String) throws(CallFailure) -> [Result<Datum, CallFailure>]
+    {
+        var (list, path): (JSONPath, JSONPath) = (
+            JSONPath(options.text("records") ?? ""), JSONPath(options.text("result") ?? "")
+        )
         let found: [Result<Datum, CallFailure>] = body.withUnsafeBytes { whole in
             var (answers, fields): ([UnsafeRawBufferPointer], JSONFields) = ([whole], JSONFields())
-            if isBatch { answers = list.find(in: whole).map { fields.read(array: $0) } == true ? fields.fields.map(\.value) : [] }
+            if isBatch {
+                answers = list.find(in: whole).map { fields.read(array: $0) } == true ? fields.fields.map(\.value) : []
+            }
             return answers.map { answer in
                 guard let value: UnsafeRawBufferPointer = path.find(in: answer) else {
                     let own: String = count == 1 ? "; \(shown)" : ""
                     return .failure(CallFailure(.lasting, "the answer has nothing at \"\(path.text)\"\(own)"))
                 }
-                return Result { () throws(RowError) in try Self.value(value, as: result) }.mapError { CallFailure(.lasting, $0.message) }
+                return Result { () throws(RowError) in try Self.value(value, as: result) }.mapError {
+                    CallFailure(.lasting, $0.message)
+                }
             }
         }
         guard found.count == count else {
-            throw CallFailure(.passing, "option \"records\" finds \(found.count) answers for \(count) arguments; \(shown)")
+            throw CallFailure(
+                .passing, "option \"records\" finds \(found.count) answers for \(count) arguments; \(shown)")
         }
         return found
     }
@@ -142,6 +161,7 @@ private final class ServiceAnswerer: Answerer {
         guard !text.utf8.contains(0) else {
             throw RowError(row: 0, code: .characterNotInRepertoire, message: "the result has a byte 0")
         }
-        return try TextFormat.parse(type == .json || type == .jsonb ? String(decoding: json, as: UTF8.self) : text, as: type)
+        return try TextFormat.parse(
+            type == .json || type == .jsonb ? String(decoding: json, as: UTF8.self) : text, as: type)
     }
 }

@@ -11,7 +11,8 @@ package enum RequestFailure {
         if let error = error as? IOError { return [ECONNRESET, EPIPE].contains(error.errnoCode) }
         if case NIOSSLError.handshakeFailed = error { return false }
         return !(error is NIOConnectionError || error is ServerIdentity.Mismatch || error is NIOSSLExtraError)
-            && ![HTTPClientError.connectTimeout, .tlsHandshakeTimeout, .getConnectionFromPoolTimeout].contains(error as? HTTPClientError)
+            && ![HTTPClientError.connectTimeout, .tlsHandshakeTimeout, .getConnectionFromPoolTimeout].contains(
+                error as? HTTPClientError)
     }
 
     /// Why a request got no answer.

@@ -48,7 +48,8 @@ extension HTTPClient {
         // The library can give up a connection that is open only with these two settings.
         configuration.connectionPool.retryConnectionEstablishment = false
         configuration.httpVersion = .http1Only
-        configuration.connectionPool.concurrentHTTP1ConnectionsPerHostSoftLimit = max(128, given.connectionPool.concurrentHTTP1ConnectionsPerHostSoftLimit)
+        configuration.connectionPool.concurrentHTTP1ConnectionsPerHostSoftLimit = max(
+            128, given.connectionPool.concurrentHTTP1ConnectionsPerHostSoftLimit)
         configuration.http1_1ConnectionDebugInitializer = { channel in
             let checked: EventLoopFuture<Void> = ServerIdentity.check(channel, isFor: host)
             checked.whenFailure { _ in channel.close(promise: nil) }

@@ -46,7 +46,8 @@ extension [CatalogOperation] {
     var needWorkflows: Bool {
         contains { operation in
             switch operation {
-            case .create(let new): new.relation.recorded != nil || new.relation.history?.inputs.contains { $0.tables != nil } == true
+            case .create(let new):
+                new.relation.recorded != nil || new.relation.history?.inputs.contains { $0.tables != nil } == true
             case .release(let own): own.isOutdated || own.failure != nil || own.erasure?.unreadRecords != nil
             case .commit, .committed: true
             default: false

@@ -1,4 +1,5 @@
 package import Dataflow
+internal import Logging
 
 extension Measures {
     /// The work for one version of a recorded function, since the driver has taken it up.
@@ -46,7 +47,15 @@ extension Measures {
 
 extension Coordinator {
     /// nil ends the reports of this asker.
-    package func report(_ calls: Measures.Calls?, by asker: ObjectIdentifier) { reports.calls[asker] = calls }
+    package func report(_ calls: Measures.Calls?, by asker: ObjectIdentifier) {
+        // The reason may have an argument, which no erasure could take out of the output.
+        if let calls, calls.isDown, reports.calls[asker]?.isDown != true {
+            context.logger.warning(
+                "a recorded function gets no answers, and its rows wait; dataprism.calls says why",
+                metadata: ["function": "\(control.state.catalog.name(of: calls.function))"])
+        }
+        reports.calls[asker] = calls
+    }
 
     /// A copy that only tests a backup must not reach other systems.
     package var isDrill: Bool { sinks.holds.isDrill }

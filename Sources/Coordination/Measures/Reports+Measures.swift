@@ -126,7 +126,8 @@ extension Reports {
         let clock: Int64 = WallClock.microseconds - now
         return state.orderedTopics.flatMap { topic in
             state.servingTables(of: topic).flatMap { table -> [Measures.Anomaly] in
-                guard let relation: Relation = state.catalog[table.schema.id], relation.alert == nil, relation.recorded == nil,
+                guard let relation: Relation = state.catalog[table.schema.id], relation.alert == nil,
+                    relation.recorded == nil,
                     let watch = gauges.watches[relation.id]
                 else { return [] }
                 let state: ConnectorStatus.State? = (connectors ?? gauges.measures.connectors)[relation.id]?.state
@@ -227,7 +228,7 @@ extension Reports {
                 (flow.latency, newest) = (max(period > newest ? 0 : flow.latency ?? 0, input.latency ?? 0), period)
             }
             let suspension: String? = idle.contains(id) ? state.suspension(of: id) : nil
-            flow.failure = suspension ?? epochs.lostReason(id, state) ?? seat.pause.map { _ in Self.paused }
+            flow.failure = suspension ?? epochs.lostReason(id, state) ?? seat.pause.map { _ in paused }
             let isKept: Bool = serving?.isActive(id) == true && serving?.stale[id] == nil && flow.failure == nil
             if !isKept, flow.failure == nil, serving != nil { flow.isAside = true }
             var own: Int64? = age(id) ?? (isKept ? 0 : nil)

@@ -14,7 +14,8 @@ extension Coordinator {
         var tables: [OperatorID: (schema: TableSchema, like: RelationID)] = [:]
         for node in graph {
             guard case .source(let id) = node.kind, let schema: TableSchema = catalog[id]?.schema,
-                let like: Relation = control.state.catalog[id] ?? control.state.catalog.relations(with: .topic(schema.topic)).last
+                let like: Relation = control.state.catalog[id]
+                    ?? control.state.catalog.relations(with: .topic(schema.topic)).last
             else { continue }
             tables[node.id] = (schema, like.id)
         }
@@ -23,7 +24,8 @@ extension Coordinator {
             result = try await replays.run(graph, from: .log, until: moment, for: use)
         } else {
             result = try await replays.run(Replay(setup(of: graph, tables), in: replays.newLane()), for: use) {
-                workers async throws(CoordinationError) in try await workers.run(until: moment.frontier, clock: moment.clock)
+                workers async throws(CoordinationError) in
+                try await workers.run(until: moment.frontier, clock: moment.clock)
             }
         }
         return await result.waitingMessages()

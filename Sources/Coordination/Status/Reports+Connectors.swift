@@ -85,10 +85,10 @@ extension Reports {
         guard seat.pause != nil else { return found }
         return found.mapValues { status in
             var status = status
-            (status.state, status.lastError) = (.waiting, Self.paused)
+            (status.state, status.lastError) = (.waiting, paused)
             return status
         }
     }
 
-    static let paused = "paused by --safe"
+    var paused: String { seat.pluginPause == nil ? "paused by --safe" : "paused, because a plug-in is missing" }
 }

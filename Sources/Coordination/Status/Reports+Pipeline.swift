@@ -106,7 +106,7 @@ extension Reports {
         let memory = known == nil ? nil : await memory()
         let ages = known == nil ? [:] : await ages.ages()
         var views: [String: PipelineStatus.View] = [:]
-        let (idle, epochs, pause) = (state.idle, epochs, seat.pause.map { _ in Self.paused })
+        let (idle, epochs, pause) = (state.idle, epochs, seat.pause.map { _ in paused })
         for relation in known == nil ? [] : state.catalog.ordered where relation.isQueryable {
             let name: RelationID = relation.id
             let isActive = served.serving?.isActive(name) ?? false

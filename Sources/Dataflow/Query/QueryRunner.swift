@@ -59,6 +59,9 @@ package struct QueryRunner {
         let types = plan.graph.nodes.first { $0.id == plan.output }?.types ?? []
         let collector = RowCollector(types)
         let worker = try RowCollector.worker(plan.graph.nodes, output: plan.output, collector)
+        collector.takesErrorsBack = plan.graph.nodes.contains {
+            if case .join(let join) = $0.kind { join.kind != .inner } else { false }
+        }
         worker.clock = clock
         try withoutActuallyEscaping(isCancelled) { (isCancelled) throws(QueryError) in
             try withoutActuallyEscaping(hold) { (hold) throws(QueryError) in
@@ -68,7 +71,7 @@ package struct QueryRunner {
                 worker.pause = { [unowned worker] in
                     looks += 1
                     if looks % batchesPerLook == 0 || large.byteCount > held, collector.error == nil {
-                        held = max(worker.stateBytes + collector.bytes, large.byteCount)
+                        held = max(worker.stateBytes + collector.bytes + collector.errorBytes, large.byteCount)
                         collector.error = hold(given + held)
                     }
                     if collector.error != nil || isCancelled() { worker.end() }
@@ -79,6 +82,7 @@ package struct QueryRunner {
         }
         if let error = collector.error { throw error }
         if isCancelled() { throw .cancelled }
+        if let error = collector.finalError { throw error }
         observe(worker.statistics())
         // The rows in order are made beside those that were found.
         if let error = hold(given + 2 * collector.bytes) { throw error }

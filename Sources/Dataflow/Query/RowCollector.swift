@@ -8,7 +8,36 @@ final class RowCollector: OutletProvider, Outlet {
     /// The number of rows at which those that cancel each other are removed: a multiple of what was left the last time.
     private var consolidatesAt = 1 << 20
 
+    /// Whether a row that fails may be taken back. An outer join shows a row alone until its partner comes.
+    var takesErrorsBack: Bool = false
+    /// The weights of such errors, by code and message, and the order in which they came.
+    private var pending: [[String]: (weight: Int64, place: Int)] = [:]
+    private var errorCount: Int = 0
+    private(set) var errorBytes: Int = 0
+
     init(_ types: [DataType]) { self.types = types }
+
+    /// At the end: the first error that was not taken back.
+    var finalError: QueryError? {
+        error
+            ?? pending.min { $0.value.place < $1.value.place }.map {
+                QueryError(code: SQLState($0.key[0]), message: $0.key[1])
+            }
+    }
+
+    private func note(errors: Delta) {
+        for row in 0..<errors.count where error == nil {
+            let key: [String] = errors.columns[..<2].map { TextFormat.string($0.datum(at: row)) }
+            guard takesErrorsBack, ![.ioError, .queryCanceled].contains(SQLState(key[0])) else {
+                return error = QueryError(code: SQLState(key[0]), message: key[1])
+            }
+            errorCount += 1
+            let (before, place): (Int64, Int) = pending[key] ?? (0, errorCount)
+            let weight: Int64 = before + errors.weight(at: row)
+            pending[key] = weight == 0 ? nil : (weight, place)
+            errorBytes += (key[1].utf8.count + 160) * ((weight == 0 ? 0 : 1) - (before == 0 ? 0 : 1))
+        }
+    }
 
     /// Makes a worker that runs `nodes` and gives the rows of `output` to a collector.
     static func worker(
@@ -57,11 +86,6 @@ final class RowCollector: OutletProvider, Outlet {
 
         init(_ collector: RowCollector) { self.collector = collector }
 
-        func consume(_ delta: Delta) {
-            guard collector.error == nil, delta.count > 0, case .text(let code) = delta.columns[0].datum(at: 0),
-                case .text(let message) = delta.columns[1].datum(at: 0)
-            else { return }
-            collector.error = QueryError(code: SQLState(code), message: message)
-        }
+        func consume(_ delta: Delta) { collector.note(errors: delta) }
     }
 }

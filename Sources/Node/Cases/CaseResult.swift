@@ -57,7 +57,11 @@ struct CaseResult {
             lines += Self.table([""] + expectation.columns.map(\.name), rows)
         }
         for (name, columns, rows) in run.unexpected {
-            lines.append("\(path):\(line): there are dead letters, but the case has no \"expect \(name)\"")
+            let waits: Bool = rows.contains { $0[0] == RecordedFunction.waiting.text }
+            lines.append(
+                waits
+                    ? "\(path):\(line): rows wait for answers. Add \"given FUNCTION\", with a column for each parameter and \"result\""
+                    : "\(path):\(line): there are dead letters, but the case has no \"expect \(name)\"")
             lines += Self.table(columns, rows)
         }
         return lines

@@ -184,7 +184,9 @@ struct NodeSettings: Sendable {
         settings.plugins = try await places.list("plugins", flags.plugins, ":")
         var hosts: [String: String] = [:]
         for key in ["python", "plugin-memory"] { hosts[key] = try await places.text(key, flags.hosts[key]) }
-        hosts["python-timeout"] = try await places.number("python-timeout", flags.hosts["python-timeout"].flatMap { Int($0) }).map(String.init)
+        hosts["python-timeout"] = try await places.number(
+            "python-timeout", flags.hosts["python-timeout"].flatMap { Int($0) }
+        ).map(String.init)
         settings.hosts = try HostSettings { hosts[$0] }
         settings.proxies = proxies
         settings.postgres = postgres

@@ -31,8 +31,11 @@ extension Metrics {
         metrics.family("alert_firing", "gauge", "For how many things an alert fires.", samples(alerts, "alert", 1))
         metrics.family("alert_failed", "gauge", "1 while the query of an alert fails.", samples(alerts, "alert", 2))
         let calls: [[Datum]] = await rows("SELECT \(name), waiting, calls, failed FROM dataprism.calls")
-        metrics.family("function_waiting", "gauge", "Arguments that wait for a recorded function.", samples(calls, "function", 1))
-        metrics.family("function_calls_total", "counter", "Calls of a recorded function.", samples(calls, "function", 2))
-        metrics.family("function_failures_total", "counter", "Those of them that have failed.", samples(calls, "function", 3))
+        metrics.family(
+            "function_waiting", "gauge", "Arguments that wait for a recorded function.", samples(calls, "function", 1))
+        metrics.family(
+            "function_calls_total", "counter", "Calls of a recorded function.", samples(calls, "function", 2))
+        metrics.family(
+            "function_failures_total", "counter", "Those of them that have failed.", samples(calls, "function", 3))
     }
 }

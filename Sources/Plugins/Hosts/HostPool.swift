@@ -73,7 +73,9 @@ final class HostPool: Sendable {
         var place: NSLock?
         while !isOnce, !OutsideWork.isForView, place == nil {
             try LongWork.check()
-            place = places.first { $0.try() } ?? (places[0].lock(before: Date(timeIntervalSinceNow: 0.002)) ? places[0] : nil)
+            place =
+                places.first { $0.try() }
+                ?? (places[0].lock(before: Date(timeIntervalSinceNow: 0.002)) ? places[0] : nil)
         }
         defer { place?.unlock() }
         var tries: Int = 0

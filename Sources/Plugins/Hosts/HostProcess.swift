@@ -30,14 +30,16 @@ final class HostProcess: @unchecked Sendable {
         var error: Int32 =
             socketpair(AF_UNIX, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0, &ends) == 0 ? 0 : errno
         link = ends[0]
-        // The order of a set must be the same in every replay.
-        let environment: [String] = ProcessInfo.processInfo.environment
+        // It gets none of the node's secrets. The order of a set must be the same in every replay.
+        let environment: [String] = ProcessInfo.processInfo.environment.filter { !$0.key.hasPrefix("DATAPRISM_") }
             .merging(["PYTHONHASHSEED": "0", "SWIFT_BACKTRACE": "enable=no"]) { $1 }.map { "\($0)=\($1)" }
         let lists: [[UnsafeMutablePointer<CChar>?]] = [arguments, environment].map { $0.map { strdup($0) } + [nil] }
         if error == 0 { error = dp_spawn_host(lists[0], lists[1], ends[1], &pid, &lifeline) }
         for text in lists.joined() { free(text) }
         close(ends[1])
-        guard error == 0 else { throw .ended("cannot be started: \(arguments[0]): \(String(cString: strerror(error)))") }
+        guard error == 0 else {
+            throw .ended("cannot be started: \(arguments[0]): \(String(cString: strerror(error)))")
+        }
         // If the machine runs out of memory, this goes first.
         let file: Int32 = open("/proc/\(pid)/oom_score_adj", O_WRONLY | O_CLOEXEC)
         _ = write(file, "1000", 4)

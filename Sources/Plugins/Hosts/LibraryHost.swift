@@ -31,7 +31,8 @@ package enum LibraryHost {
                     if item.signature.kind == .processor {
                         send(try PluginProcessor(item).serve(&request))
                     } else {
-                        let routine: PluginRoutine = routines[key] ?? PluginRoutine(item, .init(rawValue: key[1]) ?? .compute)
+                        let routine: PluginRoutine =
+                            routines[key] ?? PluginRoutine(item, .init(rawValue: key[1]) ?? .compute)
                         routines[key] = routine
                         send(try routine.serve(&request))
                     }

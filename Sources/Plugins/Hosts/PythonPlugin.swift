@@ -32,7 +32,7 @@ enum PythonPlugin {
     /// The first one starts the others.
     private static let host: [Module] = {
         var all: [Module] = []
-        while case let file: DPPythonFile = dp_python_files()[all.count], file.path != nil {
+        while case let file:DPPythonFile = dp_python_files()[all.count], file.path != nil {
             all.append(Module(path: String(cString: file.path), text: String(cString: file.text)))
         }
         return all
@@ -48,7 +48,8 @@ enum PythonPlugin {
     /// The modules and packages of a folder, by their names.
     static func modules(in folder: String, below: String = "") throws -> [String: Module] {
         var found: [String: Module] = [:]
-        for entry in try FileManager.default.contentsOfDirectory(atPath: "\(folder)/\(below)") where entry.first != "." {
+        for entry in try FileManager.default.contentsOfDirectory(atPath: "\(folder)/\(below)") where entry.first != "."
+        {
             let path: String = "\(folder)/\(below)\(entry)"
             if entry.hasSuffix(".py") {
                 let text: String = String(decoding: try Data(contentsOf: URL(filePath: path)), as: UTF8.self)
@@ -84,7 +85,8 @@ enum PythonPlugin {
         var items: [PluginItem] = []
         for (number, listed) in (hello?.items ?? []).enumerated() {
             func fields(_ all: [Item.Field]) throws(PluginFailure) -> [PluginSignature.Field] {
-                try all.map { own throws(PluginFailure) in try .init(own.name, type: own.type, takesNull: own.takesNull) }
+                try all.map { own throws(PluginFailure) in try .init(own.name, type: own.type, takesNull: own.takesNull)
+                }
             }
             let kind: PluginSignature.Kind = .init(rawValue: listed.kind) ?? .scalar
             let signature: PluginSignature = PluginSignature(

@@ -127,7 +127,8 @@ struct ReplaceFunction: OwnStatement {
         let plain: String = CreateText(binder.text)?.plain ?? binder.text
         var catalog: Catalog = binder.catalog
         if create.syntax.recorded != nil {
-            if let old: Relation = catalog[named: try catalog.placed(create.syntax.name.name).text], old.recorded != nil {
+            if let old: Relation = catalog[named: try catalog.placed(create.syntax.name.name).text], old.recorded != nil
+            {
                 return binder.release(of: old, tag: "CREATE FUNCTION")
             }
             return try create.bind(StatementBinder(catalog: catalog, connectors: binder.connectors, text: plain))

@@ -26,12 +26,15 @@ extension ExpressionBinder {
     /// Over the arguments, and then the columns of their answer.
     private static func result(of table: Relation) throws(Failure) -> Expression {
         let names: [String] = table.parameters.indices.map { "a\($0)" }
-        let columns: [Scope.Column] = zip(names + names.map { $0 + "_" } + RecordedFunction.ownColumns, table.parameters + table.columns)
-            .map { Scope.Column(name: $0, type: $1.type, isNullable: true) }
+        let columns: [Scope.Column] = zip(
+            names + names.map { $0 + "_" } + RecordedFunction.ownColumns, table.parameters + table.columns
+        )
+        .map { Scope.Column(name: $0, type: $1.type, isNullable: true) }
         func bound(_ text: String) throws(Failure) -> Expression {
             var parser: StatementParser = try StatementParser(Array(text.utf8), Lexer.tokens(Array(text.utf8)))
             return try TextStyle.standard.apply { () throws(Failure) in
-                try ExpressionBinder(scope: Scope(columns: columns), clause: "a call").bind(try parser.expression()).expression
+                try ExpressionBinder(scope: Scope(columns: columns), clause: "a call").bind(try parser.expression())
+                    .expression
             }
         }
         func check(_ test: String, _ code: SQLState, _ message: String) throws(Failure) -> Expression {
@@ -44,7 +47,9 @@ extension ExpressionBinder {
         let isGood: Expression = .and([
             try bound(names.map { $0 + " IS NOT NULL" }.joined(separator: " AND ")),
             try check("version IS NOT NULL", RecordedFunction.waiting, question),
-            try check("error IS NULL", .externalRoutineException, "coalesce(\(SQLText.literal(table.id.label + ": ")) || error, '')"),
+            try check(
+                "error IS NULL", .externalRoutineException,
+                "coalesce(\(SQLText.literal(table.id.label + ": ")) || error, '')"),
         ])
         return .branches(
             [Expression.Branch(condition: isGood, value: try bound("result"))],
@@ -111,10 +116,13 @@ extension Catalog {
         for node in nodes(upTo: Set(callers.compactMap(\.node))) {
             // A row fails only once, so each call gets a copy of its operator.
             for wait in Set(node.kind.expressions.flatMap(\.waits)) {
-                let always: Expression = wait.with(children: [.literal(.boolean(false), type: .boolean)] + wait.children.dropFirst())
+                let always: Expression = wait.with(
+                    children: [.literal(.boolean(false), type: .boolean)] + wait.children.dropFirst())
                 let number: Int = nextOperator + copies.count
                 let owner: RelationID = RelationID("_dataprism.questions.\(number)")
-                let kind: OperatorKind = node.kind.mapping { $0.rewriting { withAnswered && $0 == wait ? always : nil } }
+                let kind: OperatorKind = node.kind.mapping {
+                    $0.rewriting { withAnswered && $0 == wait ? always : nil }
+                }
                 copies += [
                     GraphNode(id: OperatorID(number), kind: kind, inputs: node.inputs, types: node.types, owner: owner),
                     GraphNode(

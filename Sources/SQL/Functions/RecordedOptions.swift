@@ -37,7 +37,9 @@ extension RecordedFunction {
                 option, among: Self.commonOptions + Self.serviceOptions + [Self.codeOption], [:], connector: "")
         }
         let options: [String: String] = given.mapValues(\.value)
-        try need(options["max_age"].flatMap(OptionType.microseconds) ?? 0 >= 1_000_000, "max_age", "must be a second or more")
+        try need(
+            options["max_age"].flatMap(OptionType.microseconds) ?? 0 >= 1_000_000, "max_age", "must be a second or more"
+        )
         guard let named: OptionSyntax = given[Connection.option] else {
             for option in Self.serviceOptions { try need(false, option.name, "is for a service: add connection = '…'") }
             try need(
@@ -57,10 +59,16 @@ extension RecordedFunction {
         try need(isBatch, "records", "needs a batch of more than 1")
         try need(!isBatch || options["url"]?.contains("{") != true, "url", "cannot name an argument in a batch")
         for option in ["url", "body"] {
-            let unknown: Substring? = options[option]?.split(separator: "{", omittingEmptySubsequences: false).dropFirst()
+            let unknown: Substring? = options[option]?.split(separator: "{", omittingEmptySubsequences: false)
+                .dropFirst()
                 .filter { $0.contains("}") }.map { $0.prefix { $0 != "}" } }
-                .first { !$0.isEmpty && $0.allSatisfy { $0.isLetter || $0.isNumber || $0 == "_" } && !names.contains(String($0)) }
-            try need(unknown == nil, option, "has {\(unknown ?? "")}, but the parameters are \(names.joined(separator: ", "))")
+                .first {
+                    !$0.isEmpty && $0.allSatisfy { $0.isLetter || $0.isNumber || $0 == "_" }
+                        && !names.contains(String($0))
+                }
+            try need(
+                unknown == nil, option,
+                "has {\(unknown ?? "")}, but the parameters are \(names.joined(separator: ", "))")
         }
         let sample: String = names.reduce(options["body"] ?? "") { $0.replacing("{\($1)}", with: "\"x\"") }
         do { _ = try TextFormat.parse(sample, as: .jsonb) } catch {
@@ -73,14 +81,16 @@ extension RecordedFunction {
         -> PluginSignature
     {
         let all: [PluginSignature] = PluginRegistry.candidates(named: code, kind: .recorded).map(\.signature)
-        if let own = all.first(where: { ($0.arguments + $0.results).map(\.type) == name.inputs.map(\.type) + [result] }) {
+        if let own = all.first(where: { ($0.arguments + $0.results).map(\.type) == name.inputs.map(\.type) + [result] })
+        {
             return own
         }
         throw Failure(
             .undefinedFunction, "no plug-in has a recorded function \(code)\(all.isEmpty ? "" : " with these types")",
             at: name.name.location,
             hint: all.first.map { "Write: \($0.recordingStatement)" }
-                ?? "Mark it with @recorded, and give its folder to --plugins. For a service, add WITH (connection = '…').")
+                ?? "Mark it with @recorded, and give its folder to --plugins. For a service, add WITH (connection = '…')."
+        )
     }
 }
 

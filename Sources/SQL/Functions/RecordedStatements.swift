@@ -3,7 +3,9 @@ package import Dataflow
 /// A recorded function is the table of its answers.
 extension StatementBinder {
     func create(recorded syntax: FunctionSyntax, _ options: [OptionSyntax]) throws(Failure) -> BoundStatement {
-        let (name, inputs): (NameSyntax, [FunctionName.Parameter]) = (try catalog.placed(syntax.name.name), syntax.name.inputs)
+        let (name, inputs): (NameSyntax, [FunctionName.Parameter]) = (
+            try catalog.placed(syntax.name.name), syntax.name.inputs
+        )
         guard let returned: TypeSyntax = syntax.returned, !syntax.returnsSet, syntax.outputs.isEmpty else {
             throw Failure(
                 .invalidFunctionDefinition, "a recorded function returns one value", at: name.location,
@@ -12,9 +14,12 @@ extension StatementBinder {
         let names: Set<String> = Set(inputs.compactMap(\.name)).subtracting(RecordedFunction.ownColumns)
         guard !inputs.isEmpty, names.count == inputs.count, inputs.allSatisfy({ $0.standard == nil }) else {
             throw Failure(
-                .invalidFunctionDefinition, "a recorded function needs parameters, each with its own name and no default",
+                .invalidFunctionDefinition,
+                "a recorded function needs parameters, each with its own name and no default",
                 at: name.location,
-                hint: "They are the columns of its answers, beside \(RecordedFunction.ownColumns.joined(separator: ", ")).")
+                hint:
+                    "They are the columns of its answers, beside \(RecordedFunction.ownColumns.joined(separator: ", "))."
+            )
         }
         guard !ExpressionBinder.isSpecial(name.name, catalog), !FunctionRegistry.functionNames.contains(name.name),
             catalog.functions(name).isEmpty, !name.name.contains("."),
@@ -30,7 +35,11 @@ extension StatementBinder {
         let columns: [String] = inputs.map { SQLText.typed($0.name ?? "") }
         // Answers to other parameters, or of another type, are of no use.
         let old: Relation? = catalog.replaced.flatMap { catalog[$0] }
-        let isOther: Bool = old.map { $0.columns.dropLast(3).map(\.type) != inputs.map(\.type) + [result] || $0.parameters.map(\.name) != inputs.map(\.name) } == true
+        let isOther: Bool =
+            old.map {
+                $0.columns.dropLast(3).map(\.type) != inputs.map(\.type) + [result]
+                    || $0.parameters.map(\.name) != inputs.map(\.name)
+            } == true
         let definition: String = """
             CREATE TABLE t (\(zip(columns, inputs).map { "\($0) \($1.type.name), " }.joined()) result \(result.name),
             error text, asked_at timestamptz, version integer DEFAULT \(function.version),

@@ -188,7 +188,9 @@ extension Caller {
                 && former?.schema?.connector == table.connector && former?.schema?.options == table.options
             if !isSame { demands += reach(table.connector, table.options) }
         }
-        if let name: String = deployment.relation.recorded?.options[Connection.option] { demands.append(.useConnection(name)) }
+        if let name: String = deployment.relation.recorded?.options[Connection.option] {
+            demands.append(.useConnection(name))
+        }
         for node in deployment.graph.nodes {
             if case .sink(let sink) = node.kind { demands += reach(sink.connector, sink.options) }
         }

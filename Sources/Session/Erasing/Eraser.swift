@@ -96,7 +96,8 @@ struct Eraser: Sendable {
         try await coordinator.overwrite(own, of: erasure.topic, readBy: schema)
         if try await !coordinator.emptyJournal() { attempt.reasons.append("a transaction is being committed") }
         try await coordinator.scrubLog()
-        attempt.reasons += try await sessions.eraseAnswers(after: release, of: erasure.topic, texts: attempt.texts, catalog)
+        attempt.reasons += try await sessions.eraseAnswers(
+            after: release, of: erasure.topic, texts: attempt.texts, catalog)
     }
 
     private var context: Action.Context {

@@ -9,7 +9,8 @@ struct Cause {
     enum Problem: String { case late, large, none }
 
     enum Kind: String {
-        case source, `operator`, worker, partitions, sink, log, node, build, stopped, expectation, capacity, disk, function
+        case source, `operator`, worker, partitions, sink, log, node, build, stopped, expectation, capacity, disk,
+            function
         case hotKey = "hot key"
     }
 
@@ -363,11 +364,14 @@ struct Diagnosis {
             guard age > limit else { return nil }
             let state: String =
                 calls.isDown || calls.underWay == 0 && calls.lastError != nil
-                ? "Its calls fail\(survey.error(calls.lastError, of: calls.function))." : "\(calls.underWay) calls are under way."
+                ? "Its calls fail\(survey.error(calls.lastError, of: calls.function))."
+                : "\(calls.underWay) calls are under way."
             return Cause(
                 kind: .function, subject: survey.name(calls.function),
-                finding: "Rows wait for \(wait.count) answers of \(survey.quoted(calls.function)), the oldest for \(Figure.time(age)). \(state)",
-                advice: calls.isDown ? "Fix that. Nothing is lost meanwhile." : "Raise its concurrency, batch or rate_limit.")
+                finding:
+                    "Rows wait for \(wait.count) answers of \(survey.quoted(calls.function)), the oldest for \(Figure.time(age)). \(state)",
+                advice: calls.isDown
+                    ? "Fix that. Nothing is lost meanwhile." : "Raise its concurrency, batch or rate_limit.")
         }
     }
 

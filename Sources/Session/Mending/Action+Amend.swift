@@ -115,7 +115,9 @@ extension Action.Context {
             offsets.count <= Self.narrowedMax
         else { return nil }
         // Nothing says to which key a view's dead letter belongs, or a row that waits.
-        guard catalog.recordedFunctions(over: table.schema?.topic ?? "").isEmpty, table.recorded == nil else { return nil }
+        guard catalog.recordedFunctions(over: table.schema?.topic ?? "").isEmpty, table.recorded == nil else {
+            return nil
+        }
         for view in views {
             var query: RowQuery = RowQuery(relation: view.name + RelationID.deadSuffix)
             query.limit = 1

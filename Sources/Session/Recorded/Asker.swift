@@ -76,7 +76,9 @@ actor Asker {
                 let isFull: Bool = queue.count > 4 * recording.concurrency * recording.batch
                 let end: ContinuousClock.Instant = .now + min((.now - began) * (isFull ? 50 : 3), .seconds(2))
                 let enough: Int = isFull ? queue.count / 4 : 0
-                repeat { await Doorbell().wait(atMost: .milliseconds(20)) } while .now < end && queue.count >= enough && !Task.isCancelled
+                repeat {
+                    await Doorbell().wait(atMost: .milliseconds(20))
+                } while .now < end && queue.count >= enough && !Task.isCancelled
             } while await news.next(within: open.isEmpty ? .seconds(1) : .milliseconds(100))
         }
         await coordinator.report(nil, by: ObjectIdentifier(self))
@@ -86,12 +88,16 @@ actor Asker {
 
     /// The versions of the table that share these answers, the one that serves first.
     private func follow(_ catalog: Catalog) -> [Relation] {
-        let all: [Relation] = catalog.relations(with: .recorded).filter { $0.questionPrefix == recording.table.questionPrefix }
-            .sorted { $0.standby == nil && $1.standby != nil }
+        let all: [Relation] = catalog.relations(with: .recorded).filter {
+            $0.questionPrefix == recording.table.questionPrefix
+        }
+        .sorted { $0.standby == nil && $1.standby != nil }
         versions = versions.filter { catalog[$0.key] != nil }
         for table in all {
             let options: [String: String] = catalog.connected(table.recorded?.options ?? [:])
-            if versions[table.id]?.options != options { versions[table.id] = Recording(table, catalog, coordinator).map { ($0, options) } }
+            if versions[table.id]?.options != options {
+                versions[table.id] = Recording(table, catalog, coordinator).map { ($0, options) }
+            }
         }
         recording = all.first.flatMap { versions[$0.id]?.recording } ?? recording
         status.function = recording.table.id
@@ -107,10 +113,12 @@ actor Asker {
         let known: [[UInt8]: Question] = exchange(&parsed, with: [:])
         for (table, caller) in tables.flatMap({ table in catalog.callers(of: table.id).map { (table.id, $0) } }) {
             do throws(SessionError) {
-                let (found, count): ([[UInt8]: Question], Int) = try await Self.questions(of: caller, recording, known, sessions)
+                let (found, count): ([[UInt8]: Question], Int) = try await Self.questions(
+                    of: caller, recording, known, sessions)
                 parsed.merge(found) { $1 }
                 // No call is made in a loop, whatever keeps a row waiting.
-                for question in before.intersection(found.values) where try await recording.hasAnswer(to: question, sessions) {
+                for question in before.intersection(found.values)
+                where try await recording.hasAnswer(to: question, sessions) {
                     answered.insert(question)
                 }
                 lists.append((caller.id, table, Array(found.values), count))
@@ -138,11 +146,14 @@ actor Asker {
         status.clearedUpTo = next.values.reduce(now) { min($0, $1.seen) }
         let time: ContinuousClock.Instant = .now
         queue = open.filter { $1.due <= time && !underWay.contains($0) }
-            .sorted { ($0.value.isRenewal ? 1 : 0, $0.value.due) > ($1.value.isRenewal ? 1 : 0, $1.value.due) }.map(\.key)
+            .sorted { ($0.value.isRenewal ? 1 : 0, $0.value.due) > ($1.value.isRenewal ? 1 : 0, $1.value.due) }.map(
+                \.key)
     }
 
     /// Some of a view's open questions, and how many it has.
-    @concurrent private static func questions(of caller: Relation, _ recording: Recording, _ known: [[UInt8]: Question], _ sessions: Sessions)
+    @concurrent private static func questions(
+        of caller: Relation, _ recording: Recording, _ known: [[UInt8]: Question], _ sessions: Sessions
+    )
         async throws(SessionError) -> ([[UInt8]: Question], count: Int)
     {
         do { if try await sessions.coordinator.isBeingBuilt(caller.id) { return ([:], 0) } } catch { return ([:], 0) }
@@ -157,7 +168,8 @@ actor Asker {
         // Many rows may ask the same.
         while rows.count <= most / 2, read < size[0] {
             read = max(read * 8, most)
-            rows = try await session.rows(of: "SELECT DISTINCT message FROM (SELECT message \(own) LIMIT \(read)) AS w LIMIT \(most)")
+            rows = try await session.rows(
+                of: "SELECT DISTINCT message FROM (SELECT message \(own) LIMIT \(read)) AS w LIMIT \(most)")
         }
         var found: [[UInt8]: Question] = [:]
         for case .text(let message) in rows.joined() {
@@ -174,9 +186,13 @@ actor Asker {
             var pause: Duration = .seconds(1)
             if let age: Int64 = recording.maxAge, !open.values.contains(where: \.isRenewal) {
                 do {
-                    if try await renew(before: WallClock.microseconds - age) { pause = min(.microseconds(age / 8), .seconds(3600)) }
+                    if try await renew(before: WallClock.microseconds - age) {
+                        pause = min(.microseconds(age / 8), .seconds(3600))
+                    }
                 } catch {
-                    if SessionError(any: error).isFinal { status.lastError = "old answers cannot be found: \(SessionError(any: error).message)" }
+                    if SessionError(any: error).isFinal {
+                        status.lastError = "old answers cannot be found: \(SessionError(any: error).message)"
+                    }
                 }
             }
             await Doorbell().wait(atMost: max(pause, (.now - began) * 10))
@@ -216,7 +232,9 @@ actor Asker {
             guard !Task.isCancelled, pausedUntil <= .now, let first: Question = queue.popLast() else { continue }
             var batch: [Question] = [first]
             let own: Recording = open[first].flatMap { versions[$0.table]?.recording } ?? recording
-            while batch.count < own.batch, open[first]?.goesAlone == false, let next: Open = queue.last.flatMap({ open[$0] }), !next.goesAlone, next.table == open[first]?.table {
+            while batch.count < own.batch, open[first]?.goesAlone == false,
+                let next: Open = queue.last.flatMap({ open[$0] }), !next.goesAlone, next.table == open[first]?.table
+            {
                 batch.append(queue.removeLast())
             }
             underWay.formUnion(batch)
@@ -307,7 +325,8 @@ extension Sessions {
             catalog.relations(with: .recorded).map(\.questionPrefix)
         } each: { prefix in
             let catalog: Catalog = await self.coordinator.catalog().0
-            guard let table: Relation = catalog.relations(with: .recorded).first(where: { $0.questionPrefix == prefix }),
+            guard
+                let table: Relation = catalog.relations(with: .recorded).first(where: { $0.questionPrefix == prefix }),
                 let recording: Recording = Recording(table, catalog, self.coordinator)
             else { return }
             await Asker(recording, self).run()
@@ -317,8 +336,10 @@ extension Sessions {
     /// How many rows wait for answers, once an epoch covers all answers so far.
     package func waitingRows() async throws -> Int {
         let catalog: Catalog = await coordinator.catalogForQueries()
-        let counts: [String] = Set(catalog.relations(with: .recorded).flatMap { catalog.callers(of: $0.id) }.map(\.waitingRows))
-            .map { "(SELECT count(*) FROM \($0))" }
+        let counts: [String] = Set(
+            catalog.relations(with: .recorded).flatMap { catalog.callers(of: $0.id) }.map(\.waitingRows)
+        )
+        .map { "(SELECT count(*) FROM \($0))" }
         guard !counts.isEmpty else { return 0 }
         return Int(TextFormat.string(try await open().rows(of: "SELECT " + counts.joined(separator: " + "))[0][0])) ?? 0
     }

@@ -19,8 +19,10 @@ extension Catalog {
         return relations(with: .recorded).filter { $0.standby == nil && table.recorded == nil }.flatMap { own in
             let isReached: Bool = reached.contains(own.id)
             let sent: String = "what function \"\(own.name)\" has sent to its service"
-            let kept: String = "perhaps in the answers of \"\(own.name)\"; ERASE FROM \(SQLText.typed(own)) removes them"
-            return (isReached && own.recorded?.code == nil ? [sent] : []) + (isReached && replaysCalls(of: own) ? [] : [kept])
+            let kept: String =
+                "perhaps in the answers of \"\(own.name)\"; ERASE FROM \(SQLText.typed(own)) removes them"
+            return (isReached && own.recorded?.code == nil ? [sent] : [])
+                + (isReached && replaysCalls(of: own) ? [] : [kept])
         }
     }
 }
@@ -28,7 +30,9 @@ extension Catalog {
 extension Sessions {
     /// Nothing says which record an argument came of. So once an erasure has removed its rows, all answers go that no row
     /// uses. Each function gets an erasure of its own. Returns why these are not finished.
-    func eraseAnswers(after release: Release, of topic: String, texts: Set<String>, _ catalog: Catalog) async throws -> [String] {
+    func eraseAnswers(after release: Release, of topic: String, texts: Set<String>, _ catalog: Catalog) async throws
+        -> [String]
+    {
         var (reasons, topics): ([String], Set<String>) = ([], [])
         let (began, functions): (Int64, [Relation]) = (WallClock.microseconds, catalog.recordedFunctions(over: topic))
         guard !functions.isEmpty else { return [] }
@@ -39,12 +43,14 @@ extension Sessions {
         }
         if !isQuiet { reasons.append("a call of a recorded function is still under way") }
         for table in functions.filter({ $0.standby == nil }) + functions {
-            guard let own: Recording = Recording(table, catalog, coordinator), topics.insert(own.schema.topic).inserted else { continue }
+            guard let own: Recording = Recording(table, catalog, coordinator), topics.insert(own.schema.topic).inserted
+            else { continue }
             var erasing: Release? = catalog.releases.all.first { $0.erasure?.topic == own.schema.topic }
             if erasing != nil { reasons.append("answers of \"\(table.name)\" were being erased already") }
             if erasing == nil, case let records = try await unused(own, texts, catalog), !records.isEmpty {
                 erasing = try await coordinator.store { releases in
-                    var new: Release = Release(number: releases.nextNumber, source: "ERASE \(table.name)", staged: release.staged)
+                    var new: Release = Release(
+                        number: releases.nextNumber, source: "ERASE \(table.name)", staged: release.staged)
                     new.staged.time = WallClock.microseconds
                     (new.state, new.isKept) = (.erasing, false)
                     new.erasure = Release.Erasure(topic: own.schema.topic, acceptsLoss: false)
@@ -52,7 +58,9 @@ extension Sessions {
                     return new
                 }
             }
-            guard let erasing, let note: String = try await Erasure.wait(for: erasing.number, coordinator).note else { continue }
+            guard let erasing, let note: String = try await Erasure.wait(for: erasing.number, coordinator).note else {
+                continue
+            }
             reasons.append("answers of \"\(table.name)\": \(note)")
         }
         return reasons
@@ -65,7 +73,8 @@ extension Sessions {
         let used: Set<Question> = try await own.questionsInUse(catalog)
         let isSure: Bool = catalog.replaysCalls(of: own.table)
         var offsets: [Int64] = []
-        try await coordinator.forEachRow(of: own.table.id, at: OffsetSet([0: [0..<end]]).subtracting(own.schema.erased)) { rows in
+        try await coordinator.forEachRow(of: own.table.id, at: OffsetSet([0: [0..<end]]).subtracting(own.schema.erased))
+        { rows in
             for (row, place) in rows.places(at: own.table.columns.count).enumerated() {
                 let arguments: [Datum] = own.table.parameters.indices.map { rows.columns[$0].datum(at: row) }
                 guard !used.contains(Question(arguments, of: own.table.columns)) else { continue }

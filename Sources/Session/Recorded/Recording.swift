@@ -13,7 +13,9 @@ struct Question: Hashable, Sendable {
     init(_ arguments: [Datum], of parameters: [ColumnSchema]) {
         self.arguments = arguments
         key = zip(arguments, parameters).map { value, own in
-            KeyEncoder(types: [own.type], equality: .sql).encode([.repeating(value, type: own.type, count: 1)], count: 1).hash(at: 0)
+            KeyEncoder(types: [own.type], equality: .sql).encode(
+                [.repeating(value, type: own.type, count: 1)], count: 1
+            ).hash(at: 0)
         }
     }
 
@@ -35,7 +37,9 @@ struct Recording: Sendable {
     private let service: (any Answerer)?
 
     init?(_ table: Relation, _ catalog: Catalog, _ coordinator: Coordinator) {
-        guard let function: RecordedFunction = table.recorded, let schema: TableSchema = table.schema else { return nil }
+        guard let function: RecordedFunction = table.recorded, let schema: TableSchema = table.schema else {
+            return nil
+        }
         self.table = table
         self.schema = schema
         self.function = function
@@ -79,7 +83,8 @@ struct Recording: Sendable {
         guard let answerer: any Answerer = function.code == nil ? service : code else {
             throw CallFailure(
                 .outage,
-                "the node that makes the calls lacks \(PluginSignature.titles(table.plugins ?? [])); start all nodes with the plug-in")
+                "the node that makes the calls lacks \(PluginSignature.titles(table.plugins ?? [])); start all nodes with the plug-in"
+            )
         }
         return try await answerer.answer(columns(of: questions.map(\.arguments)))
     }
@@ -99,7 +104,8 @@ struct Recording: Sendable {
         let rows: [[Datum]] = answers.map { question, outcome in
             switch outcome {
             case .success(let result): question.arguments + [result, .null] + rest
-            case .failure(let failure): question.arguments + [.null, .text(failure.message.filter { $0 != "\0" })] + rest
+            case .failure(let failure):
+                question.arguments + [.null, .text(failure.message.filter { $0 != "\0" })] + rest
             }
         }
         let records: RecordSet = RecordEncoder.records(
@@ -114,7 +120,9 @@ struct Recording: Sendable {
                 return try await record(Array(answers[(answers.count / 2)...]), deleting: deleting)
             }
             guard case .success = answers[0].1, !deleting else { throw error }
-            try await record([(answers[0].0, .failure(CallFailure(.lasting, "the answer is too large: \(error.message)")))])
+            try await record([
+                (answers[0].0, .failure(CallFailure(.lasting, "the answer is too large: \(error.message)")))
+            ])
         }
     }
 
@@ -124,13 +132,18 @@ struct Recording: Sendable {
             "\(SQLText.typed($0.name)) = \(SQLText.literal(TextFormat.string($1))) AND "
         }
         let name: String = SQLText.typed(await coordinator.catalogForQueries()[table.id] ?? table)
-        return try await !sessions.open().rows(of: "SELECT 1 FROM \(name) WHERE \(tests.joined()) version = \(function.version)").isEmpty
+        return try await !sessions.open().rows(
+            of: "SELECT 1 FROM \(name) WHERE \(tests.joined()) version = \(function.version)"
+        ).isEmpty
     }
 
     /// The arguments that views and sinks have now, for any version. A replay finds them.
     func questionsInUse(_ catalog: Catalog) async throws(CoordinationError) -> Set<Question> {
-        let versions: [Recording] = catalog.relations(with: .topic(schema.topic)).compactMap { Recording($0, catalog, coordinator) }
-        let graph: [GraphNode] = catalog.questionGraph(of: versions.flatMap { catalog.callers(of: $0.table.id) }, withAnswered: true)
+        let versions: [Recording] = catalog.relations(with: .topic(schema.topic)).compactMap {
+            Recording($0, catalog, coordinator)
+        }
+        let graph: [GraphNode] = catalog.questionGraph(
+            of: versions.flatMap { catalog.callers(of: $0.table.id) }, withAnswered: true)
         let messages: [String] = try await coordinator.questions(of: graph, in: catalog)
         return Set(versions.flatMap { messages.compactMap($0.question) })
     }

@@ -24,7 +24,8 @@ extension Releaser {
             let count: Int = Set(messages.compactMap(own.question)).count
             let calls: Int = (count + own.batch - 1) / own.batch
             return "\"\(own.table.name)\" gets \(isExact ? "" : "at least ")\(calls) \(calls == 1 ? "call" : "calls")"
-                + (count == 0 ? isExact ? ": all its answers are recorded" : "" : own.batch > 1 ? ", for \(count) arguments" : "")
+                + (count == 0
+                    ? isExact ? ": all its answers are recorded" : "" : own.batch > 1 ? ", for \(count) arguments" : "")
         }
     }
 
@@ -32,7 +33,9 @@ extension Releaser {
     func callers(in release: Release, _ catalog: Catalog) -> [Relation] {
         guard release.isOpen, !release.onlyRebuilds else { return [] }
         let new: Set<RelationID> = Set(release.members.compactMap(\.new?.id))
-        return catalog.relations(with: .recorded).flatMap { catalog.callers(of: $0.id) }.filter { new.contains($0.id) && $0.standby != nil }
+        return catalog.relations(with: .recorded).flatMap { catalog.callers(of: $0.id) }.filter {
+            new.contains($0.id) && $0.standby != nil
+        }
     }
 
     /// A sentence about a new version that lacks answers which the old one does not. nil if there is none.
@@ -41,11 +44,15 @@ extension Releaser {
             var query: String = "SELECT DISTINCT message FROM \(view.waitingRows)"
             let measures: Measures = await coordinator.measures()
             let calls: [Measures.Calls] = measures.calls ?? []
-            if let old: Relation = view.standby?.serving.flatMap({ catalog[$0] }), calls.contains(where: { $0.waits[old.id] != nil }) {
+            if let old: Relation = view.standby?.serving.flatMap({ catalog[$0] }),
+                calls.contains(where: { $0.waits[old.id] != nil })
+            {
                 query += " EXCEPT SELECT message FROM \(old.waitingRows)"
             }
             let count: Datum
-            do { count = try await platform.sessions.open().rows(of: "SELECT count(*) FROM (\(query)) AS w")[0][0] } catch {
+            do {
+                count = try await platform.sessions.open().rows(of: "SELECT count(*) FROM (\(query)) AS w")[0][0]
+            } catch {
                 // The names may be switching, or not have reached this node's queries yet.
                 if Task.isCancelled { throw .cancelled }
                 return "the rows of \"\(view.name)\" that wait cannot be read: \(error.message)"
@@ -58,6 +65,29 @@ extension Releaser {
                 + (isDown ? ", and calls fail; dataprism.calls says why" : "")
         }
         return nil
+    }
+
+    /// Which new versions lack rows because calls have failed.
+    func failureNotes(of release: Release) async -> [String] {
+        let (catalog, new): (Catalog, Set<RelationID>) = (
+            await platform.catalogForQueries(), Set(release.members.compactMap(\.new?.id))
+        )
+        let callers: [Relation] = catalog.relations(with: .recorded).flatMap { catalog.callers(of: $0.id) }
+        var notes: [String] = []
+        for view in catalog.relations(among: new.intersection(callers.map(\.id))) {
+            let dead: String =
+                "\(SQLText.typed(view.schemaName)).\(SQLText.identifier(view.localName + RelationID.deadSuffix))"
+            let session: SQLSession = platform.sessions.open(SessionSettings(), for: platform.caller.client)
+            let count: Datum
+            do {
+                count = try await session.rows(
+                    of: "SELECT count(*) FROM \(dead) WHERE code = '\(SQLState.externalRoutineException)'")[0][0]
+            } catch { continue }
+            if count != .bigint(0) {
+                notes.append("calls have failed for \(TextFormat.string(count)) rows of \"\(view.name)\"; see \(dead)")
+            }
+        }
+        return notes
     }
 
     /// Waits for them, and tells the client.

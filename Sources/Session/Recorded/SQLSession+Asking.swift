@@ -14,8 +14,11 @@ extension SQLSession {
     func ask(for error: SessionError, _ asked: inout Set<String>, among read: [RelationID], _ catalog: Catalog)
         async throws(SessionError)
     {
-        let all: [Recording] = read.compactMap { catalog[$0] }.compactMap { Recording($0, catalog, platform.coordinator) }
-        guard settings.asOf == nil, transaction?.pin == nil, asked.count < Self.callsMax, asked.insert(error.message).inserted,
+        let all: [Recording] = read.compactMap { catalog[$0] }.compactMap {
+            Recording($0, catalog, platform.coordinator)
+        }
+        guard settings.asOf == nil, transaction?.pin == nil, asked.count < Self.callsMax,
+            asked.insert(error.message).inserted,
             let own: Recording = all.first(where: { $0.question(in: error.message) != nil }),
             let question: Question = own.question(in: error.message)
         else { throw error }
@@ -33,7 +36,8 @@ extension SQLSession {
     private func answer(_ question: Question, _ message: String, _ own: Recording, _ catalog: Catalog) async throws {
         let (coordinator, sessions): (Coordinator, Sessions) = (platform.coordinator, platform.sessions)
         for caller in catalog.callers(of: own.table.id) where await !coordinator.isSuspended(caller.id) {
-            let query: String = "SELECT 1 FROM \(caller.waitingRows) WHERE message = \(SQLText.literal(message)) LIMIT 1"
+            let query: String =
+                "SELECT 1 FROM \(caller.waitingRows) WHERE message = \(SQLText.literal(message)) LIMIT 1"
             while try await !coordinator.isBeingBuilt(caller.id), try await !sessions.open().rows(of: query).isEmpty {
                 guard .now < deadline else { throw SessionError.late }
                 try await Task.sleep(for: .milliseconds(100))
@@ -41,7 +45,9 @@ extension SQLSession {
         }
         let turn: TableTurn = coordinator.makeTurn()
         defer { withExtendedLifetime(turn) {} }
-        guard case .taken = try await turn.take(own.schema.topic, waits: true, until: min(deadline, .now + .seconds(600))) else {
+        guard
+            case .taken = try await turn.take(own.schema.topic, waits: true, until: min(deadline, .now + .seconds(600)))
+        else {
             throw SessionError.late
         }
         try await coordinator.catchUp(with: own.schema)

@@ -77,7 +77,9 @@ extension Releaser {
                 do throws(SessionError) {
                     if release.isOpen { line = ReleaseLine(release, progress: try await progress(of: release)) }
                     if await awaitedCopy(of: release, catalog) != nil { line.state = "building" }
-                    if line.state != "building", try await awaitedAnswers(of: release, catalog) != nil { line.state = "building" }
+                    if line.state != "building", try await awaitedAnswers(of: release, catalog) != nil {
+                        line.state = "building"
+                    }
                 } catch { line.note = error.message }
                 lines.append(line)
                 continue
@@ -176,7 +178,8 @@ extension Releaser {
         let catalog: Catalog = await platform.catalog().0
         try Self.checkLosses(of: catalog.releases[release.number] ?? release, catalog, accepted: force)
         _ = try await exchange(release.number, toNew: true, note: force ? "it was forced" : nil)
-        var outcome: ReleaseOutcome = try await outcome(release.number, notes: await sinkNotes(of: release))
+        var outcome: ReleaseOutcome = try await outcome(
+            release.number, notes: await sinkNotes(of: release) + failureNotes(of: release))
         outcome.diff = diff
         return outcome
     }

@@ -91,7 +91,10 @@ extension Releaser {
             do throws(SessionError) {
                 try await wait(for: begun.number)
                 let release: Release = try await awaitSwitch(of: begun)
-                return (release, notes + (await copyNotes(of: release)) + (await sinkNotes(of: release)))
+                return (
+                    release,
+                    notes + (await copyNotes(of: release)) + (await sinkNotes(of: release) + failureNotes(of: release))
+                )
             } catch {
                 // What it has changed besides its relations stays, so it must go on.
                 if Task.isCancelled ? draft.operations.isEmpty : error.isFinal {

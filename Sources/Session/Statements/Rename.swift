@@ -27,7 +27,8 @@ struct Rename: OwnStatement {
     /// As in PostgreSQL, ALTER TABLE also takes views.
     static func fits(_ kind: String, _ relation: Relation) -> Bool {
         let own: String = relation.statementName
-        return own == kind || kind == "TABLE" && !["SINK", "TYPE", "FUNCTION"].contains(own) || kind == "SOURCE" && own == "TABLE"
+        return own == kind || kind == "TABLE" && !["SINK", "TYPE", "FUNCTION"].contains(own)
+            || kind == "SOURCE" && own == "TABLE"
     }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {

@@ -51,7 +51,8 @@ extension OwnState {
     }
 
     private static func recorded(_ context: SystemContext) -> [Function] {
-        context.catalog.relations(with: .recorded).filter { $0.standby == nil && context.allows(.see($0.id)) }.map { table in
+        context.catalog.relations(with: .recorded).filter { $0.standby == nil && context.allows(.see($0.id)) }.map {
+            table in
             Function(
                 schema: table.schemaName, name: table.localName, kind: "recorded",
                 arguments: table.parameters.map { "\(SQLText.typed($0.name)) \($0.type.name)" }.joined(separator: ", "),

@@ -71,8 +71,8 @@ class Word(NamedTuple):
 
 
 @table_function
-def words(line: str) -> Iterator[Word]:
-    for place, word in enumerate(line.split(), 1):
+def words(line: str, first: int = 1) -> Iterator[Word]:
+    for place, word in enumerate(line.split(), first):
         if word == "bad":
             raise ValueError("a bad word")
         yield Word(place, word)
@@ -90,6 +90,7 @@ class Kinds:
 
     def add(self, value: int):
         self.seen[value] += 1
+        assert value < 100
 
     def remove(self, value: int):
         self.seen[value] -= 1

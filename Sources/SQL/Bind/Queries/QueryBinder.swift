@@ -318,7 +318,9 @@ final class QueryBinder {
             return (plan, columns)
         }
         if let system = try systemRelation(name) { return system }
-        let waiter: NameSyntax? = name.owner(of: "waiting").flatMap { catalog[$0]?.schema == nil && catalog[$0] != nil ? $0 : nil }
+        let waiter: NameSyntax? = name.owner(of: "waiting").flatMap {
+            catalog[$0]?.schema == nil && catalog[$0] != nil ? $0 : nil
+        }
         if let dead = (name.ownerOfDeadLetters ?? waiter).flatMap(deadLetters) {
             try catalog.check(.readDeadLetters, dead.owner, at: name.location)
             guard mode == .adHoc else {
@@ -326,7 +328,10 @@ final class QueryBinder {
             }
             scans.insert(dead.id)
             let all: Plan = leaf(dead.id, dead.columns)
-            return (catalog[dead.owner]?.schema == nil ? all.rowErrors(waiting: waiter != nil) : all, dead.columns.map(Self.scopeColumn))
+            return (
+                catalog[dead.owner]?.schema == nil ? all.rowErrors(waiting: waiter != nil) : all,
+                dead.columns.map(Self.scopeColumn)
+            )
         }
         throw Failure(
             .undefinedTable, "relation \"\(name.text)\" does not exist", at: name.location,

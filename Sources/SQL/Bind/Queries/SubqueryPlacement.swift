@@ -260,7 +260,8 @@ struct SubqueryPlacement {
             let (first, count): (Int, Int) = (plan.types.count, arguments.count)
             plan = .project(plan, plan.columns + arguments)
             let keys: [Expression] = arguments.enumerated().map {
-                Unnested.equal(.column(first + $0, type: $1.type), .column(first + count + $0, type: $1.type), isStrict: true)
+                Unnested.equal(
+                    .column(first + $0, type: $1.type), .column(first + count + $0, type: $1.type), isStrict: true)
             }
             _ = attach(&plan, use.plan, keys, isAlways: false)
             return value.mappingColumns { first + $0 }

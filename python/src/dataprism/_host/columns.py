@@ -83,9 +83,10 @@ class Layout:
             for row, value in enumerate(values):
                 try:
                     self.write([value])
-                except Exception:  # noqa: BLE001
+                except Exception as error:  # noqa: BLE001
                     shown = f" {value!r:.100}" if type(value) in (str, float, datetime) else ""
-                    invalid.append(Failure(row, f"it gives the {type(value).__name__}{shown}, which the type {self.name} cannot hold"))
+                    reason = f": {error}" if self.name == "jsonb" else "; check its time zone" if isinstance(value, datetime) else ""
+                    invalid.append(Failure(row, f"it gives the {type(value).__name__}{shown}, which the type {self.name} cannot hold{reason}"))
                     values[row] = None
             return self.write(values)
 
@@ -183,7 +184,7 @@ LAYOUTS: dict[str, Layout] = {layout.name: layout for layout in [
     Numbers("real", "f"),
     Numbers("double precision", "d"),
     Numbers("date", "i", lambda days: EPOCH.date() + timedelta(days), lambda day: (day - EPOCH.date()).days),
-    Numbers("time", "q", lambda count: (EPOCH + count * MICROSECOND).time(),
+    Numbers("time", "q", lambda count: (EPOCH + count * MICROSECOND).time().replace(hour=count // 3_600_000_000),
             lambda value: (datetime.combine(LOCAL_EPOCH, value) - LOCAL_EPOCH) // MICROSECOND),
     Numbers("timestamp", "q", lambda count: LOCAL_EPOCH + count * MICROSECOND, lambda value: (value - LOCAL_EPOCH) // MICROSECOND),
     Numbers("timestamptz", "q", lambda count: EPOCH + count * MICROSECOND, lambda value: (value - EPOCH) // MICROSECOND),

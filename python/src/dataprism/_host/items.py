@@ -115,20 +115,43 @@ class Aggregate(Item):
         bounds = list(pairwise([0, *INTEGER.read(arrays[0])]))
         return [[values[start:end] for start, end in bounds] for values in self.read(arrays[1::2])]
 
+    def update(self, call: Call, saved: bytes | None, rows: list[tuple[Any, ...]]) -> bytes:
+        """A state also has the rows that have failed. Its group is a dead letter until they are taken back."""
+        state, failed = (plugin.new(self.code), []) if saved is None else plugin.restore(saved)
+        adds, keys = call.request.method == 1, [key for key, _ in failed]
+        try:
+            for row in rows:
+                call.steps += 1
+                if keys and not adds and repr(row) in keys:
+                    place = keys.index(repr(row))
+                    del failed[place], keys[place]
+                else:
+                    (state.add if adds else state.remove)(*row)
+        except Exception as error:
+            if not adds:
+                raise
+            if len(rows) > 1:
+                return self.update(call, self.update(call, saved, rows[:len(rows) // 2]), rows[len(rows) // 2:])
+            state = plugin.new(self.code) if saved is None else plugin.restore(saved)[0]
+            failed.append((repr(rows[0]), plugin.describe(error)))
+        return plugin.save((state, failed))
+
     def run(self, call: Call) -> list[Array]:
         def update(saved: bytes | None, *columns: list[Any]) -> bytes:
-            state = plugin.new(self.code) if saved is None else plugin.restore(saved)
-            step = state.add if call.request.method == 1 else state.remove
-            for row in zip(*columns, strict=True):
-                step(*row)
-                call.steps += 1
-            return plugin.save(state)
+            return self.update(call, saved, list(zip(*columns, strict=True)))
+
+        def result(saved: bytes) -> Any:
+            state, failed = plugin.restore(saved)
+            if not failed:
+                return state.result()
+            call.failures.append(Failure(len(call.done), min(message for _, message in failed)))
+            return None
 
         arrays = call.request.arrays
         if call.request.method:
             return [BYTEA.write(call.each(update, [BYTEA.read(arrays[0]), *self.groups(arrays[1:])]))]
         if isinstance(self.code, type):
-            values = call.each(lambda saved: plugin.restore(saved).result(), [BYTEA.read(arrays[0])])
+            values = call.each(result, [BYTEA.read(arrays[0])])
         else:
             values = call.each(self.code, self.groups(arrays))
         return [self.results[0].layout.write_checked(values, call.invalid)]

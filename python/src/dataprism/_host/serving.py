@@ -1,5 +1,6 @@
 """Loads a plug-in, tells the node its items, and answers one request after another."""
 
+import copy
 import faulthandler
 import importlib
 import inspect
@@ -60,8 +61,12 @@ def load(items: list[Item]) -> dict[str, Any]:
             home = sys.modules.get(declared.code.__module__)
             if declared.code.__module__ == MODULE or getattr(home, "__file__", None) not in plugin.paths or is_helper(declared.code.__module__):
                 subject = f"{declared.code.__name__}: "
-                items.append(KINDS[declared.kind](declared))
-                found.append(listed(declared, items[-1]))
+                whole = KINDS[declared.kind](declared)
+                # Parameters with defaults may be left out.
+                for left in range(len(getattr(declared.code, "__defaults__", None) or ()) + 1):
+                    items.append(copy.copy(whole))
+                    items[-1].arguments = whole.arguments[:len(whole.arguments) - left]
+                    found.append(listed(declared, items[-1]))
     except DeclarationError as error:
         return {"error": f"{subject}{error}"}
     except Exception as error:  # noqa: BLE001
