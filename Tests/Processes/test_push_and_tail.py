@@ -104,3 +104,9 @@ def test_one_command_stands_for_each_job(bare: Bare, folder: Path) -> None:
     assert "as a test" in shell.run("backup", "restore", "backups", "--data", "trial", "--test")
     for word in "bootstrap", "found":
         assert "bootstrapped" in shell.run("snapshot", word, "backups", "--data", word)
+
+
+def test_sql_keeps_its_settings_between_queries(bare: Bare, folder: Path) -> None:
+    hour = "SELECT extract(hour FROM timestamptz '2026-01-01 00:00Z') AS h"
+    said = Shell(folder, bare.start()).ask("sql", "--csv", "-c", f"SET TIME ZONE 'Asia/Tokyo'; {hour}; RESET timezone; {hour}")
+    assert said.split() == ["SET", "h", "9", "RESET", "h", "0"]

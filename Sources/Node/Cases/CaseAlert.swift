@@ -36,7 +36,9 @@ struct CaseAlert {
             try relation.dependencies.forEach(visit)
             guard let alert: Alert = relation.alert, let table: TableSchema = relation.schema else { return }
             let text: String = AlertStep.query(of: alert, named: relation.name, in: catalog)
-            guard case .query(let query, let read) = try SQLCompiler.bind(try SQLCompiler.parse(text)[0], catalog: catalog),
+            guard
+                case .query(let query, let read) = try SQLCompiler.bind(
+                    try SQLCompiler.parse(text)[0], catalog: catalog),
                 query.readsSystem != true
             else {
                 throw CommandFailure(

@@ -71,10 +71,14 @@ struct CaseFile {
     var pipeline: String {
         if let named { return named }
         let beside: String = (path as NSString).deletingPathExtension + ".sql"
-        guard let folder: String = Project.folder(around: (path as NSString).deletingLastPathComponent) else { return beside }
+        guard let folder: String = Project.folder(around: (path as NSString).deletingLastPathComponent) else {
+            return beside
+        }
         guard access(beside, F_OK) == 0 else { return folder }
         // Other tools have a project.yaml, too.
-        guard case .success(let files) = Result(catching: { try Project(folder: folder).files() }) else { return beside }
+        guard case .success(let files) = Result(catching: { try Project(folder: folder).files() }) else {
+            return beside
+        }
         func real(_ path: String) -> String { URL(fileURLWithPath: path).resolvingSymlinksInPath().path }
         return (files.sql + files.standIns).map(real).contains(real(beside)) ? folder : beside
     }

@@ -54,7 +54,9 @@ struct CasePlan: Sendable {
                     throw SQLError(
                         code: .invalidTableDefinition, message: "a test cannot ask a source for its columns",
                         position: parsed.position,
-                        hint: "Name them here, or write a CREATE TABLE with this name and the columns into tests/sources.sql.")
+                        hint:
+                            "Name them here, or write a CREATE TABLE with this name and the columns into tests/sources.sql."
+                    )
                 }
                 switch try SQLCompiler.bind(parsed, catalog: catalog, connectors: ConnectorRegistry.shared.descriptions)
                 {

@@ -90,7 +90,9 @@ struct CaseRun {
         }
     }
 
-    private static func rows(of query: QueryPlan?, over ids: [RelationID], _ workers: CaseWorkers) async throws -> [Delta] {
+    private static func rows(of query: QueryPlan?, over ids: [RelationID], _ workers: CaseWorkers) async throws
+        -> [Delta]
+    {
         var scans: [RelationID: [Delta]] = [:]
         for id in ids { scans[id] = await workers.rows(of: id) }
         return try query.map { try QueryRunner.run($0.at(clock: workers.clock), scans: scans).batches }

@@ -3,7 +3,9 @@ internal import Foundation
 
 /// The flags of every command that talks to a node.
 struct ClientFlags: ParsableArguments {
-    @Option(help: ArgumentHelp("The node (default: that of --env, $DATAPRISM_URL, or http://127.0.0.1:7070).", valueName: "url"))
+    @Option(
+        help: ArgumentHelp(
+            "The node (default: that of --env, $DATAPRISM_URL, or http://127.0.0.1:7070).", valueName: "url"))
     var url: String?
 
     @OptionGroup var environment: EnvironmentFlag

@@ -76,7 +76,8 @@ struct NodeClient: Sendable {
 
     /// The same for bodies that need not fit into memory.
     func exchange<Value>(
-        _ method: String, _ path: String, headers: [String: String] = [:], body: HTTPClientRequest.Body? = nil, timeout: TimeAmount = .seconds(330),
+        _ method: String, _ path: String, headers: [String: String] = [:], body: HTTPClientRequest.Body? = nil,
+        timeout: TimeAmount = .seconds(330),
         read: (HTTPClientResponse) async throws -> Value
     ) async throws -> Value {
         var request = HTTPClientRequest(url: url + path)
@@ -113,7 +114,8 @@ struct NodeClient: Sendable {
 
     /// For a part of a path, or a parameter's value.
     static func escaped(_ text: String) -> String {
-        text.addingPercentEncoding(withAllowedCharacters: CharacterSet(charactersIn: "0"..."z").intersection(.alphanumerics)) ?? text
+        text.addingPercentEncoding(
+            withAllowedCharacters: CharacterSet(charactersIn: "0"..."z").intersection(.alphanumerics)) ?? text
     }
 
     /// The node does not know who asks.

@@ -25,7 +25,7 @@ struct ReleaseClient: Sendable {
         let answer: NodeClient.Answer = try await node.exchange(
             "POST", "\(Self.path)/\(step)?\(query.joined(separator: "&"))",
             headers: text?.name.folder.map { [Self.folderHeader: $0] } ?? [:],
-body: text.map { .bytes(ByteBuffer(string: $0.text)) }, timeout: .hours(24)
+            body: text.map { .bytes(ByteBuffer(string: $0.text)) }, timeout: .hours(24)
         ) { try await NodeClient.Answer($0) }
         guard answer.status == 200 || answer.body.hasPrefix("{\"code\":\"blocked\"") else {
             var failure: CommandFailure = CommandFailure(answer: answer.body, about: text?.text)

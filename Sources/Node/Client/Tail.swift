@@ -63,7 +63,8 @@ final class Tail {
     }
 
     private func ask(_ query: String) async throws -> (rows: [Substring], columns: [String], epoch: Int64) {
-        let answer: NodeClient.Answer = try await node.request("POST", "/sql", body: query).checked(hidingPosition: true)
+        let answer: NodeClient.Answer = try await node.request("POST", "/sql", body: query).checked(
+            hidingPosition: true)
         isAway = false
         let columns: [Substring] = answer.headers["dataprism-columns"]?.split(separator: ",") ?? []
         return (
@@ -74,7 +75,8 @@ final class Tail {
 
     private func showFirst(_ hasOffsets: Bool) async throws {
         let order: String = hasOffsets ? "ORDER BY _t DESC, _p DESC, _o DESC" : ""
-        let found = try await ask("SELECT \(hasOffsets ? Self.places : "*") FROM \(relation) \(order) LIMIT \(count + 1)")
+        let found = try await ask(
+            "SELECT \(hasOffsets ? Self.places : "*") FROM \(relation) \(order) LIMIT \(count + 1)")
         since = found.rows.first.flatMap { OrderedRow($0)?["_t"] }
         (epoch, hasBegun) = (found.epoch, true)
         guard hasOffsets else { return try showSome(found.rows, found.columns) }
@@ -101,7 +103,11 @@ final class Tail {
                 pending += part.readableBytesView
                 let all: [ArraySlice<UInt8>] = pending.split(separator: 0x0A, omittingEmptySubsequences: false)
                 for line in all.dropLast() {
-                    if line.isEmpty { try show(exchange(&event, with: [])) } else { event.append(String(decoding: line, as: UTF8.self)) }
+                    if line.isEmpty {
+                        try show(exchange(&event, with: []))
+                    } else {
+                        event.append(String(decoding: line, as: UTF8.self))
+                    }
                 }
                 pending = Array(all.last ?? [])
             }
@@ -122,7 +128,9 @@ final class Tail {
             return (change["diff"].flatMap { Int($0) } ?? 1, row[...])
         }
         try lines.show(changes)
-        if let line: String = event.last(where: { $0.hasPrefix("id: ") }) { token = String(line.dropFirst("id: ".count)) }
+        if let line: String = event.last(where: { $0.hasPrefix("id: ") }) {
+            token = String(line.dropFirst("id: ".count))
+        }
     }
 
     // MARK: Asking again
@@ -138,7 +146,9 @@ final class Tail {
         }
         var rows: [Substring] = []
         for bound in bounds + ["_partition >= \(next)\(newer)"] {
-            rows += try await ask("SELECT \(Self.places) FROM \(relation) WHERE \(bound) ORDER BY _o LIMIT \(Self.pageRows)").rows
+            rows += try await ask(
+                "SELECT \(Self.places) FROM \(relation) WHERE \(bound) ORDER BY _o LIMIT \(Self.pageRows)"
+            ).rows
         }
         try lines.show(take(rows))
         return rows.count >= Self.pageRows
@@ -150,7 +160,9 @@ final class Tail {
         for row in rows {
             let parts: [Substring] = row.split(separator: ",", maxSplits: 3)
             let values: [Substring] = parts.map { $0.drop { $0 != ":" }.dropFirst() }
-            guard parts.count == 4, let partition: Int = Int(values[0]), let offset: Int64 = Int64(values[1]) else { continue }
+            guard parts.count == 4, let partition: Int = Int(values[0]), let offset: Int64 = Int64(values[1]) else {
+                continue
+            }
             offsets[partition] = max(offsets[partition] ?? offset, offset)
             found.append(((values[2], partition, offset), "{" + parts[3]))
         }
@@ -161,9 +173,11 @@ final class Tail {
         let found = try await ask("SELECT * FROM \(relation) LIMIT \(Self.rowsMax + 1)")
         guard found.rows.count <= Self.rowsMax else {
             throw CommandFailure(
-                "\"\(name)\" has more than \(Self.rowsMax) rows, too many to compare; watch a materialized view or a table")
+                "\"\(name)\" has more than \(Self.rowsMax) rows, too many to compare; watch a materialized view or a table"
+            )
         }
-        let before: [Substring: Int] = exchange(&present, with: Dictionary(found.rows.map { ($0, 1) }, uniquingKeysWith: +))
+        let before: [Substring: Int] = exchange(
+            &present, with: Dictionary(found.rows.map { ($0, 1) }, uniquingKeysWith: +))
         guard exchange(&hasBegun, with: true) else { return try showSome(found.rows, found.columns) }
         let diffs: [Substring: Int] = present.merging(before.mapValues { -$0 }, uniquingKeysWith: +)
         try lines.show(diffs.filter { $0.value != 0 }.map { ($0.value, $0.key) }.sorted(by: <))

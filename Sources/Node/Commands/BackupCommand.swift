@@ -205,7 +205,9 @@ struct BackupCommand: AsyncParsableCommand {
                 let found = await $0.coordinator.status().views.mapValues { Int($0.rows) }
                 rows.with { $0 = found }
             }
-            guard let found = rows.with({ $0 }) else { throw CommandFailure("the trial.isOn ended before it was ready") }
+            guard let found = rows.with({ $0 }) else {
+                throw CommandFailure("the trial.isOn ended before it was ready")
+            }
             return found
         }
 
@@ -250,7 +252,9 @@ struct BackupCommand: AsyncParsableCommand {
             let resumed = try await reporting {
                 let opening = try await LogOpening(settings, for: .records, Logger.node(json: flags.json))
                 var home = opening.home
-                guard !home.isDrill else { throw CommandFailure("this log is a test restore; restore it without --test") }
+                guard !home.isDrill else {
+                    throw CommandFailure("this log is a test restore; restore it without --test")
+                }
                 // They may have been renamed or dropped since.
                 let now = try await opening.check()
                 if var held = home.held {

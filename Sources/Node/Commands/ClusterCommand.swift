@@ -47,15 +47,16 @@ struct ClusterCommand: AsyncParsableCommand {
         @Flag(help: "Print one line of JSON when the cluster is ready.") var json = false
         @OptionGroup var change: ReplaceFlags
         @OptionGroup var plugins: PluginFlags
-    @OptionGroup var environment: EnvironmentFlag
-    @OptionGroup var variables: VariableFlags
+        @OptionGroup var environment: EnvironmentFlag
+        @OptionGroup var variables: VariableFlags
         @Argument(help: "A pipeline to deploy: a project's folder, or a file of CREATE statements.") var file: String?
 
         func run() async throws {
             try LocalCluster.check(nodes: nodes, workers: workers, http: http)
-            // The nodes read the variable themselves.
-            let isSet: Bool = ProcessInfo.processInfo.environment["DATAPRISM_POSTGRES"] != nil
-            let postgres: Int? = postgres ?? (isSet ? nil : 5433)
+            // The variable gives the first port. If it has none, the nodes read it themselves.
+            let address: String = ProcessInfo.processInfo.environment["DATAPRISM_POSTGRES"] ?? "5433"
+            let first: Int? = address.split(separator: ":").last.flatMap { Int($0) }
+            let postgres: Int? = postgres ?? (first == 0 ? nil : first)
             if let postgres, !(1...65_536 - nodes).contains(postgres) {
                 throw ConfigurationFailure("postgres: \(postgres); the first port can be 1 to \(65_536 - nodes)")
             }

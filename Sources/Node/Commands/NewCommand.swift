@@ -4,15 +4,19 @@ internal import Foundation
 /// `dataprism new`.
 struct NewCommand: ParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
-        commandName: "new", abstract: "Creates a project or a plug-in.", subcommands: [NewProjectCommand.self, NewPluginCommand.self])
+        commandName: "new", abstract: "Creates a project or a plug-in.",
+        subcommands: [NewProjectCommand.self, NewPluginCommand.self])
 
     static func write(_ files: [(path: String, text: String)], to folder: URL) throws(ConfigurationFailure) {
         for (path, text) in files {
             let file: URL = folder.appending(path: path)
             do {
-                try FileManager.default.createDirectory(at: file.deletingLastPathComponent(), withIntermediateDirectories: true)
+                try FileManager.default.createDirectory(
+                    at: file.deletingLastPathComponent(), withIntermediateDirectories: true)
                 try Data((text + "\n").utf8).write(to: file)
-                if text.hasPrefix("#!") { try FileManager.default.setAttributes([.posixPermissions: 0o755], ofItemAtPath: file.path) }
+                if text.hasPrefix("#!") {
+                    try FileManager.default.setAttributes([.posixPermissions: 0o755], ofItemAtPath: file.path)
+                }
             } catch {
                 throw ConfigurationFailure("cannot write \(file.path): \(error.localizedDescription)")
             }
@@ -40,7 +44,8 @@ struct NewProjectCommand: ParsableCommand {
         let folder: URL = URL(fileURLWithPath: name).standardizedFileURL
         let template: ProjectTemplate = ProjectTemplate(name: folder.lastPathComponent, hasExample: !empty)
         guard Project.isName(template.name) else {
-            throw ConfigurationFailure("\"\(template.name)\" is no name for a project; use up to 63 letters, digits, - and _")
+            throw ConfigurationFailure(
+                "\"\(template.name)\" is no name for a project; use up to 63 letters, digits, - and _")
         }
         let there: [String] = template.files.map(\.path).filter { access(folder.appending(path: $0).path, F_OK) == 0 }
         // A new repository often has these.

@@ -159,7 +159,9 @@ extension ClusterFlags {
 }
 
 extension NodeFlags {
-    func settings(_ serve: ServeFlags? = nil, _ cluster: ClusterFlags? = nil, project: Project? = nil) async throws -> NodeSettings {
+    func settings(_ serve: ServeFlags? = nil, _ cluster: ClusterFlags? = nil, project: Project? = nil) async throws
+        -> NodeSettings
+    {
         var flags: NodeSettings.Flags = NodeSettings.Flags(
             data: data, log: log, workers: workers, memory: memory, stateMemory: stateMemory, stateDisk: stateDisk,
             backlogDisk: backlogDisk, files: files, postTo: postTo, snapshots: snapshots, archive: archive,

@@ -12,7 +12,8 @@ struct PluginFlags: ParsableArguments {
     @discardableResult
     func load(with projects: [Project?] = []) throws(ConfigurationFailure) -> [String] {
         let listed: String = ProcessInfo.processInfo.environment["DATAPRISM_PLUGINS"] ?? ""
-        let all: [String] = projects.reduce(plugins.isEmpty ? listed.split(separator: ":").map(String.init) : plugins, Self.paths)
+        let all: [String] = projects.reduce(
+            plugins.isEmpty ? listed.split(separator: ":").map(String.init) : plugins, Self.paths)
         try Self.load(all)
         return all
     }

@@ -47,7 +47,9 @@ struct PushCommand: AsyncParsableCommand {
         var sent: PushSender = PushSender(node, topic: target.topic, sender: sender)
         do {
             defer { PushSender.showProgress("") }
-            for file in files.isEmpty ? ["-"] : files { try await push(try PushInput(file), to: target, options, &sent) }
+            for file in files.isEmpty ? ["-"] : files {
+                try await push(try PushInput(file), to: target, options, &sent)
+            }
         } catch {
             if sent.records > 0 { complain("the first \(Display.count(sent.records)) records are stored") }
             throw (error as? ConnectorError).map { CommandFailure($0.message) } ?? error

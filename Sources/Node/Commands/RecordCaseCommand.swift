@@ -152,9 +152,10 @@ struct RecordCaseCommand: AsyncParsableCommand {
             WHERE \((terms + ["true"]).joined(separator: " AND "))
             ORDER BY _append_time DESC, _partition DESC, _offset DESC LIMIT \(limit + 1)
             """
-        let rows: [[String?]] = try await flags.client(for: source.project).long(query).body.utf8.split(separator: 0x0A).compactMap {
-            OrderedRow(Substring($0))?.values
-        }
+        let rows: [[String?]] = try await flags.client(for: source.project).long(query).body.utf8.split(separator: 0x0A)
+            .compactMap {
+                OrderedRow(Substring($0))?.values
+            }
         if rows.count > limit {
             complain("\(table.name) has more records in the slice; these are the last \(limit) (--limit)")
         }

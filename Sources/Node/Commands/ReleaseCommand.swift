@@ -16,7 +16,8 @@ struct ReleaseCommand: AsyncParsableCommand {
               dataprism release rollback
             """,
         subcommands: [
-            Plan.self, Preview.self, Apply.self, Stage.self, Diff.self, Switch.self, Rollback.self, List.self, Discard.self,
+            Plan.self, Preview.self, Apply.self, Stage.self, Diff.self, Switch.self, Rollback.self, List.self,
+            Discard.self,
             Finish.self,
         ])
 
@@ -132,7 +133,8 @@ struct ReleaseCommand: AsyncParsableCommand {
             guard let number: Int = staged.value.release?.number else { return try show(staged, file.flags) }
             var failure: (any Error)?
             do {
-                let diff: (value: ReleaseDiff, json: String) = try await request.client.post("diff", ["release": "\(number)"])
+                let diff: (value: ReleaseDiff, json: String) = try await request.client.post(
+                    "diff", ["release": "\(number)"])
                 show(diff.value.lines, or: diff.json, file.flags)
                 if diff.value.isBlocked { throw blocked }
             } catch { failure = error }
@@ -153,7 +155,8 @@ struct ReleaseCommand: AsyncParsableCommand {
         @Flag(help: "Return while it is still being built.") var noWait: Bool = false
 
         func run() async throws {
-            try show(try await file.read().post("stage", staging.options.merging(["wait": "\(!noWait)"]) { $1 }), file.flags)
+            try show(
+                try await file.read().post("stage", staging.options.merging(["wait": "\(!noWait)"]) { $1 }), file.flags)
         }
     }
 

@@ -54,7 +54,9 @@ struct DevCommand: AsyncParsableCommand {
             }
             await assembly.coordinator.awaitPipeline(false)
             let news: Mutexed<[String]> = display.news
-            let watcher: Task<Void, Never>? = changes.map { changes in Task { await changes.run(assembly, force: force, json: json, news: news) } }
+            let watcher: Task<Void, Never>? = changes.map { changes in
+                Task { await changes.run(assembly, force: force, json: json, news: news) }
+            }
             defer { watcher?.cancel() }
             try await display.run(assembly)
         }

@@ -9,7 +9,8 @@ extension SnapshotCommand {
     /// Its name up to release 0.3.0.
     struct Found: AsyncParsableCommand {
         static let configuration: CommandConfiguration = CommandConfiguration(
-            abstract: Bootstrap.configuration.abstract, discussion: Bootstrap.configuration.discussion, shouldDisplay: false)
+            abstract: Bootstrap.configuration.abstract, discussion: Bootstrap.configuration.discussion,
+            shouldDisplay: false)
         @OptionGroup var command: Bootstrap
 
         func run() async throws { try await command.run() }

@@ -15,7 +15,8 @@ struct SnapshotCommand: AsyncParsableCommand {
               dataprism snapshot create          makes one now, for example before an upgrade
             """,
         subcommands: [
-            Create.self, List.self, Show.self, Verify.self, Delete.self, Export.self, Import.self, Bootstrap.self, Found.self,
+            Create.self, List.self, Show.self, Verify.self, Delete.self, Export.self, Import.self, Bootstrap.self,
+            Found.self,
         ])
 
     struct Create: AsyncParsableCommand {

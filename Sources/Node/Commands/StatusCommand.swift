@@ -42,7 +42,8 @@ struct StatusCommand: AsyncParsableCommand {
                 "memory: views \(size("views")) of \(size("viewsMax")); queries \(size("queries")), answers \(size("answers")), buffers \(size("buffers")) of \(size("othersMax"))"
             )
         }
-        let hidden: Set<String> = all ? [] : Set(answer.headers["dataprism-version-schemas"]?.components(separatedBy: ",") ?? [])
+        let hidden: Set<String> =
+            all ? [] : Set(answer.headers["dataprism-version-schemas"]?.components(separatedBy: ",") ?? [])
         func table(_ title: String, _ key: String, _ columns: [(String, ([String: Any]) -> String)]) {
             var entries = (status[key] as? [String: [String: Any]] ?? [:]).filter { name, _ in
                 !hidden.contains { name.hasPrefix($0 + ".") }

@@ -29,7 +29,9 @@ struct TailCommand: AsyncParsableCommand {
     @OptionGroup var flags: ClientFlags
 
     func validate() throws {
-        guard (0...Tail.rowsMax).contains(rows) else { throw ValidationError("--rows \(rows): give 0 to \(Tail.rowsMax)") }
+        guard (0...Tail.rowsMax).contains(rows) else {
+            throw ValidationError("--rows \(rows): give 0 to \(Tail.rowsMax)")
+        }
     }
 
     func run() async throws {

@@ -45,12 +45,14 @@ struct TestCommand: AsyncParsableCommand {
         @Option(help: ArgumentHelp("Also write the results there, as JUnit's XML.", valueName: "file"))
         var junit: String?
 
-    @OptionGroup var environment: EnvironmentFlag
-    @OptionGroup var variables: VariableFlags
+        @OptionGroup var environment: EnvironmentFlag
+        @OptionGroup var variables: VariableFlags
         @OptionGroup var plugins: PluginFlags
 
         func run() async throws {
-            let files: [CaseFile] = try (paths.isEmpty ? ["."] : paths).flatMap(Self.files).map { try CaseFile(path: $0) }
+            let files: [CaseFile] = try (paths.isEmpty ? ["."] : paths).flatMap(Self.files).map {
+                try CaseFile(path: $0)
+            }
             let sources: [PipelineSource] = try files.map { try PipelineSource($0.pipeline, environment, variables) }
             try plugins.load(with: sources.map { try $0.project })
             PluginPurity.beginCheck()
@@ -78,7 +80,9 @@ struct TestCommand: AsyncParsableCommand {
         }
 
         /// All files are checked before any case runs.
-        private func chosen(_ files: [CaseFile], _ sources: [PipelineSource]) throws(ConfigurationFailure) -> [(plan: CasePlan, path: String, line: Int)] {
+        private func chosen(_ files: [CaseFile], _ sources: [PipelineSource]) throws(ConfigurationFailure) -> [(
+            plan: CasePlan, path: String, line: Int
+        )] {
             var catalogs: [String: Catalog] = [:]
             var cases: [(plan: CasePlan, path: String, line: Int)] = []
             for (file, source) in zip(files, sources) {

@@ -29,7 +29,8 @@ struct VerifyCommand: AsyncParsableCommand {
     @Flag(help: "Repair the sources and sinks that differ from their other side.")
     var repair: Bool = false
 
-    @Option(help: ArgumentHelp("Check this backup's folder or s3://BUCKET/PREFIX. It needs no node.", valueName: "place"))
+    @Option(
+        help: ArgumentHelp("Check this backup's folder or s3://BUCKET/PREFIX. It needs no node.", valueName: "place"))
     var backup: String?
 
     @Option(help: ArgumentHelp("With --backup: which one (default: the newest).", valueName: "n"))
@@ -38,7 +39,9 @@ struct VerifyCommand: AsyncParsableCommand {
     @Option(help: "Check this log, embedded:DIRECTORY, and its snapshots. It needs no node.")
     var log: String?
 
-    @Option(help: ArgumentHelp("With --log: the nodes' --snapshots (default: where they have noted it).", valueName: "place"))
+    @Option(
+        help: ArgumentHelp(
+            "With --log: the nodes' --snapshots (default: where they have noted it).", valueName: "place"))
     var snapshots: String?
 
     @Option(help: ArgumentHelp("Let the node check the snapshot of this epoch.", valueName: "epoch"))

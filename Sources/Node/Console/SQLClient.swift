@@ -14,6 +14,8 @@ final class SQLClient {
     let output: AnswerOutput
     /// What this client has appended. Later answers cover it.
     private var written = Frontier()
+    /// The SET statements that hold, by name. Each request is a new session, so it begins with them.
+    private var settings: [String: String] = [:]
 
     init(_ node: NodeClient, json: Bool, isInteractive: Bool) {
         self.node = node
@@ -51,7 +53,19 @@ final class SQLClient {
     }
 
     private func execute(_ statements: [ParsedStatement], as text: String) async throws -> Bool {
-        try await BuildNotices(statements, node).during { try await execute(text) }
+        guard try await BuildNotices(statements, node).during({ try await execute(text) }) else { return false }
+        var before: [String: String] = settings
+        for statement in statements {
+            switch statement.command {
+            case .set(let name, _, isLocal: false): settings[name.lowercased()] = statement.text + ";"
+            case .reset(let name?): settings[name.lowercased()] = nil
+            case .reset, .discardAll: settings = [:]
+            case .transaction where ["rollback", "abort"].contains(statement.words(1).first): settings = before
+            case .transaction: before = settings
+            default: break
+            }
+        }
+        return true
     }
 
     /// Shows the answer. Returns false if the node refused the statement.
@@ -81,14 +95,22 @@ final class SQLClient {
     /// The node's answer. nil if the node refused the statement, which is reported.
     private func ask(_ text: String) async throws -> (answer: NodeClient.Answer, time: Duration)? {
         let started = ContinuousClock.now
-        guard let answer = try await request("/sql?after=\(written.token)", text) else {
+        let prelude: String = settings.values.sorted().joined()
+        guard var answer = try await request("/sql?after=\(written.token)", prelude + text) else {
             print("cancelled")
             return nil
         }
         guard answer.status == 200 else {
+            if let position: Int = OrderedRow(answer.body[...])?["position"].flatMap({ Int($0) }) {
+                answer.body.replace(
+                    "\"position\":\(position)", with: "\"position\":\(position - prelude.unicodeScalars.count)")
+            }
             let message = isJSON ? answer.body : "dataprism: \(NodeClient.message(answer.body, about: text))"
             complain(message.trimmingCharacters(in: .newlines))
             return nil
+        }
+        if answer.headers["dataprism-columns"] == nil {
+            for _ in settings { answer.body.trimPrefix("{\"result\":\"SET\"}\n") }
         }
         if answer.headers["dataprism-epoch"] == nil, let token = answer.headers["dataprism-frontier"],
             let frontier = Frontier(clientToken: token)

@@ -22,13 +22,15 @@ struct PipelineSource: Sendable {
     private(set) var variables: [String: String] = [:]
 
     static var help: ArgumentHelp {
-        ArgumentHelp("A project's folder, or a file of CREATE statements (default: this project).", valueName: "pipeline")
+        ArgumentHelp(
+            "A project's folder, or a file of CREATE statements (default: this project).", valueName: "pipeline")
     }
 
     init(_ given: String?, _ environment: EnvironmentFlag, _ flags: VariableFlags) throws(ConfigurationFailure) {
         guard var path: String = given ?? Project.folder(around: ".") else {
             throw ConfigurationFailure(
-                "this folder is in no project; name a project or an SQL file, or begin with: dataprism new project NAME")
+                "this folder is in no project; name a project or an SQL file, or begin with: dataprism new project NAME"
+            )
         }
         if (path as NSString).lastPathComponent == Project.fileName, access(path, F_OK) == 0 {
             path = Project.folder(around: (path as NSString).deletingLastPathComponent) ?? path
@@ -36,7 +38,9 @@ struct PipelineSource: Sendable {
         (self.path, isProject, self.environment) = (path, Project.isFolder(path), environment.name)
         for assignment in flags.assignments {
             let name: String = String(assignment.prefix { $0 != "=" })
-            guard isProject else { throw ConfigurationFailure("var: only projects have variables, and \(path) is none") }
+            guard isProject else {
+                throw ConfigurationFailure("var: only projects have variables, and \(path) is none")
+            }
             guard SQLText.isVariable(name), name != assignment, !assignment.contains(where: \.isNewline) else {
                 throw ConfigurationFailure("var: \(assignment); write NAME=VALUE, on one line")
             }

@@ -90,7 +90,9 @@ struct PipelineText: Sendable {
             start += statement.parsed.text.unicodeScalars.count + 2
         }
         guard let largest = parts.max(by: { $0.statement.parsed.text.utf8.count < $1.statement.parsed.text.utf8.count })
-        else { throw CommandFailure("\(name.name) has no tables or views yet; write them into a file that ends with .sql") }
+        else {
+            throw CommandFailure("\(name.name) has no tables or views yet; write them into a file that ends with .sql")
+        }
         guard text.utf8.count > SQLSession.textBytesMax else { return }
         throw CommandFailure(
             "\(name.name) has \(text.utf8.count) bytes of SQL and seeds; the limit is \(SQLSession.textBytesMax). "
@@ -103,7 +105,8 @@ struct PipelineText: Sendable {
         }
     }
 
-    private static func statements(of project: Project, _ source: PipelineSource, forTests: Bool) throws -> [Statement] {
+    private static func statements(of project: Project, _ source: PipelineSource, forTests: Bool) throws -> [Statement]
+    {
         let (files, declared): (Project.Files, [String: String]) = (
             try project.files(), try project.environment(source.environment).variables
         )
@@ -131,7 +134,9 @@ struct PipelineText: Sendable {
         let (own, standIns): ([Statement], [Statement]) = (
             try seeds + files.sql.flatMap(load), forTests ? try files.standIns.flatMap(load) : []
         )
-        if let name: String = unused.min() { throw ConfigurationFailure("var: the project has no variable \"\(name)\"") }
+        if let name: String = unused.min() {
+            throw ConfigurationFailure("var: the project has no variable \"\(name)\"")
+        }
         let replaced: Set<String> = Set(standIns.compactMap(\.parsed.createdName))
         return own.filter { replaced.isEmpty || $0.parsed.createdName.map(replaced.contains) != true } + standIns
     }
@@ -146,7 +151,9 @@ struct PipelineText: Sendable {
             throw CommandFailure("\(statement.place): \"\(name)\" is already defined in \(first.place)\(reason)")
         }
         do { return try StatementOrder.of(statements.map(\.parsed)).map { statements[$0] } } catch {
-            let lines: [String] = error.places.map { "\n  \(statements[$0].place): \(statements[$0].parsed.createdName ?? "")" }
+            let lines: [String] = error.places.map {
+                "\n  \(statements[$0].place): \(statements[$0].parsed.createdName ?? "")"
+            }
             throw CommandFailure("these relations read each other in a cycle:" + lines.joined())
         }
     }
@@ -169,7 +176,8 @@ struct PipelineText: Sendable {
 extension PipelineText.Problem {
     init(_ error: SQLError) {
         self.init(
-            code: error.code.text, message: error.message, position: error.position, detail: error.detail, hint: error.hint)
+            code: error.code.text, message: error.message, position: error.position, detail: error.detail,
+            hint: error.hint)
     }
 
     init(_ error: SessionError) { self.init(answer: Failure(error).json.text) }
@@ -177,7 +185,8 @@ extension PipelineText.Problem {
     init(answer body: String) {
         let row: OrderedRow? = OrderedRow(body[...])
         self.init(
-            code: row?["code"] ?? "error", message: row?["message"] ?? body, position: row?["position"].flatMap { Int($0) },
+            code: row?["code"] ?? "error", message: row?["message"] ?? body,
+            position: row?["position"].flatMap { Int($0) },
             detail: row?["detail"], hint: row?["hint"])
     }
 }

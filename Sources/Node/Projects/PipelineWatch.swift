@@ -16,10 +16,10 @@ struct PipelineWatch: Sendable {
         do {
             guard let project: Project = try source.project else { return [try PipelineText.read(source.path)] }
             let files: Project.Files = try project.files()
-            return ([project.path(Project.fileName)] + files.sql + files.seeds + files.plugins).map { path in
-                var status: stat = stat()
-                _ = stat(path, &status)
-                return "\(path) \(status.st_size) \(status.st_ctim.tv_sec) \(status.st_ctim.tv_nsec)"
+            return try ([project.path(Project.fileName)] + files.sql + files.seeds + files.plugins).map { path in
+                let file: URL = URL(fileURLWithPath: path).resolvingSymlinksInPath()
+                let facts: [FileAttributeKey: Any] = try FileManager.default.attributesOfItem(atPath: file.path)
+                return "\(path) \(facts[.size] ?? 0) \((facts[.modificationDate] as? Date)?.timeIntervalSince1970 ?? 0)"
             }
         } catch {
             return source.isProject ? ["\(error)"] : nil

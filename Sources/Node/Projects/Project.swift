@@ -30,8 +30,7 @@ struct Project: Sendable {
     func path(_ inner: String) -> String { folder == "." ? inner : (folder as NSString).appendingPathComponent(inner) }
 
     static func isFolder(_ path: String) -> Bool {
-        var status: stat = stat()
-        return stat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFDIR
+        access(path + "/.", F_OK) == 0 && !path.isEmpty
     }
 
     static func isName(_ name: String) -> Bool {
@@ -68,7 +67,8 @@ struct Project: Sendable {
         let settings: [String: Yams.Node] = try fields(top, ["name", "variables", "environments", "seeds", "ignore"])
         name = settings["name"]?.scalar?.string ?? ""
         guard Self.isName(name) else {
-            throw failure(settings["name"], "it needs a name of up to 63 letters, digits, - and _, such as \"name: shop\"")
+            throw failure(
+                settings["name"], "it needs a name of up to 63 letters, digits, - and _, such as \"name: shop\"")
         }
         variables = try texts(settings["variables"])
         for (name, node) in try fields(settings["environments"]) {
@@ -76,14 +76,18 @@ struct Project: Sendable {
             environments[name] = Environment(url: try own["url"].map(self.text), variables: try texts(own["variables"]))
         }
         for (name, node) in try fields(settings["seeds"]) { seedTypes[name] = try texts(node) }
-        if let node: Yams.Node = settings["ignore"] { ignored = try (node.sequence.map(Array.init) ?? [node]).map(self.text) }
+        if let node: Yams.Node = settings["ignore"] {
+            ignored = try (node.sequence.map(Array.init) ?? [node]).map(self.text)
+        }
     }
 
     private func failure(_ node: Yams.Node?, _ message: String) -> ConfigurationFailure {
         ConfigurationFailure("\(path(Self.fileName)):\(node?.mark?.line ?? 1): \(message)")
     }
 
-    private func fields(_ node: Yams.Node?, _ known: [String]? = nil) throws(ConfigurationFailure) -> [String: Yams.Node] {
+    private func fields(_ node: Yams.Node?, _ known: [String]? = nil) throws(ConfigurationFailure) -> [String: Yams
+        .Node]
+    {
         guard let node, node.scalar?.string != "" else { return [:] }
         guard let mapping: Yams.Node.Mapping = node.mapping else {
             throw failure(node, "lines of the form \"key: value\" are expected here")
@@ -118,7 +122,8 @@ struct Project: Sendable {
     func environment(_ name: String?) throws(ConfigurationFailure) -> Environment {
         guard let name else { return Environment(variables: variables) }
         guard var chosen: Environment = environments[name] else {
-            let others: String = environments.isEmpty ? "" : ", only " + environments.keys.sorted().joined(separator: ", ")
+            let others: String =
+                environments.isEmpty ? "" : ", only " + environments.keys.sorted().joined(separator: ", ")
             throw ConfigurationFailure("env: \(path(Self.fileName)) has no environment \"\(name)\"\(others)")
         }
         chosen.variables.merge(variables) { own, _ in own }
@@ -143,7 +148,9 @@ struct Project: Sendable {
             if !inner.isEmpty, names.contains(Self.fileName) || names.contains("pyvenv.cfg") { continue }
             for name in names.sorted() where !name.hasPrefix(".") && !["node_modules", "__pycache__"].contains(name) {
                 let own: String = inner + name
-                guard !(ignored + ["data"]).contains(where: { fnmatch($0, own, 0) == 0 || $0 == own + "/" }) else { continue }
+                guard !(ignored + ["data"]).contains(where: { fnmatch($0, own, 0) == 0 || $0 == own + "/" }) else {
+                    continue
+                }
                 if Self.isFolder(path(own)) { open.append(own + "/") } else { all.append(own) }
             }
         }

@@ -14,7 +14,9 @@ struct ProjectGrants: Sendable {
 
     /// Returns false if the statement is not about rights.
     mutating func add(_ statement: PipelineText.Statement) throws(CommandFailure) -> Bool {
-        guard let step: AccessStep = try statement.file.reading({ () throws(SQLError) in try AccessStep(statement.parsed) })
+        guard
+            let step: AccessStep = try statement.file.reading({ () throws(SQLError) in try AccessStep(statement.parsed)
+                })
         else { return false }
         steps.insert((step, statement), at: steps.firstIndex { $0.step > step } ?? steps.count)
         return true
@@ -23,7 +25,9 @@ struct ProjectGrants: Sendable {
     /// Checks the names of relations and columns.
     func check(against catalog: Catalog) throws(CommandFailure) {
         for statement in statements {
-            _ = try statement.file.reading { () throws(SQLError) in try SQLCompiler.bind(statement.parsed, catalog: catalog) }
+            _ = try statement.file.reading { () throws(SQLError) in
+                try SQLCompiler.bind(statement.parsed, catalog: catalog)
+            }
         }
     }
 
@@ -55,7 +59,9 @@ struct ProjectGrants: Sendable {
         do {
             _ = try await runner("BEGIN; " + grants.map { $0.parsed.text + "; " }.joined() + "COMMIT")
         } catch let problem as Problem {
-            let meant: PipelineText.Statement? = grants.first { $0.parsed.words(.max).contains(where: problem.names.contains) }
+            let meant: PipelineText.Statement? = grants.first {
+                $0.parsed.words(.max).contains(where: problem.names.contains)
+            }
             throw Self.failure(problem, meant ?? first)
         }
     }
@@ -66,7 +72,8 @@ struct ProjectGrants: Sendable {
             // Only administrators create roles. If none has done so, a grant to the role fails.
             if step == .role, exists || problem.code == SQLState.insufficientPrivilege.text { return }
             guard exists, case .policy(let fits, let change) = step else { throw problem }
-            problem.hint = "Only its roles and conditions can change. Give it a new name, and DROP POLICY IF EXISTS the old one."
+            problem.hint =
+                "Only its roles and conditions can change. Give it a new name, and DROP POLICY IF EXISTS the old one."
             guard try await runner(fits) else { throw problem }
             _ = try await runner(change)
         }

@@ -21,7 +21,8 @@ struct ProjectTemplate {
 
     private var frame: [(path: String, text: String)] {
         [
-            (Project.fileName, settings), ("README.md", readMe), (".gitignore", "/data/\n/test-results.xml\n__pycache__/"),
+            (Project.fileName, settings), ("README.md", readMe),
+            (".gitignore", "/data/\n/test-results.xml\n__pycache__/"),
             ("plugins/.gitkeep", ""), ("ci.sh", Self.script), (".github/workflows/dataprism.yml", Self.workflow),
         ]
     }
@@ -123,7 +124,10 @@ struct ProjectTemplate {
             GATE revenue UNCHANGED;
             """
         ),
-        ("sql/alerts.sql", "CREATE ALERT negative_amount AS\nSELECT id::text AS id, amount FROM orders WHERE amount < 0;"),
+        (
+            "sql/alerts.sql",
+            "CREATE ALERT negative_amount AS\nSELECT id::text AS id, amount FROM orders WHERE amount < 0;"
+        ),
         ("grants.sql", "CREATE ROLE analyst;\nGRANT SELECT ON revenue TO analyst;"),
         ("seeds/regions.csv", "country,region\nNL,west\nDE,central\nSE,north"),
         ("samples/orders.csv", "id,country,amount\n1,NL,25.00\n2,NL,120.50\n3,DE,80.00\n4,SE,640.00\n5,JP,15.25"),

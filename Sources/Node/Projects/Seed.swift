@@ -9,7 +9,9 @@ internal import Session
 /// Reference data of a project. It becomes a view of constants, so releases need to know nothing about it.
 enum Seed {
     /// `regions`, or `sales.regions`.
-    static func name(_ path: String) -> String { ((path as NSString).lastPathComponent as NSString).deletingPathExtension }
+    static func name(_ path: String) -> String {
+        ((path as NSString).lastPathComponent as NSString).deletingPathExtension
+    }
 
     /// - Parameter types: those that are not to be inferred, by column.
     static func statement(_ path: String, types: [String: String]) throws -> String {
@@ -35,7 +37,8 @@ enum Seed {
     /// Each row is a list of literals.
     private static func read(_ path: String, asText: Set<String>) throws -> ([ColumnSchema], [String]) {
         do {
-            guard var found: InputDescription = try FileLook.describe(path, options: ["format": "csv", "header": "true"])
+            guard
+                var found: InputDescription = try FileLook.describe(path, options: ["format": "csv", "header": "true"])
             else { throw CommandFailure("\(path) is empty; its first line must name the columns") }
             let names: [String] = found.schema.columns.map(\.name)
             for name in asText.sorted() {

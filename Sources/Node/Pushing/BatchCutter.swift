@@ -1,3 +1,4 @@
+internal import Actors
 internal import Connectors
 internal import Dataflow
 internal import Reading
@@ -49,7 +50,8 @@ struct BatchCutter {
             if layout == nil, !pending.isEmpty, pauses || pending.count >= InputLayout.sampleBytes { try findLayout() }
             cut(into: &batch)
             guard pending.count <= BodyReader().bytesMax else {
-                throw CommandFailure("\(input.name):\(inputLine): the record does not end within \(pending.count) bytes")
+                throw CommandFailure(
+                    "\(input.name):\(inputLine): the record does not end within \(pending.count) bytes")
             }
             if pauses, !batch.lines.isEmpty { break }
         }
@@ -64,7 +66,9 @@ struct BatchCutter {
         let found: InputLayout? = pending.prefix(InputLayout.sampleBytes).withUnsafeBytes {
             format.layout(of: $0, isWhole: isAtEnd && isShort, for: table)
         }
-        guard let own: InputLayout = found ?? (isShort && !isAtEnd ? nil : format.assumedLayout(for: table)) else { return }
+        guard let own: InputLayout = found ?? (isShort && !isAtEnd ? nil : format.assumedLayout(for: table)) else {
+            return
+        }
         if let refusal: String = own.refusal { throw CommandFailure("\(input.name) cannot be read: \(refusal)") }
         (layout, toSkip, reader) = (own, own.skipped, format.reader(FormatInput(table, layout: own)))
         if converts { converter = CSVConverter(FormatInput(table, layout: own)) }
@@ -76,7 +80,9 @@ struct BatchCutter {
         func ends(_ bytes: Slice<UnsafeRawBufferPointer>) -> Int { bytes.count { $0 == layout.lineEnd } }
         var position: Int = 0
         all.withUnsafeBytes { text in
-            while position < text.count, let piece: RecordCutter.Piece = reader.next(in: text, from: position, isLast: isAtEnd) {
+            while position < text.count,
+                let piece: RecordCutter.Piece = reader.next(in: text, from: position, isLast: isAtEnd)
+            {
                 let (whole, line): (Slice<UnsafeRawBufferPointer>, Int) = (text[position..<piece.end], inputLine)
                 position = piece.end
                 inputLine += ends(whole)

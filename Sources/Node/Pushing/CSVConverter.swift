@@ -11,7 +11,10 @@ struct CSVConverter {
     init(_ input: FormatInput) {
         line = RecordBuilder(input)
         columns = input.table.columns.map {
-            (Array((JSON($0.name).text + ":").utf8), [.text, .character].contains($0.type), [.json, .jsonb].contains($0.type))
+            (
+                Array((JSON($0.name).text + ":").utf8), [.text, .character].contains($0.type),
+                [.json, .jsonb].contains($0.type)
+            )
         }
     }
 

@@ -24,10 +24,10 @@ final class PushInput {
     init(_ given: String) throws {
         name = given == "-" ? "standard input" : given
         descriptor = given == "-" ? dup(STDIN_FILENO) : open(given, O_RDONLY | O_CLOEXEC)
-        var status: stat = stat()
-        guard descriptor >= 0, fstat(descriptor, &status) == 0 else { throw failure }
-        if status.st_mode & S_IFMT == S_IFREG, lseek(descriptor, 0, SEEK_CUR) == 0 {
-            (path, size) = (given == "-" ? "/proc/self/fd/0" : given, Int64(status.st_size))
+        guard descriptor >= 0 else { throw failure }
+        if lseek(descriptor, 0, SEEK_CUR) == 0, case let end = lseek(descriptor, 0, SEEK_END), end > 0 {
+            (path, size) = (given == "-" ? "/proc/self/fd/0" : given, Int64(end))
+            lseek(descriptor, 0, SEEK_SET)
         }
         while start.count < 4 || start.count < Self.chunkBytes && start.allSatisfy({ $0 <= 0x20 }),
             let more: [UInt8] = try stored()
@@ -38,7 +38,9 @@ final class PushInput {
 
     deinit { close(descriptor) }
 
-    private var failure: CommandFailure { CommandFailure("\(name): cannot be read: \(String(cString: strerror(errno)))") }
+    private var failure: CommandFailure {
+        CommandFailure("\(name): cannot be read: \(String(cString: strerror(errno)))")
+    }
 
     /// How many of its stored bytes were read.
     var position: Int64 { content?.position ?? piped }
@@ -91,7 +93,8 @@ final class PushInput {
         let (encoding, mark): (TextEncoding?, Int) = start.withUnsafeBytes {
             TextEncoding.find($0, table.options["encoding"].flatMap { TextEncoding($0) })
         }
-        guard format is any PackedFormat || encoding != nil || mark > 0 || BodyEncoding(firstBytesOf: start) != nil else {
+        guard format is any PackedFormat || encoding != nil || mark > 0 || BodyEncoding(firstBytesOf: start) != nil
+        else {
             return nil
         }
         let copy: URL = URL(fileURLWithPath: scratch.path + "/input")

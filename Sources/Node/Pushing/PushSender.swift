@@ -30,14 +30,18 @@ struct PushSender {
 
     init(_ node: NodeClient, topic: String, sender: String?) {
         self.node = node
-        path = "/topics/\(NodeClient.escaped(topic))/records?judged=1" + (sender.map { "&origin=" + NodeClient.escaped($0) } ?? "")
+        path =
+            "/topics/\(NodeClient.escaped(topic))/records?judged=1"
+            + (sender.map { "&origin=" + NodeClient.escaped($0) } ?? "")
     }
 
     mutating func send(_ batch: BatchCutter.Batch, of input: String, notes: [String] = []) async throws {
         let answer: Answer = try node.decoded(try await post(ByteBuffer(bytes: batch.body)))
         records += answer.records
         accepted += answer.accepted
-        for note in notes + (answer.notes ?? []) + [answer.notice].compactMap(\.self) { tell("note: \(note)", once: note) }
+        for note in notes + (answer.notes ?? []) + [answer.notice].compactMap(\.self) {
+            tell("note: \(note)", once: note)
+        }
         for refusal in answer.refused {
             let line: Int = batch.lines.last { $0.ofBody <= refusal.line }?.ofInput ?? refusal.line
             tell("\(input):\(line): \(refusal.code): \(refusal.message)", once: input + refusal.code)

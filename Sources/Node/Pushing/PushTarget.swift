@@ -1,3 +1,4 @@
+internal import Actors
 internal import Connectors
 internal import Dataflow
 internal import Foundation

@@ -35,9 +35,11 @@ package enum AccessStep: Sendable, Comparable {
         let relation: NameSyntax = try parser.name()
         let schema: String = relation.qualifier ?? Namespace.standard
         let kind: String = ["PERMISSIVE", "RESTRICTIVE"].first { parser.take("AS \($0)") } ?? "PERMISSIVE"
-        let command: String = ["ALL", "SELECT", "INSERT", "UPDATE", "DELETE"].first { parser.take("FOR \($0)") } ?? "ALL"
+        let command: String =
+            ["ALL", "SELECT", "INSERT", "UPDATE", "DELETE"].first { parser.take("FOR \($0)") } ?? "ALL"
         var conditions: [String] = zip(
-            ["schemaname", "tablename", "policyname", "permissive", "cmd"], [schema, relation.name, name, kind, command]
+            ["schemaname", "tablename", "policyname", "permissive", "cmd"],
+            [schema, relation.name, name, kind, command]
         ).map { "\($0) = \(SQLText.literal($1))" }
         for (word, column) in [("using", "qual"), ("check", "with_check")]
         where !parser.rest.contains(where: { $0.isWord(word, in: text) }) {
@@ -47,6 +49,7 @@ package enum AccessStep: Sendable, Comparable {
             (parser.sees("TO") ? "" : "TO public ") + String(decoding: text[parser.location...], as: UTF8.self)
         return .policy(
             fits: "SELECT 1 FROM pg_catalog.pg_policies WHERE " + conditions.joined(separator: " AND "),
-            change: "ALTER POLICY \(SQLText.identifier(name)) ON \(SQLText.typed(relation.name, in: schema)) \(clauses)")
+            change: "ALTER POLICY \(SQLText.identifier(name)) ON \(SQLText.typed(relation.name, in: schema)) \(clauses)"
+        )
     }
 }

@@ -149,7 +149,8 @@ struct ReleaseChanges {
             guard name.isProject else { continue }
             let theirs: Set<String> = Set(other.relations).subtracting(formerFile?.relations ?? [])
             guard let taken = written.first(where: { $0.old != nil && theirs.contains($0.name.text) }) else { continue }
-            var error: SQLError = taken.statement.error(.duplicateTable, "\"\(taken.name.text)\" belongs to \(name.name)")
+            var error: SQLError = taken.statement.error(
+                .duplicateTable, "\"\(taken.name.text)\" belongs to \(name.name)")
             error.hint = "Release that project instead, or choose another name. To take it over, apply with --force."
             throw error
         }

@@ -125,7 +125,8 @@ struct Outage {
 
     /// With one of these words, a query's rows may change while its inputs do not.
     private static let restless: Set<Substring> = [
-        "now", "current_timestamp", "localtimestamp", "current_date", "clock_timestamp", "statement_timestamp", "dataprism",
+        "now", "current_timestamp", "localtimestamp", "current_date", "clock_timestamp", "statement_timestamp",
+        "dataprism",
     ]
 
     /// nil if the outage does not reach it.
@@ -146,7 +147,9 @@ struct Outage {
         guard inputs.contains(where: \.isTouched) else { return nil }
         guard !inputs.contains(where: \.moves),
             Self.restless.isDisjoint(with: text.lowercased().split { !$0.isLetter && $0 != "_" })
-        else { return .partly("The alert sees the old rows of what stops. Time or its other inputs can still fire it.") }
+        else {
+            return .partly("The alert sees the old rows of what stops. Time or its other inputs can still fire it.")
+        }
         return .frozen("The alert sees no new rows, so it neither fires nor resolves.")
     }
 
@@ -165,7 +168,8 @@ struct Outage {
             switch node.kind {
             case _ where cut.contains(node.id): motions[node.id] = .frozen(reason)
             case .source(let table):
-                motions[node.id] = still.contains(table) ? .frozen(reason) : alerts[table] ?? .untouched(moves: rate(of: table) != 0)
+                motions[node.id] =
+                    still.contains(table) ? .frozen(reason) : alerts[table] ?? .untouched(moves: rate(of: table) != 0)
             case .watermark(let tables):
                 let held: [RelationID] = tables.filter(still.contains)
                 motions[node.id] =

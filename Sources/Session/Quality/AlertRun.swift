@@ -164,7 +164,8 @@ struct AlertRun {
             "INSERT INTO \(name) VALUES \($0) ON CONFLICT (id) DO UPDATE SET \(update)"
         }
         statements += each(step.resolved, Self.resolving(name, at: Self.time(now)))
-        return statements + each(step.kept, "UPDATE \(name) SET expires_at = \(expiry)") + each(step.gone, "DELETE FROM \(name)")
+        return statements + each(step.kept, "UPDATE \(name) SET expires_at = \(expiry)")
+            + each(step.gone, "DELETE FROM \(name)")
     }
 
     /// Lists that are short enough for one statement.

@@ -39,7 +39,9 @@ package struct AlertStep {
         for (id, wait) in found {
             let pending: String = id + AlertRun.pendingMark
             if let state: State = states.removeValue(forKey: id), state.status == "firing" {
-                if isDue(state) { written.append((id, id, State(status: "firing", start: state.start, expiry: expiry))) }
+                if isDue(state) {
+                    written.append((id, id, State(status: "firing", start: state.start, expiry: expiry)))
+                }
             } else if wait == 0 || now - (states[pending]?.start ?? now) >= wait {
                 written.append((id, id, State(status: "firing", start: now, expiry: expiry)))
             } else if states.removeValue(forKey: pending) == nil {

@@ -28,7 +28,9 @@ extension Releaser {
             try draft.checkVersions(in: catalog)
             let (plan, prelude): (ReleasePlan, [CatalogOperation]) = try await permitted(draft, catalog)
             guard !plan.isEmpty else {
-                let open: [Release] = catalog.releases.open.filter { $0.isOf(draft) && $0.formerFile?.name == plan.release.formerFile?.name }
+                let open: [Release] = catalog.releases.open.filter {
+                    $0.isOf(draft) && $0.formerFile?.name == plan.release.formerFile?.name
+                }
                 // The file was mended by taking its change back.
                 if !isAutomatic, let own: Release = open.last(where: { $0.state == .blocked && $0.staged.user == user })
                 {

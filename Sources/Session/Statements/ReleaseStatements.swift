@@ -49,7 +49,8 @@ package struct ReleaseOptions: Sendable {
 
     package func draft(_ text: String) throws(SessionError) -> ReleaseDraft {
         do throws(SQLError) {
-            var draft: ReleaseDraft = try ReleaseDraft(text: text, file: file.map { PipelineName($0, folder: folder) }, own: SQLSession.ownStatements)
+            var draft: ReleaseDraft = try ReleaseDraft(
+                text: text, file: file.map { PipelineName($0, folder: folder) }, own: SQLSession.ownStatements)
             (draft.keep, draft.acceptsLoss) = (keep, force)
             return draft
         } catch { throw SessionError(error) }

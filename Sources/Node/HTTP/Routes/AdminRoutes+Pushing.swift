@@ -9,18 +9,24 @@ extension AdminRoute {
     static let input: AdminRoute = AdminRoute(
         method: .get, path: prefix + "tables/{table}/input", id: "tableInput",
         summary: "How a table reads pushes. It needs the right to push.",
-        answer: "Its topic, format, columns and options for reading.", rule: .logIn, refusals: [400, 403, 404, 421, 503]
+        answer: "Its topic, format, columns and options for reading.", rule: .logIn,
+        refusals: [400, 403, 404, 421, 503]
     ) { routes, request, context in
         try request.parameters.check(single: [])
-        let (name, catalog): (String, Catalog) = (try context.name("table"), await routes.coordinator.catalogForQueries())
+        let (name, catalog): (String, Catalog) = (
+            try context.name("table"), await routes.coordinator.catalogForQueries()
+        )
         guard let relation: Relation = catalog[named: name] ?? catalog[named: String(name.trimmingPrefix("public."))],
             relation.standby == nil, let table: TableSchema = relation.schema
         else {
-            let names: [String] = catalog.limited(to: context.rights).listed.filter { $0.schema != nil && $0.alert == nil }
-                .map(\.name)
+            let names: [String] = catalog.limited(to: context.rights).listed.filter {
+                $0.schema != nil && $0.alert == nil
+            }
+            .map(\.name)
             throw Failure(
                 .notFound, "there is no table \"\(name)\"",
-                hint: names.isEmpty ? nil : "Tables: \(names.prefix(10).joined(separator: ", "))\(names.count > 10 ? ", …" : "")")
+                hint: names.isEmpty
+                    ? nil : "Tables: \(names.prefix(10).joined(separator: ", "))\(names.count > 10 ? ", …" : "")")
         }
         try await context.require(.write(topic: table.topic, deletes: false), routes.coordinator, for: "push")
         return try Response(encoding: PushTarget(table))
