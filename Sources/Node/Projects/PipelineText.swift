@@ -14,7 +14,7 @@ struct PipelineText: Sendable {
         /// The error, with its line and a mark under the place.
         func describe(_ problem: Problem, at position: Int?) -> String {
             var lines: [String] = ["\(name(at: position)): \(problem.code): \(problem.message)"]
-            if let place: ErrorPlace = place(position), !place.content.mayHoldSecret { lines += place.lines("  ") }
+            if let place: ErrorPlace = place(position), text?.mayHoldSecret != true { lines += place.lines("  ") }
             if let detail: String = problem.detail { lines.append("  detail: \(detail)") }
             if let hint: String = problem.hint { lines.append("  hint: \(hint)") }
             return lines.joined(separator: "\n")

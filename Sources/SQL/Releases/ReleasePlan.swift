@@ -100,9 +100,12 @@ package struct ReleasePlan: Sendable {
             ? nil : "another release has staged these relations too, so this one has the schema \(schema)"
     }
 
-    /// Whether its file has other relations than the one that it goes on from.
+    /// Whether its file has other relations than the one that it goes on from, or is a project with another name.
     package var changesFile: Bool {
-        release.file.map { Set($0.relations) != Set(release.formerFile?.relations ?? []) } == true
+        guard let file: Release.File = release.file else { return false }
+        let name: PipelineName = PipelineName(stored: file.name)
+        return Set(file.relations) != Set(release.formerFile?.relations ?? [])
+            || name.isProject && name.name != release.formerFile.map { PipelineName(stored: $0.name).name }
     }
 
     private mutating func addPrelude(_ statement: ReleaseDraft.Statement) throws(SQLError) {

@@ -4,7 +4,7 @@ internal import Dataflow
 ///
 /// It needs no catalog, because only a node knows the columns of some sources. Every word that is the name of another
 /// statement counts, whatever kind of statement has it. But columns and aliases may have such names too. So if the
-/// words form a cycle, those that are least likely to be references are ignored.
+/// words form a cycle, the one that is least likely to be a reference is ignored.
 package enum StatementOrder {
     package struct Cycle: Error {
         /// The places of statements. Each reads the next, and the last one reads the first.
@@ -29,11 +29,18 @@ package enum StatementOrder {
         }
         var order: [Int] = statements.indices.filter { statements[$0].isPrelude }
         var waiting: [Int] = texts.indices.filter { texts[$0] != nil }
-        func obstacle(_ place: Int) -> Certainty { needs[place].values.max() ?? .none }
-        while let next: Int = waiting.first(where: { needs[$0].isEmpty })
-            ?? waiting.min(by: { obstacle($0) < obstacle($1) })
-        {
-            guard obstacle(next) != .certain else { throw cycle(from: next, needs) }
+        while let first: Int = waiting.first {
+            guard let next: Int = waiting.first(where: { needs[$0].isEmpty }) else {
+                let ring: [Int] = cycle(from: first, needs)
+                let edges: [(Certainty, Int, Int)] = zip(ring, ring.dropFirst() + ring).map {
+                    (needs[$0][$1] ?? .none, $0, $1)
+                }
+                guard let (certainty, reader, input) = edges.min(by: <), certainty < .certain else {
+                    throw Cycle(places: ring)
+                }
+                needs[reader][input] = nil
+                continue
+            }
             waiting.removeAll { $0 == next }
             for reader in readers[next] { needs[reader][next] = nil }
             order.append(next)
@@ -44,13 +51,13 @@ package enum StatementOrder {
             + rest.filter { statements[$0].words(1) != ["create"] }
     }
 
-    private static func cycle(from start: Int, _ needs: [[Int: Certainty]]) -> Cycle {
+    private static func cycle(from start: Int, _ needs: [[Int: Certainty]]) -> [Int] {
         var (path, next): ([Int], Int) = ([], start)
         while !path.contains(next) {
             path.append(next)
-            next = needs[next].filter { $0.value == .certain }.keys.min() ?? next
+            next = needs[next].keys.min() ?? next
         }
-        return Cycle(places: Array(path.drop { $0 != next }))
+        return Array(path.drop { $0 != next })
     }
 
     /// What is known inside one pair of brackets.

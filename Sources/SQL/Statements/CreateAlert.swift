@@ -119,10 +119,16 @@ extension SQLText {
 extension Catalog {
     /// The relations that an alert reads now, itself or by their dead letters.
     package func watched(by alert: Alert) -> [Relation] {
-        let ids: [RelationID] = alert.inputs.flatMap { name, id -> [RelationID] in
-            guard let owner: String = id.ownerOfDeadLetters else { return input(id, named: name).map { [$0.id] } ?? [] }
-            let tables: [Relation] = relations(with: .topic(owner)).filter { $0.standby == nil }
-            return input(RelationID(owner), named: owner).map { [$0.id] } ?? tables.map(\.id)
+        var ids: [RelationID] = alert.inputs.compactMap { name, id in input(id, named: name)?.id }
+        // Dead letters are not among its inputs: each run finds them by name.
+        let text: [UInt8] = Array(alert.query.utf8)
+        let words: String = CreateText.words(Lexer.tokens(text)[...], in: text).joined(separator: " ")
+        for word in words.replacing(" . ", with: ".").filter({ $0 != "\"" }).split(separator: " ") {
+            guard let owner: String = RelationID(String(word.trimmingPrefix("public."))).ownerOfDeadLetters else {
+                continue
+            }
+            ids += (self[named: owner].map { [$0] } ?? relations(with: .topic(owner))).filter { $0.standby == nil }.map(
+                \.id)
         }
         return Set(ids).sorted().compactMap { self[$0] }
     }
