@@ -9,7 +9,7 @@ extension SQLSession {
     /// Runs a query with the names that have taken effect. If a relation goes between binding and reading, its name may stand for another one by then.
     func answer(_ query: ParsedStatement) async throws(SessionError) -> StatementResult {
         let end: ContinuousClock.Instant = min(deadline, .now + Self.switchLimit)
-        var asked: Set<String> = []
+        var asked: Set<[UInt8]> = []
         while true {
             let catalog: Catalog = sameVersions(as: await platform.catalogForQueries())
             let bound: BoundStatement = try await bind(query, catalog)

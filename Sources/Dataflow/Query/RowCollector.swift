@@ -10,32 +10,26 @@ final class RowCollector: OutletProvider, Outlet {
 
     /// Whether a row that fails may be taken back. An outer join shows a row alone until its partner comes.
     var takesErrorsBack: Bool = false
-    /// The weights of such errors, by code and message, and the order in which they came.
-    private var pending: [[String]: (weight: Int64, place: Int)] = [:]
+    /// The weights of such errors, by the bytes of code and message, and the order in which they came.
+    private var pending: [[UInt8]: (error: QueryError, weight: Int64, place: Int)] = [:]
     private var errorCount: Int = 0
     private(set) var errorBytes: Int = 0
 
     init(_ types: [DataType]) { self.types = types }
 
     /// At the end: the first error that was not taken back.
-    var finalError: QueryError? {
-        error
-            ?? pending.min { $0.value.place < $1.value.place }.map {
-                QueryError(code: SQLState($0.key[0]), message: $0.key[1])
-            }
-    }
+    var finalError: QueryError? { error ?? pending.values.min { $0.place < $1.place }?.error }
 
     private func note(errors: Delta) {
         for row in 0..<errors.count where error == nil {
-            let key: [String] = errors.columns[..<2].map { TextFormat.string($0.datum(at: row)) }
-            guard takesErrorsBack, ![.ioError, .queryCanceled].contains(SQLState(key[0])) else {
-                return error = QueryError(code: SQLState(key[0]), message: key[1])
-            }
+            let texts: [String] = errors.columns[..<2].map { TextFormat.string($0.datum(at: row)) }
+            let own: QueryError = QueryError(code: SQLState(texts[0]), message: texts[1])
+            guard takesErrorsBack, own.code != .ioError, own.code != .queryCanceled else { return error = own }
             errorCount += 1
-            let (before, place): (Int64, Int) = pending[key] ?? (0, errorCount)
-            let weight: Int64 = before + errors.weight(at: row)
-            pending[key] = weight == 0 ? nil : (weight, place)
-            errorBytes += (key[1].utf8.count + 160) * ((weight == 0 ? 0 : 1) - (before == 0 ? 0 : 1))
+            let (key, before): ([UInt8], Int) = (Array(texts.joined().utf8), pending.count)
+            pending[key, default: (own, 0, errorCount)].weight += errors.weight(at: row)
+            if pending[key]?.weight == 0 { pending[key] = nil }
+            errorBytes += (2 * key.count + 160) * (pending.count - before)
         }
     }
 

@@ -11,14 +11,14 @@ extension SQLSession {
         "Call it in a materialized view. Only a plain query of the present rows makes calls itself, and up to \(callsMax)."
 
     /// - Parameter asked: the messages of the query's earlier tries.
-    func ask(for error: SessionError, _ asked: inout Set<String>, among read: [RelationID], _ catalog: Catalog)
+    func ask(for error: SessionError, _ asked: inout Set<[UInt8]>, among read: [RelationID], _ catalog: Catalog)
         async throws(SessionError)
     {
         let all: [Recording] = read.compactMap { catalog[$0] }.compactMap {
             Recording($0, catalog, platform.coordinator)
         }
         guard settings.asOf == nil, transaction?.pin == nil, asked.count < Self.callsMax,
-            asked.insert(error.message).inserted,
+            asked.insert(Array(error.message.utf8)).inserted,
             let own: Recording = all.first(where: { $0.question(in: error.message) != nil }),
             let question: Question = own.question(in: error.message)
         else { throw error }
