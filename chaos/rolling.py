@@ -8,7 +8,7 @@ there once, and every life that ended has left by itself. With --mixed the nodes
 one by one, the coordinator first and then last: a field and a record kind that the others do not know must change nothing.
 
 With --old the cluster begins with nodes of an earlier release, and each restart brings a node of this one. As long as an earlier node
-is there, a statement that it could not read is refused, and the refusal names it.
+is there, a statement works on all nodes, or its refusal names such a node. One that needs the newest wire version must be refused.
 """
 
 import argparse
@@ -20,6 +20,8 @@ from live import Live
 from node import Refused, binary
 
 NEXT = ("--next-wire-version",)
+# An option of tables that no earlier release can read.
+NEWEST_OPTION = ", archive = true"
 
 
 def restart(live, member, arguments, label):
@@ -84,10 +86,10 @@ def mixed(arguments):
         print("mixed: nodes of both wire versions ran together in both orders, every acknowledged event once")
 
 
-def create(live, member, name):
+def create(live, member, name, options):
     """Creates a table and a view of it on a node. The reason if that is refused."""
     try:
-        member.sql(f"CREATE TABLE {name} (id bigint NOT NULL) WITH (connector = 'http', partitions = 1);\n"
+        member.sql(f"CREATE TABLE {name} (id bigint NOT NULL) WITH (connector = 'http', partitions = 1{options});\n"
                    f"CREATE MATERIALIZED VIEW {name}_seen AS SELECT count(*) AS n FROM {name};")
     except Refused as refusal:
         return refusal.body.decode(errors="replace")
@@ -111,13 +113,13 @@ def upgrade(arguments):
             others = [m for m in live.members if m is not lead]
             earlier = [lead] + others if is_first else others + [lead]
             for number, member in enumerate(list(earlier)):
-                restart(live, member, (), f"the coordinator {'first' if is_first else 'last'}: ")
+                restart(live, member, ("--archive", os.path.join(live.folder, "archive")), f"the coordinator {'first' if is_first else 'last'}: ")
                 earlier.remove(member)
-                for asked in [member] + earlier[-1:]:
-                    refusal = create(live, asked, f"t{number}_{asked.name}")
+                for asked, options in [(member, NEWEST_OPTION), *((each, "") for each in [member, *earlier[-1:]])]:
+                    refusal = create(live, asked, f"t{number}_{asked.name}_{len(options)}", options)
                     if refusal and not any(other.name in refusal for other in earlier):
                         live.fail(f"CREATE on {asked.name} was refused without naming an earlier node: {refusal}")
-                    if not refusal and asked is member and earlier:
+                    if not refusal and options and earlier:
                         live.fail(f"CREATE on {asked.name} was accepted, although {earlier[0].name} cannot read it")
             comeback(live, live.members[0], old, new)
             live.finish("all")
@@ -128,9 +130,9 @@ def comeback(live, member, old, new):
     """The earlier release cannot read what was created since. Its node is refused, and the others go on."""
     live.alive.remove(member)
     member.stop(60)
-    os.environ["DATAPRISM"] = old
+    os.environ["DATAPRISM"], flags, member.extra = old, member.extra, []
     live.start(member)
-    os.environ["DATAPRISM"] = new
+    os.environ["DATAPRISM"], member.extra = new, flags
     until("a refusal of the earlier node", 60, lambda: any(
         e["kind"] == "join" and e.get("refusal") and e["who"].startswith(member.name + "#") for e in live.history()))
     live.check(f"{member.name} came back with the earlier release and was refused")

@@ -1,13 +1,14 @@
 """Other engines that read Iceberg tables, and a REST catalog."""
 
 import collections
+import contextlib
 import fcntl
 import json
 import os
 import shutil
 import subprocess
 import urllib.request
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 
 import duckdb
@@ -54,6 +55,33 @@ def clickhouse_rows(location: str | Path, columns: str) -> list[dict]:
     query = f"SELECT {columns} FROM icebergLocal('{location}')"
     text = subprocess.check_output([python, "-c", "import chdb, sys; print(chdb.query(sys.argv[1], 'JSONEachRow'))", query], text=True, cwd=location)
     return [json.loads(line) for line in text.splitlines() if line]
+
+
+SAIL = """
+import json, sys
+from pysail.spark import SparkConnectServer
+from pyspark.sql.connect.session import SparkSession
+server = SparkConnectServer("127.0.0.1", int(sys.argv[1]))
+server.start()
+session = SparkSession.builder.remote(f"sc://127.0.0.1:{sys.argv[1]}").getOrCreate()
+for line in sys.stdin:
+    print(json.dumps([row.asDict() for row in session.sql(line).collect()]), flush=True)
+"""
+
+
+@contextlib.contextmanager
+def sail() -> Iterator[Callable[[str], list[dict]]]:
+    """Runs statements in Sail, an engine for Spark's SQL with its own code for Iceberg."""
+    python = venvs.install(Path(ROOT, ".build-sail"), "pysail==0.7.2", "pyspark-client==4.2.0")
+    with subprocess.Popen([python, "-c", SAIL, str(free_port())], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env={"SPARK_CONNECT_MODE_ENABLED": "1"}) as engine:
+        def sql(statement: str) -> list[dict]:
+            print(*statement.split(), file=engine.stdin, flush=True)
+            return json.loads(engine.stdout.readline())
+
+        try:
+            yield sql
+        finally:
+            engine.kill()
 
 
 def seaweedfs(folder: Path) -> tuple[str, str]:

@@ -1,12 +1,15 @@
 """The archive. The oracle for a replay from it is what the same views have made of the log, while the records came."""
 
+import io
 import json
 import logging
 import random
+import shutil
 import threading
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 
+import fastavro
 import pyarrow.parquet as pq
 import pytest
 from lakes import KEY, SECRET, bag, clickhouse_rows, duckdb_rows, opened, pyiceberg_rows, s3_settings
@@ -14,6 +17,7 @@ from moto.moto_server.werkzeug_app import create_backend_app
 from node import Node, Refused, binary, free_port
 from support import Bare, Cluster, succeed, until
 from werkzeug.serving import make_server
+from zstd_frames import unpacked
 
 pytestmark = pytest.mark.seconds(20)
 AT_ONCE = "archive = true, retention = '1 millisecond'"
@@ -160,6 +164,11 @@ def test_other_engines_see_amendments_new_columns_and_erasures(bare: Bare, folde
     assert bag(duckdb_rows(opened(location), "id, name, extra")) == bag(rows[:49])
     assert pyiceberg_rows(opened(location), "id", condition="id = 48") == [{"id": 48}]
     assert bare.sql("TABLE total") == [{"n": 49}]
+    stored = b"".join(unpacked(path.read_bytes()) for path in Path(location, "data").iterdir())
+    assert [text in stored for text in (b"number 48", b'"extra": -48', b"number 49", b'"extra": -49')] == [True, True, False, False]
+    # The erased id was the highest of its file.
+    entries = [entry["data_file"] for path in Path(location).glob("metadata/*.avro") for entry in fastavro.reader(io.BytesIO(path.read_bytes())) if "data_file" in entry]
+    assert max(bound["value"][0] for entry in entries for bound in entry["upper_bounds"] if bound["key"] == 1) == 48
 
 
 def test_options_that_cannot_work_are_refused(bare: Bare, folder: Path) -> None:
@@ -223,6 +232,7 @@ def test_files_are_merged_expire_and_go_with_their_topic(bare: Bare, folder: Pat
     add(bare, [9])
     move(bare)
     bare.sql("DROP TABLE people CASCADE")
+    assert bare.sql("SELECT records, bytes > 0 AS has_bytes FROM dataprism.unread_topics") == [{"records": 1, "has_bytes": True}]
     bare.sql(PEOPLE.replace("WITH (", "WITH (topic = 'people', "))
     until("the dropped table's rows", lambda: bare.sql("TABLE people") == people([9]))
     bare.sql("DROP TABLE people")
@@ -232,6 +242,45 @@ def test_files_are_merged_expire_and_go_with_their_topic(bare: Bare, folder: Pat
     move(bare)
     assert bag(bare.sql("TABLE people")) == bag(people(range(20, 40)))
     until("only the new topic's folder", lambda: len(list(folder.glob("archive/*/*"))) == 1)
+
+
+@pytest.mark.long
+def test_only_the_files_that_differ_are_written_again(bare: Bare, folder: Path) -> None:
+    start(bare, folder).sql(PEOPLE)
+    for first in (0, 10):
+        add(bare, range(first, first + 10))
+        move(bare)
+    [path] = folder.glob("archive/*/*/data/0-0-*")
+    bare.kill()
+    bare.start().sql("DELETE FROM people WHERE id = 19")
+    bare.sql("ERASE FROM people WHERE id = 18 CONFIRM")
+    others_see(bare, people(range(18)))
+    assert path.exists()
+    # A trim is the way out if a file is lost for good.
+    path.unlink()
+    until("the trim", lambda: [bare.command("snapshot", "create", "--url", bare.url), bare.command("admin", "trim", "people", "--below", 13, "--url", bare.url)])
+    others_see(bare, people(range(13, 18)))
+    assert bag(bare.sql("TABLE people")) == bag(people(range(13, 18)))
+
+
+@pytest.mark.long
+def test_a_moved_archive_and_one_that_is_no_longer_written(bare: Bare, folder: Path) -> None:
+    start(bare, folder).sql(PEOPLE)
+    add(bare, range(10))
+    move(bare)
+    bare.stop()
+    bare.extra = []
+    with pytest.raises(Refused, match="--archive"):
+        bare.start().sql("SELECT count(*) FROM people")
+    bare.stop()
+    (folder / "new").mkdir()
+    (folder / "archive").rename(folder / "new/archive")
+    others_see(start(bare, folder / "new"), people(range(10)))
+    shutil.rmtree(Path(archive(bare)["location"], "metadata"))
+    others_see(bare, people(range(10)))
+    bare.sql("ALTER TABLE people RESET (archive, retention)")
+    add(bare, [10])
+    assert bag(bare.sql("TABLE people")) == bag(people(range(11)))
 
 
 @pytest.mark.long

@@ -5,18 +5,24 @@ import json
 import os
 import random
 import shutil
+import threading
+import urllib.request
 from collections.abc import Callable
 from decimal import Decimal
 from pathlib import Path
 
 import pyarrow as pa
 import pytest
+from lake_writer import LakeWriter
 from lakes import KEY, SECRET, bag, clickhouse_rows, duckdb_rows, opened, pyiceberg_rows, s3_settings, seaweedfs
-from node import Node, Refused
+from node import Node, Refused, free_port
 from pyiceberg.catalog.rest import RestCatalog
 from pyiceberg.catalog.sql import SqlCatalog
 from pyiceberg.table import Table
 from support import Bare, until
+from test_archive import AT_ONCE, archive, move
+from werkzeug import Request, Response
+from werkzeug.serving import make_server
 
 pytestmark = pytest.mark.seconds(20)
 STOCK = "CREATE TABLE stock (id int PRIMARY KEY, amount int)"
@@ -173,6 +179,68 @@ def test_a_rest_catalog_with_another_engine_that_compacts(bare: Bare, folder: Pa
             bare.sql("CREATE OR REPLACE MATERIALIZED VIEW shown AS SELECT *, 1 AS added FROM stock")
     copies(bare, "back", bare.sql("TABLE stock"))
     assert len(catalog.load_table("shop.stock").snapshots()) < 8
+    bare.sql("ALTER SINK written PAUSE")
+    table = catalog.load_table("shop.stock")
+    table.append(table.scan(limit=1).to_arrow())
+    change(bare, dice)
+    bare.sql("ALTER SINK written RESUME")
+    until("the refusal", lambda: "somebody has added" in error(bare, "written"))
+    bare.sql("ALTER SINK written RESYNC")
+    arrives(bare, "shown", lambda: catalog.load_table("shop.stock"))
+
+
+@pytest.mark.long
+@pytest.mark.seconds(60)
+def test_a_sink_and_an_archive_in_a_real_bucket(bare: Bare, folder: Path) -> None:
+    (_, s3), dice = seaweedfs(folder), random.Random(5)
+    urllib.request.urlopen(urllib.request.Request(f"{s3}/shop", method="PUT"))
+    bare.environment |= {"DATAPRISM_SECRET_S3": SECRET, "AWS_ENDPOINT_URL": s3, "AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": SECRET}
+    bare.extra = ["--archive", "s3://shop/history"]
+    place = f"""connector = 'iceberg', path = 's3://shop/lake', endpoint = '{s3}', access_key_id = '{KEY}', secret_access_key = 'env:DATAPRISM_SECRET_S3',
+                interval = '100 milliseconds'"""
+    bare.start().sql(f"{STOCK} WITH ({AT_ONCE}); CREATE MATERIALIZED VIEW shown AS TABLE stock; CREATE SINK lake FROM shown WITH ({place})")
+    for columns in ("id, amount AS renamed", "id", "id, amount"):
+        change(bare, dice)
+        bare.sql(f"CREATE OR REPLACE MATERIALIZED VIEW shown AS SELECT {columns} FROM stock")
+        arrives(bare, "shown", lambda: opened("s3://shop/lake", s3_settings(s3)))
+    bare.sql(f"CREATE SOURCE back WITH ({place})")
+    copies(bare, "back", rows := bare.sql("TABLE stock"))
+    move(bare, "stock")
+    bare.command("verify", "shown", "--url", bare.url)
+
+    def newest_versions() -> list[dict]:
+        versions = sorted(pyiceberg_rows(opened(archive(bare, "stock")["location"], s3_settings(s3))), key=lambda row: row["_log_offset"])
+        return [{"id": row["id"], "amount": row["amount"]} for row in {row["id"]: row for row in versions}.values() if not row["_is_deletion"]]
+
+    until("all versions", lambda: bag(newest_versions()) == bag(rows))
+
+
+@pytest.mark.long
+def test_a_catalog_gets_a_token_and_a_new_one_when_that_expires(bare: Bare, folder: Path) -> None:
+    lake, token = LakeWriter(folder / "lake"), "first"
+
+    @Request.application
+    def answer(request: Request) -> Response:
+        if (request.path, request.form.get("client_id"), request.form.get("client_secret")) == ("/v1/oauth/tokens", "me", "a&b"):
+            return Response(json.dumps({"access_token": token}))
+        if request.headers.get("Authorization") != f"Bearer {token}":
+            return Response(status=401)
+        table = {"metadata": json.loads(max(lake.folder.glob("metadata/*.json")).read_text())}
+        return Response(json.dumps({"/v1/config?warehouse=w": {"overrides": {"prefix": "p"}}, "/v1/p/namespaces/a\x1fb/tables/c?": table}[request.full_path]))
+
+    server = make_server("127.0.0.1", free_port(), answer, threaded=True)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    bare.environment |= {"DATAPRISM_SECRET_CLIENT": "a&b", "DATAPRISM_SECRET_TOKEN": token}
+    lake.commit()
+    bare.start()
+    for name, login in {"given": "token = 'env:DATAPRISM_SECRET_TOKEN'", "asked": "client_id = 'me', client_secret = 'env:DATAPRISM_SECRET_CLIENT'"}.items():
+        bare.sql(f"CREATE SOURCE {name} (id bigint) WITH ({options(lake.folder)}, catalog = 'http://127.0.0.1:{server.port}', warehouse = 'w', table = 'a.b.c', {login})")
+    token = "second"
+    lake.add([{"id": 1}])
+    lake.commit()
+    copies(bare, "asked", [{"id": 1}])
+    until("the refusal", lambda: "401" in error(bare, "given"))
+    server.shutdown()
 
 
 @pytest.mark.long

@@ -92,10 +92,11 @@ def run(session: Session, place: str | None) -> Run:
         if place:
             server.sql("ALTER TABLE orders SET (archive = true, archive_interval = '1 millisecond')")
             await_archive("rows")
-        made = Run(server.cpu() - before)
-        if place:
+            # Each file is read back before the log gives up its records.
             server.sql("ALTER TABLE orders SET (retention = '1 second', archive_interval = '1 hour')")
             await_archive("moved_records")
+        made = Run(server.cpu() - before)
+        if place:
             [(made.size,)] = server.sql("SELECT bytes FROM dataprism.archives")
         else:
             with closing(sqlite3.connect(f"file:{server.folder}/data/log/log.sqlite?mode=ro", uri=True)) as log:

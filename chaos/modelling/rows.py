@@ -7,6 +7,7 @@ from typing import Self
 
 from node import Refused
 from snapshots import order
+from zstd_frames import unpacked
 
 from .site import PATIENCE_SECONDS, Difference, Site
 from .step import Dice, Step
@@ -277,7 +278,7 @@ class Erase(Step):
 def content(path: Path) -> bytes:
     """A node may delete a file at any time."""
     try:
-        return path.read_bytes()
+        return unpacked(path.read_bytes()) if ".parquet" in path.suffixes else path.read_bytes()
     except (FileNotFoundError, IsADirectoryError):
         return b""
 

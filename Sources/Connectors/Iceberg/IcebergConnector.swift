@@ -14,7 +14,11 @@ struct IcebergConnector: ConnectorKind {
             options: IcebergAccess.places + [
                 ConnectorOption(
                     "interval", .interval(orNone: false), "How often it looks for new snapshots.",
-                    standard: "10 seconds")
+                    standard: "10 seconds"),
+                ConnectorOption(
+                    "deletes_max", .integer(1...Int64(Int32.max)),
+                    "The most rows in the table's delete files. Each takes 8 to 128 bytes of memory.",
+                    standard: "20000000"),
             ],
             hasFormat: false, rules: ReadingRules.origins,
             complete: { (options, _) throws(OptionProblem) in try IcebergAccess.check(options) }),

@@ -6,6 +6,12 @@ internal import Lake
 struct IcebergFile: Sendable {
     enum Content: Int { case data, positionDeletes, equalityDeletes }
 
+    struct Partition: Hashable {
+        var spec: Int = 0
+        /// As jsonb.
+        var values: [UInt8] = []
+    }
+
     var content: Content = .data
     var path: String
     var format: String = "PARQUET"
@@ -17,6 +23,11 @@ struct IcebergFile: Sendable {
     var snapshot: Int = 0
     var sequence: Int = 0
     var fileSequence: Int = 0
+    var partition: Partition = Partition()
+    /// The fields that its equality deletes compare.
+    var equalityIDs: [Int] = []
+    /// If it is a deletion vector. One file may have several.
+    var vector: (dataFile: String, bytes: Range<Int>)?
 
     mutating func set(_ bounds: [Int: ClosedRange<Int64>], of fields: [LakeField]) {
         for field in fields {
@@ -106,6 +117,11 @@ struct IcebergManifest: Sendable {
             file.snapshot = entry["snapshot_id"]?.integer ?? numbers[5]
             file.sequence = entry["sequence_number"]?.integer ?? numbers[3]
             file.fileSequence = entry["file_sequence_number"]?.integer ?? numbers[3]
+            file.partition = .init(spec: numbers[1], values: own["partition"].map { Array($0.bytes) } ?? [])
+            file.equalityIDs = (own["equality_ids"]?.elements ?? []).compactMap(\.integer).sorted()
+            if file.format == "PUFFIN", let path: String = own["referenced_data_file"]?.string {
+                file.vector = (path, count("content_offset")..<count("content_offset") + count("content_size_in_bytes"))
+            }
             all.append(file)
         }
         return all
@@ -190,7 +206,8 @@ struct IcebergManifest: Sendable {
             }
             for text in [file.path, file.format] { bytes.append(counted: text.utf8) }
             for number in [file.rows, file.bytes] { bytes.append(signed: number) }
-            for bounds in [file.lower, file.upper] {
+            // A bound of a file that goes may be a value that was erased.
+            for bounds in status == .deleted ? [[:], [:]] : [file.lower, file.upper] {
                 for number in [1, bounds.count] { bytes.append(signed: number) }
                 for (id, value) in bounds {
                     bytes.append(signed: id)

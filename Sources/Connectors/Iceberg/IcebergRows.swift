@@ -15,6 +15,8 @@ final class IcebergRows {
     private var indexed: JSONTree?
 
     private static let group: (rows: Int, bytes: Int) = (1 << 17, 16 << 20)
+    /// The mark that says how many rows the sink has left in the table.
+    static let countName: String = "dataprism.rows"
 
     init(_ table: IcebergTable, of sink: SinkDefinition, rowsMax: Int) {
         (self.table, self.sink, self.rowsMax) = (table, sink, rowsMax)
@@ -37,6 +39,22 @@ final class IcebergRows {
         try NetChange.check(changes, fields: sink.columns.map { LakeField($0, id: 0) })
     }
 
+    /// How many rows the table has. Another engine may have rewritten its files, but not added or deleted rows.
+    private func count(_ files: [IcebergFile]) async throws -> Int {
+        if let own: Int = table.current?["summary"][Self.countName].string.flatMap({ Int($0) }) { return own }
+        let data: [IcebergFile] = files.filter { $0.content == .data }
+        let deleted: PositionDeletes = try await table.deleted(from: Set(data.map(\.path)), by: files)
+        let found: Int = data.reduce(0) { $0 + $1.rows - (deleted.positions[$1.path]?.count ?? 0) }
+        guard table.metadata["properties"][Self.countName] == .text("\(found)"),
+            !files.contains(where: { $0.content == .equalityDeletes })
+        else {
+            throw LakeError(
+                .lasting,
+                "somebody has added or deleted rows in \(table.location); ALTER SINK … RESYNC writes the table anew")
+        }
+        return found
+    }
+
     func commit(_ batch: SinkBatch, marks: [String: JSONTree]) async throws {
         let files: [IcebergFile] = try await table.files(of: table.current)
         let hasNewInput: Bool = batch.record.from?.input != batch.record.to.input
@@ -57,6 +75,8 @@ final class IcebergRows {
         }
         let net: NetChange = NetChange(batch.changes, fields: fields, key: key)
         var change: IcebergTable.Change = .init(removed: isWhole ? Set(files.map(\.path)) : [], marks: marks)
+        let staying: Int = isWhole ? 0 : try await count(files) &- net.removed.count
+        change.marks[Self.countName] = .text("\(net.added.reduce(staying) { $0 &+ $1.count })")
         var isIndexed: Bool = indexed.take() == table.metadata["current-snapshot-id"]
         if !isWhole, !net.removed.isEmpty {
             try await updateIndex(files, fields, hasDeletes: exchange(&isIndexed, with: true))
@@ -156,6 +176,7 @@ final class IcebergRows {
             try fields(), try await table.deleted(from: old, by: deletes)
         )
         var change: IcebergTable.Change = .init(removed: old.union(spent.map(\.path)), isCompaction: true)
+        change.marks[Self.countName] = .text("\(try await count(files))")
         change.added = try await write(fields) { add in
             for file in data where old.contains(file.path) && deleted.positions[file.path]?.count != file.rows {
                 try await table.forEachGroup(of: file, fields) { columns, positions in

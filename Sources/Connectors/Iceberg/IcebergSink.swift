@@ -96,7 +96,9 @@ actor IcebergSink: SinkTarget {
     private func claim(_ rows: IcebergRows) async throws {
         let files: [IcebergFile] = try await rows.table.files(of: rows.table.current)
         guard files.isEmpty || sink.forgetsUpTo != nil else { throw refusal("has rows that this sink has not written") }
-        let marks: [String: JSONTree] = [Self.ownerName: .text(owner), Self.markName: .text(Self.newMark)]
+        let marks: [String: JSONTree] = [
+            Self.ownerName: .text(owner), Self.markName: .text(Self.newMark), IcebergRows.countName: "0",
+        ]
         try await rows.table.commit(
             .init(removed: Set(files.map(\.path)), marks: marks), as: rows.fields(keepingRows: false))
     }

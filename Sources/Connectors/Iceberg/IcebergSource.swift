@@ -21,18 +21,12 @@ struct IcebergSource: SplitSource {
         var ids: [String: Int] = [:]
     }
 
-    /// Rows of one file that come or go.
-    private struct Part {
-        let file: IcebergFile
-        let isRemoved: Bool
-        /// nil for all.
-        var only: Set<Int64>?
-        var except: Set<Int64> = []
-    }
+    private typealias Part = IcebergDifference.Part
 
     private let fed: FedTable
     private let access: IcebergAccess
     private let interval: Duration
+    private let deletesMax: Int
 
     private static let split: String = "snapshot"
     /// A snapshot with fewer bytes of records is one append, so no view sees half of it.
@@ -40,8 +34,10 @@ struct IcebergSource: SplitSource {
 
     init(_ table: FedTable, _ access: IcebergAccess) throws(OptionError) {
         (fed, self.access, interval) = (table, access, try access.options.interval("interval") ?? .zero)
+        deletesMax = Int(try access.options.integer("deletes_max") ?? 0)
     }
 
+    private var key: [String] { fed.schema.primaryKey.map { fed.schema.columns[$0].name } }
     private var hasKey: Bool { !fed.schema.primaryKey.isEmpty }
 
     func run(_ task: SourceTask) async throws(ConnectorError) {
@@ -66,9 +62,9 @@ struct IcebergSource: SplitSource {
     private func choose(_ position: inout Position, in table: IcebergTable, _ task: SourceTask) async throws -> Bool {
         let (line, uuid): ([JSONTree], String) = (table.ancestors, table.metadata["table-uuid"].string ?? "")
         let child: JSONTree? = line.first { position.done != nil && $0["parent-snapshot-id"].integer == position.done }
-        // What an append has added is known without the snapshot before it.
         let hasBase: Bool =
-            position.done == nil || table.snapshot(position.done) != nil || child.map(Self.needsParent) == false
+            position.done == nil || table.snapshot(position.done) != nil
+            || child.map(IcebergDifference.needsParent) == false
         if position.table != uuid || !hasBase || position.next != nil && table.snapshot(position.next) == nil {
             if position.table != nil {
                 let reason: String = "\"\(access.name)\" was replaced, or has expired snapshots that were not read"
@@ -91,47 +87,14 @@ struct IcebergSource: SplitSource {
         return position.next != nil
     }
 
-    private static func needsParent(_ snapshot: JSONTree) -> Bool {
-        !["append", "replace"].contains(snapshot["summary"]["operation"].string)
-    }
-
-    /// The same snapshots always give the same parts. Those that go come first.
-    private func parts(from done: Int?, to next: JSONTree?, _ table: IcebergTable) async throws -> [Part] {
-        let new: [IcebergFile] = try await table.files(of: next)
-        if let next, done != nil, next["parent-snapshot-id"].integer == done, !Self.needsParent(next) {
-            guard next["summary"]["operation"].string == "append" else { return [] }
-            return new.filter { $0.content == .data && $0.snapshot == next["snapshot-id"].integer }.map {
-                Part(file: $0, isRemoved: false)
-            }
-        }
-        let old: [IcebergFile] = try await table.files(of: table.snapshot(done))
-        let paths: [Set<String>] = [Set(old.map(\.path)), Set(new.map(\.path))]
-        let deleted: [PositionDeletes] = [
-            try await table.deleted(from: paths[0], by: old), try await table.deleted(from: paths[1], by: new),
-        ]
-        var parts: [Part] = []
-        for (side, files) in [old, new].enumerated() {
-            for file in files where file.content == .data {
-                let (own, other): ([Int64], [Int64]) = (
-                    deleted[side].positions[file.path] ?? [], deleted[1 - side].positions[file.path] ?? []
-                )
-                if !paths[1 - side].contains(file.path) {
-                    parts.append(Part(file: file, isRemoved: side == 0, except: Set(own)))
-                } else if own != other, case let only = Set(other).subtracting(own), !only.isEmpty {
-                    parts.append(Part(file: file, isRemoved: side == 0, only: only))
-                }
-            }
-        }
-        guard !hasKey, parts.first?.isRemoved == true else { return parts }
-        throw LakeError(
-            .lasting, "a snapshot of \"\(access.name)\" deletes or changes rows; create the source with a primary key")
-    }
-
     /// Appends the rest of the snapshot that is being read.
     private func read(_ position: inout Position, _ table: IcebergTable, _ task: SourceTask) async throws {
         let next: JSONTree? = table.snapshot(position.next)
-        let parts: [Part] = try await parts(from: position.done, to: next, table)
         let fields: [String: JSONTree] = try fields(of: table, &position.ids)
+        let difference: IcebergDifference = try await IcebergDifference(
+            from: position.done, to: next, of: table, key: Set(key.compactMap { position.ids[$0] }),
+            deletesMax: deletesMax)
+        let parts: [Part] = difference.parts
         task.report(
             SourceLag(
                 microseconds: next?["timestamp-ms"].integer.map { max(0, WallClock.microseconds &- Int64($0) &* 1000) })
@@ -144,7 +107,15 @@ struct IcebergSource: SplitSource {
         for partition in held { batch.mark(RecordMark.begin, whole, in: fed, partition: partition) }
         for (number, part) in parts.enumerated().dropFirst(position.part) {
             task.show("reading file \(number + 1) of \(parts.count)", of: fed)
-            try await forEachRecords(of: part, from: number == position.part ? position.row : 0, fields, table) {
+            let listed: [Int64] = try await difference.positions(of: part)
+            guard !part.stays || !listed.isEmpty else { continue }
+            guard hasKey || !part.isRemoved else {
+                throw LakeError(
+                    .lasting,
+                    "a snapshot of \"\(access.name)\" deletes or changes rows; create the source with a primary key")
+            }
+            try await forEachRecords(of: part, listed, from: number == position.part ? position.row : 0, fields, table)
+            {
                 records, row in
                 batch.add(records, to: fed, from: Origin(name: part.file.path))
                 guard batch.bytes >= Self.batchBytes else { return }
@@ -182,13 +153,13 @@ struct IcebergSource: SplitSource {
     }
 
     /// Passes on records, and the position behind them.
+    ///
+    /// - Parameter positions: see ``IcebergDifference/positions(of:)``.
     private func forEachRecords(
-        of part: Part, from start: Int, _ fields: [String: JSONTree], _ table: IcebergTable,
+        of part: Part, _ positions: [Int64], from start: Int, _ fields: [String: JSONTree], _ table: IcebergTable,
         _ body: (RecordSet, Int) async throws -> Void
     ) async throws {
-        let (footer, key): (ParquetFooter, [String]) = (
-            try await table.footer(of: part.file), fed.schema.primaryKey.map { fed.schema.columns[$0].name }
-        )
+        let footer: ParquetFooter = try await table.footer(of: part.file)
         var names: [Int: String] = [:]
         for (name, field) in fields where !part.isRemoved || key.contains(name) {
             if let place: Int = footer.place(of: field["id"].integer ?? 0, named: field["name"].string ?? "") {
@@ -204,12 +175,14 @@ struct IcebergSource: SplitSource {
         }
         let input: FormatInput = FormatInput(messagesOf: fed.schema)
         let reader: UnpackedReader = UnpackedReader(input)
-        var end: Int = 0
+        var (end, passed): (Int, Int) = (0, 0)
+        func firstListed(from row: Int) -> Int {
+            while passed < positions.count, positions[passed] < row { passed += 1 }
+            return passed < positions.count ? Int(positions[passed]) : .max
+        }
         for (number, group) in footer.outline.groups.enumerated() {
             var row: Int = exchange(&end, with: end + group.rows)
-            guard end > max(start, row), part.only?.contains(where: { $0 >= row && $0 < end }) != false else {
-                continue
-            }
+            guard end > max(start, row), !part.stays || firstListed(from: row) < end else { continue }
             let pieces: [FilePiece] = try await table.store.pieces(
                 of: table.store.name(of: part.file.path), names.keys.map { group.chunks[$0] })
             do {
@@ -219,8 +192,7 @@ struct IcebergSource: SplitSource {
                     lines.withUnsafeBytes { all in
                         for line in all.split(separator: 0x0A).map({ UnsafeRawBufferPointer(rebasing: $0) }) {
                             defer { row += 1 }
-                            guard row >= start, part.only?.contains(Int64(row)) ?? !part.except.contains(Int64(row))
-                            else { continue }
+                            guard row >= start, (firstListed(from: row) == row) == part.stays else { continue }
                             lengths.append(
                                 .init(
                                     reading: part.isRemoved ? nil : line, key: part.isRemoved ? line : nil,

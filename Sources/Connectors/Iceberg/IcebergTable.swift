@@ -78,15 +78,6 @@ final class IcebergTable {
     func files(of snapshot: JSONTree?) async throws -> [IcebergFile] {
         var all: [IcebergFile] = []
         for manifest in try await manifests(of: snapshot) { all += try await files(in: manifest) }
-        if let other: IcebergFile = all.first(where: { $0.content == .equalityDeletes || $0.format != "PARQUET" }) {
-            let kind: String =
-                other.content == .data
-                ? other.format : other.content == .equalityDeletes ? "equality deletes" : "deletion vectors"
-            throw LakeError(
-                .lasting,
-                "\(other.path) has \(kind), but only Parquet and position deletes are read; let the table's writer compact it"
-            )
-        }
         return all.sorted { ($0.sequence, $0.path) < ($1.sequence, $1.path) }
     }
 
@@ -110,6 +101,10 @@ final class IcebergTable {
     // MARK: Rows
 
     func footer(of file: IcebergFile) async throws -> ParquetFooter {
+        guard file.format == "PARQUET" else {
+            throw LakeError(
+                .lasting, "\(file.path) is \(file.format), but only Parquet is read; let the table's writer convert it")
+        }
         let name: String = try store.name(of: file.path)
         var tail: [UInt8] = try await store.read(name, (0..<file.bytes).suffix(64 << 10))
         let size: Int = ParquetFooter.size(endingWith: tail)
@@ -144,12 +139,18 @@ final class IcebergTable {
         }
     }
 
-    /// Reads the delete files among these.
+    /// Reads the position deletes and deletion vectors among these.
     func readDeletes(_ files: [IcebergFile]) async throws {
-        for file in files where file.content == .positionDeletes && deletes[file.path] == nil {
-            var own: PositionDeletes = PositionDeletes()
-            try await forEachGroup(of: file, PositionDeletes.fields) { columns, _ in own.add(columns) }
-            deletes[file.path] = own
+        for file in files where file.content == .positionDeletes {
+            if let (path, range) = file.vector, deletes[file.path]?.positions[path] == nil {
+                let bytes: [UInt8] = try await store.read(store.name(of: file.path), range)
+                let vector = try LakeError.naming(file.path) { try DeletionVector(bytes, count: file.rows) }
+                deletes[file.path, default: PositionDeletes()].positions[path] = vector.positions
+            } else if deletes[file.path] == nil {
+                var own: PositionDeletes = PositionDeletes()
+                try await forEachGroup(of: file, PositionDeletes.fields) { columns, _ in own.add(columns) }
+                deletes[file.path] = own
+            }
         }
     }
 

@@ -11,6 +11,8 @@ struct Sealing: Sendable {
     private let reader: ArchiveReader
     private let head: ArchivedTopic.Head
     let partition: TopicPartition
+    /// The control log has let go of the records below it.
+    let trimmed: Int64
     /// nil if no table reads the topic.
     private let table: TableSchema?
     /// Where its records have once begun, and where they begin now.
@@ -28,7 +30,8 @@ struct Sealing: Sendable {
         (self.log, self.reader, self.head, self.partition, table) = (log, reader, head, partition, own?.schema)
         // Each new version begins behind the deleted records, which changes no row.
         let begin: Int64 = own?.first[partition.partition] ?? 0
-        first = begin > topic?.trimmed[partition.partition] ?? 0 ? begin : 0
+        trimmed = topic?.trimmed[partition.partition] ?? 0
+        first = begin > trimmed ? begin : 0
         start = own.flatMap { topic?.start(of: $0)[partition.partition] } ?? 0
         origins = own.flatMap { topic?.known(of: $0)?[partition.partition]?.times } ?? Origins()
     }

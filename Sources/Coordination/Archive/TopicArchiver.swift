@@ -67,7 +67,6 @@ internal import Log
     /// - Parameter committed: only records below it are archived.
     func advance(below committed: Frontier, makesSnapshots: Bool) async throws -> Bool {
         let (all, version): ([Sealing], Int64) = (try await sealings(), try archived.version)
-        let bounds: [TopicPartition: PartitionBounds] = try await tools.log.recent.bounds(all.map(\.partition))
         var failure: (any Error)?
         // One file that is lost must not stop all else.
         func attempt(_ step: @NodeActor () async throws -> Void) async throws {
@@ -77,9 +76,10 @@ internal import Log
                 failure = failure ?? error
             }
         }
+        for own in all { try await attempt { try await expire(own) } }
+        let bounds: [TopicPartition: PartitionBounds] = try await tools.log.recent.bounds(all.map(\.partition))
         for own in all {
             let earliest: Int64 = bounds[own.partition]?.earliest ?? 0
-            try await expire(own)
             try await attempt {
                 if let bad: Stretch = own.stretches.first(where: damaged.contains),
                     bad.offsets.lowerBound < own.outdated?.offsets.lowerBound ?? .max
@@ -150,12 +150,16 @@ internal import Log
 
     /// Gives up the files whose records the control log has let go.
     private func expire(_ own: Sealing) async throws {
-        let trimmed: Int64 = control.state.topics[name]?.trimmed[own.partition.partition] ?? 0
-        guard let first: Int64 = own.stretches.first?.offsets.upperBound, first <= trimmed else { return }
+        let trimmed: Int64 = own.trimmed
+        guard let first: Stretch = own.stretches.first, first.offsets.lowerBound < trimmed else { return }
+        // A file with newer records, too, is written again, but not after each step of a retention.
+        let isOverdue: Bool = table?.retention.map { WallClock.microseconds - first.oldest - $0 > $0 / 4 } != false
+        guard first.offsets.upperBound <= trimmed || isOverdue else { return }
         let end: Int64 = try await holds.all().reduce(trimmed) { min($0, $1.limit(of: own.partition)) }
-        guard first <= end else { return }
+        guard first.offsets.upperBound <= end || end == trimmed else { return }
         // Otherwise they would be archived again.
         try await tools.log.trim(own.partition, below: end)
+        guard first.offsets.upperBound <= end else { return try await write(end..<first.offsets.upperBound, own) }
         mayHaveLeftovers = true
         try await tools.append(.expire(folder: folder, partition: own.partition.partition, below: end))
     }
@@ -184,7 +188,8 @@ internal import Log
             guard let last: Int64 = own.stretches.last?.offsets.upperBound, last > earliest else { continue }
             let end: Int64 = min(
                 last, try await tools.log.recent.offset(own.partition, atOrAfter: WallClock.microseconds - retention))
-            guard end > earliest else { continue }
+            // The original of a restored log may delete its files at any time.
+            guard end > earliest, own.stretches.allSatisfy({ $0.home == tools.reader.place.home }) else { continue }
             for stretch in own.stretches where stretch.offsets.overlaps(earliest..<end) { try await check(stretch) }
             below[own.partition] = end
         }

@@ -1,6 +1,7 @@
 internal import Actors
 internal import Cluster
 internal import Dataflow
+internal import Lake
 internal import Log
 internal import Logging
 
@@ -8,7 +9,7 @@ internal import Logging
 package struct UnreadTopic: Sendable, Hashable, Codable {
     package var topic: String
     package var partitions: Int
-    /// In Kafka, both are estimates.
+    /// With those of its archive. In Kafka, both are estimates.
     package var records: Int64
     package var bytes: Int64
 }
@@ -60,10 +61,13 @@ package struct UnreadTopic: Sendable, Hashable, Codable {
         for topic in try await descriptions(in: control.state) {
             let count: Int = topic.configuration.partitions
             do throws(LogError) {
-                let bounds = try await log.bounds((0..<count).map { TopicPartition(topic.name, $0) })
+                let bounds = try await context.log.bounds((0..<count).map { TopicPartition(topic.name, $0) })
                 let records: Int64 = bounds.values.reduce(0) { $0 + $1.end - $1.earliest }
                 var bytes: Int64? = sizes[topic.name].flatMap { $0.records == records ? $0.bytes : nil }
-                if bytes == nil { bytes = try await log.bytes(of: topic) }
+                if bytes == nil {
+                    let archived: [Int: [Stretch]] = context.archived?.index.state[topic.name]?.stretches ?? [:]
+                    bytes = archived.values.joined().reduce(try await log.bytes(of: topic)) { $0 + Int64($1.bytes) }
+                }
                 found.append(UnreadTopic(topic: topic.name, partitions: count, records: records, bytes: bytes ?? 0))
             } catch {
                 // It was deleted meanwhile.

@@ -1,0 +1,43 @@
+internal import Dataflow
+
+/// The values that Iceberg's equality delete files have for some columns. Each deletes the rows of older data files.
+package struct EqualityDeletes {
+    /// The highest sequence number of a file that has them.
+    private var sequences: [RowHash: Int] = [:]
+
+    package init() {}
+
+    package mutating func add(_ values: [RowHash], sequence: Int) {
+        sequences.merge(values.lazy.map { ($0, sequence) }, uniquingKeysWith: max)
+    }
+
+    /// Those of a data file's rows that are deleted.
+    package func positions(among values: [RowHash], from first: Int, sequence: Int) -> [Int64] {
+        values.indices.filter { sequences[values[$0]] ?? .min > sequence }.map { Int64(first + $0) }
+    }
+
+    /// Hashes the values' texts, which stay the same when a column is widened.
+    ///
+    /// - Parameter places: nil for a column that the file lacks, which is NULL.
+    package static func values(at places: [Int?], group: Int, of footer: ParquetFooter, _ pieces: [FilePiece])
+        async throws -> [RowHash]
+    {
+        let count: Int = footer.outline.groups[group].rows
+        var columns: [Column] = []
+        for place in places {
+            guard let place else {
+                columns.append(.repeating(.text("{\"\":null}"), type: .text, count: count))
+                continue
+            }
+            let texts: ColumnBuilder = ColumnBuilder(type: .text)
+            try await footer.forEachLines(of: group, names: [place: ""], pieces) { lines in
+                lines.withUnsafeBytes {
+                    for line in $0.split(separator: 0x0A) { texts.append(raw: UnsafeRawBufferPointer(rebasing: line)) }
+                }
+            }
+            guard texts.count == count else { throw LakeError(.lasting, "a column lacks rows") }
+            columns.append(texts.finish())
+        }
+        return RowHash.of(columns, count: count)
+    }
+}
