@@ -73,7 +73,7 @@ for line in sys.stdin:
 def sail() -> Iterator[Callable[[str], list[dict]]]:
     """Runs statements in Sail, an engine for Spark's SQL with its own code for Iceberg."""
     python = venvs.install(Path(ROOT, ".build-sail"), "pysail==0.7.2", "pyspark-client==4.2.0")
-    with subprocess.Popen([python, "-c", SAIL, str(free_port())], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env={"SPARK_CONNECT_MODE_ENABLED": "1"}) as engine:
+    with subprocess.Popen([python, "-c", SAIL, str(free_port())], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env={"SPARK_HOME": str(python.parent)}) as engine:
         def sql(statement: str) -> list[dict]:
             print(*statement.split(), file=engine.stdin, flush=True)
             return json.loads(engine.stdout.readline())
