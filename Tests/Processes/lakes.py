@@ -95,8 +95,10 @@ def seaweedfs(folder: Path) -> tuple[str, str]:
             subprocess.run(["micromamba", "create", "-qy", "--no-deps", "-p", weed.parent.parent, "-c", "conda-forge", "seaweedfs=4.18"], check=True)
     ports = {f"{part}.port{kind}": free_port() for part in ("master", "volume", "filer", "s3") for kind in ("", ".grpc")} | {"s3.port.iceberg": free_port()}
     (folder / "weed").mkdir()
+    users = [{"name": "admin", "credentials": [{"accessKey": KEY, "secretKey": SECRET}]}, {"name": "anonymous"}]
+    (folder / "weed/users.json").write_text(json.dumps({"identities": [user | {"actions": ["Admin", "Read", "Write", "List"]} for user in users]}))
     with open(folder / "weed.txt", "wb") as log:
-        subprocess.Popen([weed, "server", "-s3", "-ip=127.0.0.1", "-dir=.", "-master.telemetry=false", "-master.volumeSizeLimitMB=64", "-volume.max=50",
+        subprocess.Popen([weed, "server", "-s3", "-s3.config=users.json", "-ip=127.0.0.1", "-dir=.", "-master.telemetry=false", "-master.volumeSizeLimitMB=64", "-volume.max=50",
                           "-filer.localSocket=filer.sock", "-s3.localSocket=s3.sock", *(f"-{name}={port}" for name, port in ports.items())],
                          cwd=folder / "weed", stdout=log, stderr=log, env={})
     catalog, s3 = (f"http://127.0.0.1:{ports[name]}" for name in ("s3.port.iceberg", "s3.port"))

@@ -154,7 +154,7 @@ def test_other_engines_see_amendments_new_columns_and_erasures(bare: Bare, folde
     assert json.loads(bare.request("GET", f"/views/total?as_of={epoch}")[2]) == {"n": 100}
     bare.sql("DELETE FROM people WHERE id >= 50")
     bare.sql("UPDATE people SET name = 'changed' WHERE id = 3")
-    bare.sql(PEOPLE.replace("CREATE", "CREATE OR REPLACE").replace("text", "text, extra int"))
+    bare.sql("ALTER TABLE people ADD COLUMN extra int")
     rows = [row | {"extra": -row["id"]} | ({"name": "changed"} if row["id"] == 3 else {}) for row in people(range(50))]
     assert bag(bare.sql("TABLE people")) == bag(rows)
     others_see(bare, rows)

@@ -26,7 +26,8 @@ final class RESTCatalog: IcebergCatalog {
 
     func files(at location: String) async throws -> any FileStore { try await access.files(or: location) }
 
-    private var tables: String { "/\(S3Location.escaped(namespace.joined(separator: "\u{1F}")[...]))/tables" }
+    private var parent: String { "/" + S3Location.escaped(namespace.joined(separator: "\u{1F}")[...]) }
+    private var tables: String { parent + "/tables" }
     private var table: String { "\(tables)/\(S3Location.escaped(name[...]))" }
 
     func load() async throws -> JSONTree? {
@@ -40,7 +41,7 @@ final class RESTCatalog: IcebergCatalog {
         let request: JSONTree = [
             "name": .text(name), "schema": IcebergSchema.tree(fields, id: 0), "properties": ["format-version": "2"],
         ]
-        do { _ = try await ask(namespaces() + tables) } catch let error as LakeError where error.kind == .missing {
+        do { _ = try await ask(namespaces() + parent) } catch let error as LakeError where error.kind == .missing {
             _ = try await ask(namespaces(), ["namespace": .list(namespace.map(JSONTree.text)), "properties": [:]])
         }
         return try await ask(namespaces() + tables, request)["metadata"]

@@ -3,6 +3,9 @@ internal import Reading
 
 /// Values that are stored as their text: documents above all.
 enum Documents {
+    /// So many texts are copied for the reader at once. They stay in the core's cache.
+    private static let rowsAtOnce: Int = 128
+
     /// Whether a value of jsonb with this first byte is still its text (``SourceDecoder/keepDocumentsAsWritten()``).
     static func isWritten(_ first: UInt8) -> Bool { first > JSONB.Kind.object.rawValue }
 
@@ -50,27 +53,34 @@ enum Documents {
         let (head, tail, none): ([UInt8], [UInt8], [UInt8]) = (
             Array("{\"v\":\(quote)".utf8), Array("\(quote)}".utf8), Array("{\"v\":null}".utf8)
         )
-        var records: ByteWriter = ByteWriter(capacity: texts.byteCount + none.count * texts.count)
-        var lengths: [Int32] = Array(repeating: -1, count: 2 * texts.count)
-        texts.forEachValue { row, raw in
-            let start: Int = records.count
-            (raw == nil ? none : head).withUnsafeBytes { records.append(bytes: $0) }
-            if let raw {
-                records.append(bytes: raw)
-                tail.withUnsafeBytes { records.append(bytes: $0) }
-            }
-            lengths[2 * row + 1] = Int32(records.count - start)
-        }
-        lengths.withUnsafeBytes { sizes in
-            guard let first: UnsafeRawPointer = sizes.baseAddress else { return }
-            let all = RawRecords(
-                bytes: records.buffer.base, lengths: first, count: texts.count, firstOffset: 0, appendTime: 0)
-            var (row, position): (Int, Int) = (0, 0)
-            while row < all.count {
-                row += parser.addOrdinary(all, from: row, size: records.count, position: &position)
-                guard row < all.count else { break }
-                _ = none.withUnsafeBytes { parser.add($0, readable: $0.count, isTombstone: false) }
-                (position, row) = (position + Int(lengths[2 * row + 1]), row + 1)
+        var records: ByteWriter = ByteWriter(capacity: 0)
+        let lengths: UnsafeMutablePointer<Int32> = .allocate(capacity: 2 * rowsAtOnce)
+        defer { lengths.deallocate() }
+        texts.withText { offsets, bytes in
+            for first in stride(from: 0, to: texts.count, by: rowsAtOnce) {
+                let count: Int = min(rowsAtOnce, texts.count - first)
+                let room: Int = Int(offsets[first + count] - offsets[first]) + none.count * count
+                if room > records.buffer.capacity { records = ByteWriter(capacity: 2 * room) }
+                records.count = 0
+                for row in 0..<count {
+                    let (start, size): (Int, Int) = (records.count, Int(offsets[first + row + 1] - offsets[first + row]))
+                    if size == 0 {
+                        none.withUnsafeBytes { records.append(bytes: $0) }
+                    } else {
+                        head.withUnsafeBytes { records.append(bytes: $0) }
+                        records.append(bytes: UnsafeRawBufferPointer(start: bytes + Int(offsets[first + row]), count: size))
+                        for byte in tail { records.append(byte) }
+                    }
+                    (lengths[2 * row], lengths[2 * row + 1]) = (-1, Int32(records.count - start))
+                }
+                let all = RawRecords(bytes: records.buffer.base, lengths: lengths, count: count, firstOffset: 0, appendTime: 0)
+                var (row, position): (Int, Int) = (0, 0)
+                while row < count {
+                    row += parser.addOrdinary(all, from: row, size: records.count, position: &position)
+                    guard row < count else { break }
+                    _ = none.withUnsafeBytes { parser.add($0, readable: $0.count, isTombstone: false) }
+                    (position, row) = (position + Int(lengths[2 * row + 1]), row + 1)
+                }
             }
         }
         return withExtendedLifetime(records) { parser.finish()[0] }
