@@ -264,6 +264,26 @@ def test_only_the_files_that_differ_are_written_again(bare: Bare, folder: Path) 
 
 
 @pytest.mark.long
+def test_no_release_or_rollback_deletes_the_archive(bare: Bare, folder: Path) -> None:
+    def apply(columns: str, options: str) -> None:
+        (folder / "shop.sql").write_text(f"CREATE TABLE people ({columns}) WITH ({options}retention = '1 day')")
+        bare.command("release", "apply", folder / "shop.sql", "--url", bare.url)
+
+    start(bare, folder)
+    apply("id int", "")
+    apply("id int, name text", "archive = true, ")
+    for step in (lambda: bare.sql("ROLLBACK RELEASE"), lambda: apply("id int, name text", ""), lambda: apply("id bigint, name text", "")):
+        with pytest.raises(Refused, match="would lose"):
+            step()
+    bare.sql("ALTER TABLE people RESET (retention)")
+    bare.sql("ROLLBACK RELEASE")
+    bare.sql("CREATE TABLE brief (id int) WITH (retention = '1 day')")
+    bare.sql("CREATE TABLE whole (id int) WITH (topic = 'brief', archive = true)")
+    with pytest.raises(Refused, match="would lose"):
+        bare.sql("DROP TABLE whole")
+
+
+@pytest.mark.long
 def test_a_moved_archive_and_one_that_is_no_longer_written(bare: Bare, folder: Path) -> None:
     start(bare, folder).sql(PEOPLE)
     add(bare, range(10))

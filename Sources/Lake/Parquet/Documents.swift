@@ -63,17 +63,21 @@ enum Documents {
                 if room > records.buffer.capacity { records = ByteWriter(capacity: 2 * room) }
                 records.count = 0
                 for row in 0..<count {
-                    let (start, size): (Int, Int) = (records.count, Int(offsets[first + row + 1] - offsets[first + row]))
+                    let (start, size): (Int, Int) = (
+                        records.count, Int(offsets[first + row + 1] - offsets[first + row])
+                    )
                     if size == 0 {
                         none.withUnsafeBytes { records.append(bytes: $0) }
                     } else {
                         head.withUnsafeBytes { records.append(bytes: $0) }
-                        records.append(bytes: UnsafeRawBufferPointer(start: bytes + Int(offsets[first + row]), count: size))
+                        records.append(
+                            bytes: UnsafeRawBufferPointer(start: bytes + Int(offsets[first + row]), count: size))
                         for byte in tail { records.append(byte) }
                     }
                     (lengths[2 * row], lengths[2 * row + 1]) = (-1, Int32(records.count - start))
                 }
-                let all = RawRecords(bytes: records.buffer.base, lengths: lengths, count: count, firstOffset: 0, appendTime: 0)
+                let all = RawRecords(
+                    bytes: records.buffer.base, lengths: lengths, count: count, firstOffset: 0, appendTime: 0)
                 var (row, position): (Int, Int) = (0, 0)
                 while row < count {
                     row += parser.addOrdinary(all, from: row, size: records.count, position: &position)
