@@ -1,13 +1,14 @@
 """Other engines that read Iceberg tables, and a REST catalog."""
 
 import collections
+import contextlib
 import fcntl
 import json
 import os
 import shutil
 import subprocess
 import urllib.request
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 
 import duckdb
@@ -56,6 +57,33 @@ def clickhouse_rows(location: str | Path, columns: str) -> list[dict]:
     return [json.loads(line) for line in text.splitlines() if line]
 
 
+SAIL = """
+import json, sys
+from pysail.spark import SparkConnectServer
+from pyspark.sql.connect.session import SparkSession
+server = SparkConnectServer("127.0.0.1", int(sys.argv[1]))
+server.start()
+session = SparkSession.builder.remote(f"sc://127.0.0.1:{sys.argv[1]}").getOrCreate()
+for line in sys.stdin:
+    print(json.dumps([row.asDict() for row in session.sql(line).collect()]), flush=True)
+"""
+
+
+@contextlib.contextmanager
+def sail() -> Iterator[Callable[[str], list[dict]]]:
+    """Runs statements in Sail, an engine for Spark's SQL with its own code for Iceberg."""
+    python = venvs.install(Path(ROOT, ".build-sail"), "pysail==0.7.2", "pyspark-client==4.2.0")
+    with subprocess.Popen([python, "-c", SAIL, str(free_port())], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env={"SPARK_HOME": str(python.parent)}) as engine:
+        def sql(statement: str) -> list[dict]:
+            print(*statement.split(), file=engine.stdin, flush=True)
+            return json.loads(engine.stdout.readline())
+
+        try:
+            yield sql
+        finally:
+            engine.kill()
+
+
 def seaweedfs(folder: Path) -> tuple[str, str]:
     """Starts it, with the table bucket `warehouse`. Returns the URLs of its catalog and of its S3."""
     weed = Path(ROOT, ".build-seaweedfs/bin/weed")
@@ -67,8 +95,10 @@ def seaweedfs(folder: Path) -> tuple[str, str]:
             subprocess.run(["micromamba", "create", "-qy", "--no-deps", "-p", weed.parent.parent, "-c", "conda-forge", "seaweedfs=4.18"], check=True)
     ports = {f"{part}.port{kind}": free_port() for part in ("master", "volume", "filer", "s3") for kind in ("", ".grpc")} | {"s3.port.iceberg": free_port()}
     (folder / "weed").mkdir()
+    users = [{"name": "admin", "credentials": [{"accessKey": KEY, "secretKey": SECRET}]}, {"name": "anonymous"}]
+    (folder / "weed/users.json").write_text(json.dumps({"identities": [user | {"actions": ["Admin", "Read", "Write", "List"]} for user in users]}))
     with open(folder / "weed.txt", "wb") as log:
-        subprocess.Popen([weed, "server", "-s3", "-ip=127.0.0.1", "-dir=.", "-master.telemetry=false", "-master.volumeSizeLimitMB=64", "-volume.max=50",
+        subprocess.Popen([weed, "server", "-s3", "-s3.config=users.json", "-ip=127.0.0.1", "-dir=.", "-master.telemetry=false", "-master.volumeSizeLimitMB=64", "-volume.max=50",
                           "-filer.localSocket=filer.sock", "-s3.localSocket=s3.sock", *(f"-{name}={port}" for name, port in ports.items())],
                          cwd=folder / "weed", stdout=log, stderr=log, env={})
     catalog, s3 = (f"http://127.0.0.1:{ports[name]}" for name in ("s3.port.iceberg", "s3.port"))
