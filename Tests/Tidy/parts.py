@@ -1,12 +1,55 @@
 """Checks that the parts of `Sources/Coordination` form no cycle.
 
-A part is a type on `NodeActor`. The table in docs/internals.md gives their order, and a part may reach only earlier
+A part is a type on `NodeActor`. `ORDER` gives their order, and a part may reach only earlier
 ones: directly, through other types, or through a protocol that a later part conforms to.
 """
 
 import re
 
-HEADING = "## The parts of a node"
+ORDER = [
+    "ControlLog",  # reads, folds and appends to the control log
+    "NodeSeat",  # this node's life and its place among the others
+    "AccessControl",  # gives all threads the newest roles and rights, and changes them
+    "AuditLog",  # writes who did what
+    "CurrentGeneration",  # holds this node's part and the `EpochDriver`
+    "Served",  # the epoch that queries see, and whether the node is ready
+    "Ticks",  # time as a topic
+    "Appends",  # appends to tables
+    "LockKeeper",  # on the driver: gives transactions their locks, and appends their commits
+    "Numbering",  # on the driver: hands out the numbers of serial columns
+    "Turns",  # asks the driver for these, and waits until all nodes see a commit
+    "SnapshotHolds",  # keeps files and records while any process reads them
+    "Snapshots",  # writes, finds, exports and deletes snapshots
+    "SnapshotImport",  # takes an exported snapshot
+    "Replays",  # holds what replays and scans read, and runs replays beside the pipeline
+    "Indexes",  # tells the shards which indexes they keep
+    "OutsideTopics",  # watches the virtual topics that other systems keep
+    "Sources",  # opens topics of all kinds and finds their ends
+    "SourceAides",  # helps tasks of other nodes with first copies, and watches the log that a source holds back
+    "SourceTasks",  # runs this node's tasks of sources, and cleans up after dropped ones
+    "Floors",  # lets watermarks go on without idle origins and quiet partitions
+    "BoundedSources",  # waits for sources that end
+    "Reads",  # the rows of one committed epoch
+    "PastReads",  # the rows of earlier epochs, and pinned epochs
+    "Verifications",  # computes views anew, and compares their rows
+    "Subscriptions",  # hands each epoch's changes to subscribers
+    "Sinks",  # runs the sinks, on the driver
+    "CatalogChanges",  # `CREATE`, `DROP` and `ALTER`
+    "UnreadTopics",  # finds the topics that no table reads
+    "TopicDeletion",  # `DROP TOPIC`
+    "SnapshotChecks",  # verifies snapshots
+    "TopicArchiver",  # keeps the archive of one topic, and trims the log behind it
+    "Archiver",  # runs these in turn, on the driver
+    "Retention",  # deletes old records
+    "MovePreparation",  # prepares a join or a drain
+    "SeatLoop",  # appends the seat's decisions and reads them back
+    "LeftTopics",  # deletes the topics of dropped sinks and virtual topics, and writers that are gone
+    "Generations",  # begins and ends generations, and carries out the driver's effects
+    "ClockWatch",  # finds clocks that are wrong
+    "RecordAges",  # finds the oldest record of each topic
+    "Reports",  # everything that operators see
+    "Coordinator",  # makes the parts, and is the interface of the module
+]
 # Calls to this actor go to another node, so whoever names it does not reach this node's parts.
 REMOTE = "MemberPort"
 DECLARATION = re.compile(
@@ -37,14 +80,13 @@ def declarations(sources: dict[str, str]) -> tuple[dict[str, str], dict[str, str
     return code, parts, conforming
 
 
-def check(sources: dict[str, str], manual: str) -> list[str]:
+def check(sources: dict[str, str]) -> list[str]:
     """`sources` has the text of each of the module's files."""
     code, parts, conforming = declarations(sources)
-    order = re.findall(r"^\| `(\w+)` \|", manual.partition(HEADING)[2].partition("\n## ")[0], re.MULTILINE)
-    findings = [f"docs/internals.md: `{name}` is not a part" for name in order if name not in parts]
+    findings = [f"Tests/Tidy/parts.py: `{name}` is not a part" for name in ORDER if name not in parts]
     for part, path in sorted(parts.items()):
-        if part not in order:
-            findings.append(f"{path}: add {part} to the parts in docs/internals.md")
+        if part not in ORDER:
+            findings.append(f"{path}: add {part} to ORDER in Tests/Tidy/parts.py")
             continue
         ways = [[part]]
         seen = {part, REMOTE}
@@ -54,7 +96,7 @@ def check(sources: dict[str, str], manual: str) -> list[str]:
                 seen.add(name)
                 if name not in parts:
                     ways.append([*way, name])
-                elif name in order[order.index(part):]:
+                elif name in ORDER[ORDER.index(part):]:
                     findings.append(f"{path}: {' -> '.join([*way, name])}: a part may know only earlier parts")
         for pattern, fault in HIDDEN:
             for match in re.finditer(pattern, code[part], re.MULTILINE):
