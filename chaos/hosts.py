@@ -4,7 +4,7 @@ happens to one of the nodes.
 
   chaos/hosts.py [--seconds 12] [--seed N] [--keep DIR]
 
-The cluster is closed as docs/security.md describes: the nodes have what `dataprism init` has made, and clients use TLS and the token of
+The cluster is secured as docs/security.md describes: the nodes have what `dataprism init` has made, and clients use TLS and the token of
 a user.
 
 The hosts are network namespaces of this test's own, joined by a bridge that nothing else reaches.

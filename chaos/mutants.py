@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Plants faults in a copy of the product, and shows that chaos/run catches each. See docs/reliability.md.
+"""Plants faults in a copy of the product, and shows that chaos/run catches each.
 
 One build has them all, and $DATAPRISM_MUTANT switches one on. The run `none` has no fault and must pass.
 """

@@ -1,4 +1,10 @@
-# Three nodes on one machine, with TLS and a log-in. They share an embedded log. See docs/containers.md.
+# Three nodes on one machine, with TLS and a log-in. They share an embedded log.
+#
+#   skopeo copy oci-archive:IMAGE.oci.tar docker-daemon:dataprism:latest
+#   docker compose -f deploy/compose.yaml up -d
+#   docker compose -f deploy/compose.yaml cp a:/etc/dataprism/ca.pem .
+#   docker compose -f deploy/compose.yaml cp a:/etc/dataprism/admin.token .
+#   dataprism login https://localhost:7070 --ca-file ca.pem --token-file admin.token
 x-node: &node
   image: ${DATAPRISM_IMAGE:-dataprism:latest}
   restart: unless-stopped

@@ -1,4 +1,12 @@
-# Three nodes with their log in Kafka. They need the secret "dataprism" and your image: see docs/containers.md.
+# Three nodes with their log in Kafka. Copy the image to your registry, put its name into this file, and run:
+#
+#   dataprism init dataprism --alias dataprism.NAMESPACE.svc --alias localhost \
+#     --log 'kafka://kafka:9092/prod?replication.factor=3' --snapshots s3://backups/prod
+#   kubectl create secret generic dataprism --from-file dataprism-keys/hosts/dataprism
+#   kubectl create secret generic dataprism-variables --from-literal AWS_ACCESS_KEY_ID=… --from-literal AWS_SECRET_ACCESS_KEY=…
+#   kubectl apply -f deploy/kubernetes.yaml
+#
+# To add or remove nodes, scale the stateful set.
 apiVersion: v1
 kind: Service
 metadata:

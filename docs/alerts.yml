@@ -64,7 +64,7 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.relation }} is {{ $value | humanizeDuration }} behind, which is more than it promises."
+          summary: "{{ $labels.relation }} is {{ $value | humanizeDuration }} behind, which is more than its freshness target."
 
       - alert: DataprismTableUnusual
         expr: max by (job, table, kind) (dataprism_source_anomaly) == 1

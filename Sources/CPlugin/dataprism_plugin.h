@@ -2,7 +2,7 @@
 //
 // A plug-in is a shared library that exports one function, `dataprism_plugin`. That lists its items: functions,
 // processors, sources and sinks. Rows cross the border in batches, as arrays of Arrow's C data interface.
-// docs/plugin-reference.md has the rest. Later releases only add to this file, and load what was built with it.
+// docs/plugins.md has the rest. Later releases only add to this file, and load what was built with it.
 #ifndef DATAPRISM_PLUGIN_H
 #define DATAPRISM_PLUGIN_H
 

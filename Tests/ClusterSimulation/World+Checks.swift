@@ -3,7 +3,7 @@ internal import Coordination
 internal import Dataflow
 internal import Log
 
-/// The invariants, named as in the reliability page.
+/// The invariants.
 extension World {
     // MARK: C1, one history
 

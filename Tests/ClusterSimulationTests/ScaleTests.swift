@@ -3,7 +3,7 @@ import Glibc
 import Testing
 
 @Suite struct ScaleTests {
-    /// `SIMULATION_NODES` in the environment asks for another size than 200. The figures of docs/deployment.md are printed.
+    /// `SIMULATION_NODES` in the environment asks for another size than 200. Its figures are printed.
     @Test func costsGrowAtMostLinearlyWithTheNodes() throws {
         let most: Int = getenv("SIMULATION_NODES").flatMap { Int(String(cString: $0)) } ?? 200
         let scales: [Scale] = try [most / 4, most].map { try Scale(nodes: $0) }

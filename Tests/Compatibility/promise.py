@@ -101,12 +101,12 @@ def words(page):
 
 def main():
     release = sys.argv[1]
-    pages = [f"docs/{name}.md" for name in ("start", "deployment", "operating", "log", "snapshots", "security")]
+    pages = [f"docs/{name}.md" for name in ("deployment", "operating", "backups", "security", "system")]
     guide = read(release, "README.md") + "\n" + manual(release, *pages)
     told = json.loads(subprocess.run([binary(), "--experimental-dump-help"], capture_output=True, text=True, check=True).stdout)
     promise = {"routes": routes(), "commands": commands(told["command"]), "flags": sorted(set(re.findall(r"`(--[a-z-]+)", guide))),
                "settings": sorted(set(re.findall(r"DATAPRISM_[A-Z_]+", guide))), "options": options(read(release, "docs/connectors.md")),
-               "statements": pipeline(guide), "words": [" ".join(words(read(release, "docs/sql.md")))],
+               "statements": pipeline(read(release, "docs/sql.md")), "words": [" ".join(words(read(release, "docs/sql.md")))],
                "functions": functions(read(release, "docs/functions.md"))}
     with open(os.path.join(HERE, f"{release}-interface.json"), "w", encoding="utf-8") as file:
         parts = []

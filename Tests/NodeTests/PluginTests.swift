@@ -1,4 +1,4 @@
-// A format, a source and a virtual source that only this file knows, written as docs/internals.md says.
+// A format, a source and a virtual source that only this file knows. docs/internals.md names them as examples.
 // Catches: a transport that knows formats by name, and a part of the node that knows connectors by name.
 import Actors
 import Connectors

@@ -110,13 +110,13 @@ class Reader:
             return
         self.stop_node()
         self.node = self.background = self.start(block)
-        support.until(f"the node of {block.place}", lambda: self.node.process.poll() is not None or self.is_ready())
+        support.until(f"the node of {block.place}", lambda: self.node.process.poll() is not None or self.answers("/status" if "--safe" in block.text else "/readyz"))
         self.watch(block, "")
 
-    def is_ready(self) -> bool:
+    def answers(self, route: str) -> bool:
         authority = self.environment.get("DATAPRISM_CA_FILE")
         trust = authority and ssl.create_default_context(cafile=Path(self.environment["PWD"], authority))
-        with urllib.request.urlopen(self.environment["DATAPRISM_URL"] + "/readyz", context=trust, timeout=10):
+        with urllib.request.urlopen(self.environment["DATAPRISM_URL"] + route, context=trust, timeout=10):
             return True
 
     def watch(self, block: Block, expected: str) -> None:

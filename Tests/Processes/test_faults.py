@@ -1,4 +1,4 @@
-"""Real nodes under load and seeded faults, with every answer checked: chaos/run. See docs/reliability.md."""
+"""Real nodes under load and seeded faults, with every answer checked: chaos/run."""
 
 import re
 

@@ -1,4 +1,4 @@
-"""The steps of docs/plugins.md, and the kit as other packages get it."""
+"""A new plug-in, and the kit as other packages get it."""
 
 import json
 import re
@@ -26,11 +26,9 @@ def test_from_nothing_to_a_running_processor(node: Single, folder: Path) -> None
     assert {module.stem for module in (package / ".build/release/Modules").glob("*.swiftmodule")} == {"DataprismKit", "MyAlarmsLogic"}
     assert "swift" not in plugins.call("ldd", ".build/release/libMyAlarmsLogic.so", cwd=package).lower()
 
-    page = (plugins.ROOT / "docs/plugins.md").read_text()
-    source, pipeline = (package / "Sources/MyAlarmsLogic/Plugin.swift").read_text(), (package / "pipeline.sql").read_text()
-    assert source.replace(package.name, "alarms") in page and pipeline in page
     node.environment["DATAPRISM_PLUGINS"] = str(package / ".build/release")
-    node.deploy(pipeline).sql(re.search(r"INSERT INTO readings[^;]*", page)[0])
+    node.deploy((package / "pipeline.sql").read_text()).sql(
+        "INSERT INTO readings VALUES ('a', now() - INTERVAL '5 minutes', 0.5), ('a', now() - INTERVAL '270 seconds', 0.7), ('b', now(), 0.1)")
     assert until("the row", lambda: node.sql("SELECT sensor, readings, last_level FROM silent")) == [{"sensor": "a", "readings": 2, "last_level": "70.0 %"}]
     shutil.rmtree(package / ".build")
 

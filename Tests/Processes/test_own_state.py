@@ -54,7 +54,7 @@ def test_a_node_describes_itself(bare, folder):
 
     # The manual names every relation, and each can be read.
     names = [name for name, in rows(bare, "SELECT table_name FROM information_schema.tables WHERE table_schema = 'dataprism' ORDER BY 1")]
-    assert names == sorted(re.findall(r"^\| `dataprism\.(\w+)`", Path(ROOT, "docs/operating.md").read_text(), re.MULTILINE))
+    assert names == sorted(re.findall(r"^\| `dataprism\.(\w+)`", Path(ROOT, "docs/system.md").read_text(), re.MULTILINE))
     for name in names:
         bare.sql(f"TABLE dataprism.{name}")
 

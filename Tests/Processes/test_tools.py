@@ -30,8 +30,8 @@ def test_a_tool_prints_the_same(bare: Bare, postgres: str, folder: Path, script:
 def test_the_manual_names_the_versions_that_are_tested() -> None:
     tested = dict(package.lower().split("==") for packages in tools.PACKAGES.values() for package in packages if "==" in package)
     tested |= {name: metadata.version(name) for name in ("psycopg", "asyncpg", "pandas")}
-    for name in ("postgresql-15", "libpostgresql-jdbc-java", "odbc-postgresql", "prometheus"):
+    for name in ("postgresql-15", "libpostgresql-jdbc-java", "odbc-postgresql"):
         tested[name] = subprocess.check_output(["dpkg-query", "-W", "-f=${source:Upstream-Version}", name], text=True)
-    named = re.findall(r"`([\w-]+)` (\d[\d.]*)[ ,]", Path(ROOT, "docs/postgres.md").read_text().split("## ")[1])
+    named = re.findall(r"`([\w-]+)` (\d[\d.]*)[\s,]", Path(ROOT, "docs/postgres.md").read_text().split("## ")[1])
     assert len(named) > 20
     assert [(name, version) for name, version in named if not f"{tested[name]}.".startswith(f"{version}.")] == []

@@ -5,6 +5,17 @@ package import Reading
 ///
 /// It is a transport: it moves bytes, and leaves their meaning to the format that it is given. A node has one value of
 /// each kind, in its ``ConnectorRegistry``.
+///
+/// What to do for:
+/// - options: each has a type, such as `.integer(0...100)` or `.boolean`, which `context.options.integer(…)` or
+///   `.flag(…)` reads. `standard:` is its default. One with an `example:` is required.
+/// - several sequences that are each in order: pass the records of each through `OriginMarks`, so that they do not
+///   make each other late.
+/// - records that it makes itself: set `hasFormat: false`, and read them `as: JSONRecordFormat()`.
+/// - `storage = 'virtual'`: add it to the source's `storages`, and return an `OutsideTopic` or a `ComputedTopic` from
+///   `virtualTopic` (`Sources/Actors/Source/VirtualTopic.swift`).
+/// - a sink: give the description a `sink`, and return a `SinkTarget` from `target`. `SinkText` writes a batch in the
+///   sink's format, and names rows that the target refuses.
 package protocol ConnectorKind: Sendable {
     var description: ConnectorDescription { get }
 

@@ -61,7 +61,7 @@ struct StoreConnector<Store: VersionedStore>: ComparingConnector {
     let description: ConnectorDescription = ConnectorDescription(
         name: Store.product.connector,
         sink: .init(
-            help: "Keeps the rows of its input in [\(Store.product.name)](stores.md), each once.",
+            help: "Keeps the rows of its input in [\(Store.product.name)](databases.md#sinks), each once.",
             options: [
                 Store.product.target, .interval("1 second"), .onError, TableFamily.option,
             ], hasFormat: false, check: HTTPConnector.check),

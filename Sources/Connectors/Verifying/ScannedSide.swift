@@ -199,6 +199,6 @@ extension ConnectorOption {
     /// The connections that have it are compared by default.
     static let verify: ConnectorOption = ConnectorOption(
         "verify", .boolean,
-        "Whether its sources and sinks are [compared with their tables](verifying.md#in-the-background) in the background.",
+        "Whether its sources and sinks are [compared with their tables](databases.md#verify-a-copy) in the background.",
         standard: "true")
 }

@@ -11,6 +11,15 @@ package protocol OwnStatement: Sendable {
     init(_ parser: inout StatementParser) throws(Failure)
 
     /// Checks the statement against the relations, and says what to do. It changes nothing, and may be called again.
+    ///
+    /// - `.action(name) { context in … }`: runs on the node, which is `context.coordinator`. Only an action with
+    ///   `isReadOnly` may run in a transaction. Without `needs`, only administrators may run it.
+    /// - `binder.query(…)`: answers with the rows of a query that `parser.query(before:)` has read.
+    /// - `.show(ShowResult(columns: [ColumnSchema(name: "a", type: .text)], rows: [[.text("b")]]))`: answers with
+    ///   rows that `bind` knows.
+    /// - `binder.create(…)`: creates a table or a materialized view, also in a transaction and after `EXPLAIN`.
+    /// - `.change(operations, tag:)`: changes the catalog with a list of `CatalogOperation`, also in a transaction.
+    /// - `.nothing(notice:)`: does nothing, and says so.
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement
 }
 

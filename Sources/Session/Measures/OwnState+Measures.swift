@@ -3,7 +3,7 @@ internal import Coordination
 internal import Dataflow
 internal import SQL
 
-/// What is measured of tables, views and sinks. docs/impact.md describes these relations.
+/// What is measured of tables, views and sinks. docs/system.md lists these relations.
 extension OwnState {
     static let ofMeasures: [SystemTable] = [freshness, rates, history, anomalies, causes, capacity]
 

@@ -3,7 +3,7 @@ internal import Coordination
 internal import Dataflow
 internal import SQL
 
-/// The schema `dataprism`: what the node knows about itself. docs/operating.md lists its relations.
+/// The schema `dataprism`: what the node knows about itself. docs/system.md lists its relations.
 enum OwnState {
     static let tables: [SystemTable] =
         ofCatalog + [releases] + ofPipeline + ofMeasures + ofConnectors + ofNodes + ofAccess + ofQuality + ofOperating

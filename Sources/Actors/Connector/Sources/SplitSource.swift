@@ -2,6 +2,20 @@ package import Dataflow
 
 /// A source whose input has *splits*: partitions, files, objects, chunks of a table, parameters of an API, consumers of
 /// a queue. Its tasks run on all nodes. Each lists the splits, as often as it likes, and reads those that it owns.
+///
+/// What to do for:
+/// - records and positions: put both into a `TaskBatch`. `append` returns after the sync. `submit` returns at once,
+///   and calls back after it.
+/// - other splits' positions: `task.positions()` has those of all tasks. Remove the ones that are no longer needed.
+/// - splits that must not make each other late: `announce` their origins, and add records `from:` one.
+/// - tables that share a position: give them the same `group(of:)`. One batch may span them.
+/// - the status: `report` the lag, and `note` or `show` what users should know.
+/// - `RESET` and `DROP`: implement `reset` and `drop`. No task runs meanwhile, and they are called again after a
+///   crash.
+/// - `CREATE CONNECTION`: list its options in the description's `connection`. Connect only to what `Reach` gives.
+/// - checks, and sources without columns: implement `probe`.
+/// - `plan stop`: make it a `KeepingConnector`, which says for how long the other side keeps records.
+/// - tests: write a `Side` for `Tests/Processes/conformance.py`.
 package protocol SplitSource: Sendable {
     /// Runs one task, until its splits have ended, an error occurs or it is cancelled. After an error, it is called
     /// again.
