@@ -2,6 +2,8 @@
 
 import os
 import signal
+import subprocess
+import tarfile
 import urllib.parse
 from collections.abc import Callable
 from contextlib import ExitStack
@@ -19,6 +21,14 @@ from page_runner import Reader
 from real_postgres import PROGRAMS, real_postgres
 from schema_registry import Registry
 from stand_ins import Server
+
+
+def archive(reader: Reader, stack: ExitStack) -> None:
+    """It has the name and the layout of the real archive, and a link to the command under test."""
+    name = "dataprism-" + subprocess.check_output([binary(), "--version"], text=True).split()[-1]
+    with tarfile.open(reader.folder / f"home/{name}-linux-x86_64.tar.gz", "w:gz") as made:
+        made.add(reader.folder / "bin", f"{name}/bin")
+    (reader.folder / "bin/dataprism").unlink()
 
 
 def postgres(reader: Reader, stack: ExitStack) -> None:
@@ -81,6 +91,6 @@ def swift(reader: Reader, stack: ExitStack) -> None:
 
 
 NEEDS: dict[str, Callable[[Reader, ExitStack], None]] = {
-    "postgres": postgres, "initdb": initdb, "s3": s3, "kafka": broker, "buses": buses, "api": api, "dbt": dbt, "swift": swift}
+    "archive": archive, "postgres": postgres, "initdb": initdb, "s3": s3, "kafka": broker, "buses": buses, "api": api, "dbt": dbt, "swift": swift}
 # A page with any other need is a long test.
-QUICK = {"api", "initdb"}
+QUICK = {"api", "archive", "initdb"}

@@ -336,7 +336,7 @@ def test_drill_runs_without_sinks_and_changes_no_snapshot(folder):
     before = files(folder)
     drill = start(folder / "drill", pipeline, DATAPRISM_SNAPSHOTS=folder / "state")
     assert sell(drill, 2) == (2, 3)
-    assert all("drill" in stopped(drill, name) for name in ("hook", "files"))
+    assert all("test restore" in stopped(drill, name) for name in ("hook", "files"))
     epoch = json.loads(drill.command("snapshot", "list", "--json"))["snapshots"][0]["epoch"]
     for words in ("create",), ("delete", epoch):
         assert "drill" in refusal(drill, "snapshot", *words, "--url", f"http://127.0.0.1:{drill.port}")

@@ -28,7 +28,7 @@ enum DefinitionCases {
             "22023", "option \"on_gap\" is for stored topics"),
         Case(
             "CREATE SOURCE t (a bigint PRIMARY KEY) WITH (connector = 'kafka', brokers = 'b:1', «storage = 'virtual')",
-            "22023", "the primary key of a virtual table must be the record's key"),
+            "22023", "the primary key of an external table must be the record's key"),
         // The error does not have what may be the password.
         Case(
             "CREATE SOURCE t (a text) WITH (connector = 'kafka', brokers = 'b:1', «sasl_password = 'hunter2')", "22023",

@@ -82,7 +82,7 @@ extension ConnectorKind {
         _ table: TableSchema, format: any RecordFormat, partitions: [String]
     ) throws(OptionError) -> any VirtualTopic {
         throw OptionError(
-            table: table.name, option: "storage", "the connector \"\(description.name)\" cannot read virtual topics")
+            table: table.name, option: "storage", "the connector \"\(description.name)\" has no external tables")
     }
 
     package func target(_ sink: SinkDefinition, _ context: SinkContext) throws(OptionError) -> any SinkTarget {

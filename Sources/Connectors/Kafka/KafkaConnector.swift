@@ -50,7 +50,7 @@ struct KafkaConnector: ConnectorKind {
         }
         if options["storage"] == "virtual", options["on_gap"] != nil {
             throw OptionProblem(
-                "option \"on_gap\" is for stored topics", hint: "A virtual topic keeps all its records.",
+                "option \"on_gap\" is for stored topics", hint: "The topic of an external table keeps all its records.",
                 option: "on_gap")
         }
     }
@@ -87,7 +87,7 @@ struct KafkaConnector: ConnectorKind {
             schema.primaryKey.map({ schema.columns[$0].name }) != [schema.options[KafkaPart.key.name]]
         {
             throw OptionProblem(
-                "the primary key of a virtual table must be the record's key",
+                "the primary key of an external table must be the record's key",
                 hint: "Name its column with key_column, or leave out storage = 'virtual'.", option: "storage")
         }
     }

@@ -53,7 +53,7 @@ package actor KafkaTopicEnds {
             let settings = try await consumer.configurations(of: [topic])[topic] ?? [:]
             if let reason = Self.loss(settings) {
                 throw LogError(
-                    .nameInvalid, "a virtual source needs a topic that keeps all records, but \"\(topic)\" \(reason)")
+                    .nameInvalid, "an external table needs a topic that keeps all records, but \"\(topic)\" \(reason)")
             }
             let position: KafkaConsumer.Position
             do throws(OptionError) {

@@ -197,7 +197,7 @@ package struct Access: Hashable, Sendable, Codable {
             try update(name) { $0.verifier = verifier }
         case .limit(let name, let limit, let value):
             guard name != Self.admin else {
-                throw AccessError(.reservedName, "role \"admin\" has no limits, so that it can always mend others")
+                throw AccessError(.reservedName, "role \"admin\" has no limits, so that it can always fix others")
             }
             try update(name) { $0.limits[limit] = value }
         case .member(let name, let group, let isMember): try set(name, in: group, isMember)

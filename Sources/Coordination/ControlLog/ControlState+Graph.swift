@@ -87,7 +87,7 @@ extension ControlState {
         let subject = source == id ? "\"\(own)\" is suspended" : "\"\(own)\" reads \"\(other)\", which is suspended"
         // Such a version does not stay to be resumed.
         if catalog.isInOpenRelease(source) {
-            return "\(subject): \(reason). That ends its release: mend the cause, and release it again"
+            return "\(subject): \(reason). That ends its release: fix the cause, and release it again"
         }
         let kind: String = catalog[source]?.kind == .sink ? "SINK" : "MATERIALIZED VIEW"
         return "\(subject): \(reason). ALTER \(kind) \(other) RESUME lets it go on"

@@ -104,7 +104,7 @@ struct Timeline: Sendable {
         if try await bounds().earliest == 0 { return Frontier() }
         throw CoordinationError(
             .refused,
-            "it is no longer known how far the virtual topic \"\(topic.plan.name)\" had been read then; name a later time, or the epoch of a snapshot"
+            "it is no longer known how far the external table \"\(topic.plan.name)\" had been read then; name a later time, or the epoch of a snapshot"
         )
     }
 

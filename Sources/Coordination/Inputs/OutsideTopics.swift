@@ -147,7 +147,7 @@ internal import Logging
         watched[name]?.look = look
         if let outage = look.outage, before.look?.outage == nil {
             context.logger.warning(
-                "a virtual topic cannot be read", metadata: ["topic": "\(name)", "error": "\(outage)"])
+                "an external table cannot be read", metadata: ["topic": "\(name)", "error": "\(outage)"])
         }
         if let reason = look.stop { stop(topic, reason) }
     }

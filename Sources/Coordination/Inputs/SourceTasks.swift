@@ -100,7 +100,7 @@ internal import Logging
                 })
             {
                 hold =
-                    "this log is a drill, so no source reads a database or a bus; to go on with it, restore without --drill"
+                    "this log is a test restore, so no source reads a database or a bus; to go on with it, restore without --test"
             }
             if hold == nil, !group.isPaused, own?.contains(group.name(ofTask: 0)) == false, copiesTables(group) {
                 elsewhere.append(group)

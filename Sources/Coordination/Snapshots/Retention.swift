@@ -153,14 +153,14 @@ internal import Logging
     }
 
     private static func need(of rule: Relation) -> String {
-        "expectation \"\(rule.name)\" needs them for the views that it holds; mend its violations, or drop it"
+        "expectation \"\(rule.name)\" needs them for the views that it holds; correct its violations, or drop it"
     }
 
     /// Why an old snapshot does not give way to a retention. nil if it does.
     private func reasonToKeep(_ snapshot: SnapshotManifest) -> String? {
         let subject = "the snapshot of epoch \(snapshot.epoch) needs them"
         if let newest = state.snapshots.last, let relation = state.lastCopies(beside: newest)[snapshot.epoch] {
-            return "\(subject), and is all that is left of \"\(relation.name)\"; mend or drop that relation"
+            return "\(subject), and is all that is left of \"\(relation.name)\"; fix or drop that relation"
         }
         if let rule: Relation = state.heldSnapshots(by: generation.progress.holds)[snapshot.epoch] {
             return Self.need(of: rule)

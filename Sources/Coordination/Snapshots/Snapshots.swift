@@ -194,7 +194,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
     func checkWritable() throws(CoordinationError) {
         guard context.configuration.snapshots?.isReadOnly == true else { return }
         throw CoordinationError(
-            .refused, "this log is a drill, so its snapshots are read-only; restore without --drill")
+            .refused, "this log is a test restore, so its snapshots are read-only; restore without --test")
     }
 
     /// The store on another thread, so that no snapshot waits.

@@ -58,7 +58,7 @@ extension Reports {
         }
         if let problem: String = StateDisk.backlog.problem {
             found.append(
-                "dead letters or the changes of a sink stay in memory, because they cannot go to disk: \(problem). Free some disk space, or mend or drop what has the largest backlog"
+                "dead letters or the changes of a sink stay in memory, because they cannot go to disk: \(problem). Free some disk space, or fix or drop what has the largest backlog"
             )
         }
         if context.cluster != nil, served.phase == .ready,

@@ -105,7 +105,7 @@ struct LogHome: Codable, Equatable {
     func holds(_ location: LogLocation) -> Holds {
         var holds = Holds()
         if isDrill {
-            holds.allSinks = "this log is a drill, so no sink writes; to go on with it, restore without --drill"
+            holds.allSinks = "this log is a test restore, so no sink writes; to go on with it, restore without --test"
         }
         guard let held else { return holds }
         let resume =

@@ -150,7 +150,7 @@ struct Ingest {
         }
         guard tables.allSatisfy({ $0.rules >= ReadingRules.origins }) else {
             throw Failure(
-                .badRequest("parameter"), "the table has the rules of an earlier release, which know no origins",
+                .badRequest("parameter"), "the table has the rules of an earlier release, which know no named senders",
                 hint: "Leave origin out, or upgrade all nodes and create a table with a new topic.")
         }
         return Origin(name: name)

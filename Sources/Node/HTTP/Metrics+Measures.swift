@@ -15,7 +15,7 @@ extension Metrics {
         gauge("freshness_seconds", "The age of the oldest record that a view or the target of a sink lacks.") {
             $1.freshness.map { Double($0) / 1e6 }
         }
-        gauge("freshness_promise_seconds", "The freshness that a view or sink promises.") { relation, _ in
+        gauge("freshness_promise_seconds", "The freshness target of a view or sink.") { relation, _ in
             relation.freshness.map { Double($0) / 1e6 }
         }
         gauge("rows_in_per_second", "Records or changes that a table, view or sink gets.") { $1.rowsIn }

@@ -176,7 +176,7 @@ extension StatementBinder {
         {
             throw Failure(
                 .dependentObjectsStillExist,
-                "\"\(catalog.name(of: table.id))\" reads a virtual topic with connection \"\(connection.name)\", so that cannot change",
+                "\"\(catalog.name(of: table.id))\" is an external table with connection \"\(connection.name)\", so that cannot change",
                 at: location, hint: "Create another connection, and the table anew with it.")
         }
         guard connection != catalog.connections[connection.name] else {

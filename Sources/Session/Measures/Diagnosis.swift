@@ -59,7 +59,7 @@ struct Diagnosis {
                 Cause(
                     kind: .expectation, subject: survey.name(id),
                     finding: "The expectation \(survey.quoted(id)) is violated, and holds it at its last good epoch.",
-                    advice: "Query the expectation for the rows that violate it, and mend them."))
+                    advice: "Query the expectation for the rows that violate it, and correct them."))
         }
         if let trouble: LogTrouble = measures.logTrouble {
             found.append(
@@ -304,7 +304,7 @@ struct Diagnosis {
                 Cause(
                     kind: .stopped, subject: survey.name(first.id),
                     finding: "\(name) is not kept up to date\(survey.error(failure, of: first.id)).",
-                    advice: "Mend that, and RESUME it if it is suspended.")
+                    advice: "Fix that, and RESUME it if it is suspended.")
             ]
         }
         let loads: [(OperatorID, Measures.Load)] = costliest(of: survey.wiring.own[first.id] ?? [])
@@ -393,7 +393,7 @@ struct Diagnosis {
         }
         if status.isFailing {
             cause.finding = "The sink \(name) cannot write\(survey.error(status.lastError, of: sink.id))."
-            cause.advice = "Mend its target. Nothing is lost meanwhile."
+            cause.advice = "Fix its target. Nothing is lost meanwhile."
             return cause
         }
         // While batches follow each other, what the last one took holds for the next.
@@ -404,7 +404,7 @@ struct Diagnosis {
         guard delay > limit + interval else {
             guard measures.isBroken(sink) == true else { return nil }
             cause.finding = "The sink \(name) writes only every \(Figure.time(interval))."
-            cause.advice = "Give it a shorter interval, or a longer promise."
+            cause.advice = "Give it a shorter interval, or a longer freshness target."
             return cause
         }
         // The speed of former batches says nothing about one that takes far longer.

@@ -272,7 +272,7 @@ struct Outage {
         // What is on its way at that moment does not count, since it differs from moment to moment.
         let after: Double = Double(max(0, promise - (behind > 1_000_000 ? behind : 0))) / 1e6
         (effect.outcome, effect.after) = (after <= length ? "breaks" : "holds", after)
-        effect.detail = "It promises a freshness of \(Figure.time(promise))."
+        effect.detail = "Its freshness target is \(Figure.time(promise))."
         return effect
     }
 
@@ -325,7 +325,7 @@ struct Outage {
             let detail: String = pause.map { ", and pauses for about \(Figure.time(seconds: $0))" } ?? ""
             return Effect(
                 aspect: "promise", subject: relation.name, outcome: outcome, after: outcome == "breaks" ? promise : nil,
-                detail: "It promises a freshness of \(Figure.time(seconds: promise))\(detail).")
+                detail: "Its freshness target is \(Figure.time(seconds: promise))\(detail).")
         }
         let fates: [Effect] = relations.map { relation in
             guard relation.schema != nil else {

@@ -18,7 +18,7 @@ extension LetterOrder {
                 "the dead letters of \"\(relation.name)\" are errors of its query, so \(tag) cannot close them",
                 at: table.location,
                 hint:
-                    "Each goes with its cause. UPDATE or DELETE the row in its table, or mend the query with CREATE OR REPLACE."
+                    "Each goes with its cause. UPDATE or DELETE the row in its table, or fix the query with CREATE OR REPLACE."
             )
         }
         guard kind == .retry || kind == .dismiss else {

@@ -209,7 +209,7 @@ extension SQLSession {
         }
         throw SessionError(
             .statement, .featureNotSupported,
-            "\(kind.rawValue.uppercased()) of table \"\(table.name)\", which has no primary key, is not supported with a virtual topic"
+            "\(kind.rawValue.uppercased()) of table \"\(table.name)\", which has no primary key, is not supported for an external table"
         )
     }
 }

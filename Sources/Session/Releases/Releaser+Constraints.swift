@@ -34,7 +34,7 @@ extension SQLSession {
         for check in added.map(\.check) where try await !rows(of: check.query).isEmpty {
             throw SessionError(
                 .statement, check.code, check.message,
-                hint: "Mend the table's rows, or take the constraint out of the file. Nothing was switched.")
+                hint: "Fix the table's rows, or take the constraint out of the file. Nothing was switched.")
         }
     }
 }

@@ -49,7 +49,7 @@ extension Releaser {
             if let reason, failures > 2 {
                 throw Self.refusal(
                     "release \(number) needs a copy of \"\(name)\", but that source does not go on: \(reason)",
-                    hint: release.isAutomatic ? "Mend or pause the source." : "Mend the source, or switch with --force."
+                    hint: release.isAutomatic ? "Fix or pause the source." : "Fix the source, or switch with --force."
                 )
             }
             platform.connection?.ask(.notice("\"\(name)\" is being copied\(reason.map { ", but waits: \($0)" } ?? "")"))

@@ -112,7 +112,7 @@ private struct ReleaseCall: Sendable {
             guard !outcome.isBlocked || outcome.diff == nil else {
                 throw SessionError(
                     .execution, .checkViolation, outcome.message,
-                    hint: "DIFF RELEASE shows the rows. Mend the file, and release it again.")
+                    hint: "DIFF RELEASE shows the rows. Fix the file, and release it again.")
             }
             return ([outcome], outcome.notes)
         }

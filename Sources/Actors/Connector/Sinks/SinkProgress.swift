@@ -304,7 +304,7 @@ package struct SinkProgress: Sendable {
 
     /// - Parameter problem: why a correction cannot help now. nil if it can.
     private mutating func wait(at batch: SinkRecord, _ problem: String?) {
-        let remedy: String = problem.map { "Corrections are not seen: \($0). Mend" } ?? "Correct it, mend"
+        let remedy: String = problem.map { "Corrections are not seen: \($0). Fix" } ?? "Correct it, fix"
         report.lastError = "\(refusalText). \(remedy) the target, or skip it with ALTER SINK … SKIP"
         (report.state, report.refusedAt) = (.waiting, batch.place)
         report.restarts += 1

@@ -48,13 +48,13 @@ extension Restriction {
                     throw Failure(
                         .insufficientPrivilege,
                         "permission denied: a policy on \(relation.name) needs a column that is gone",
-                        hint: "Its owner can mend that with ALTER POLICY.")
+                        hint: "Its owner can fix that with ALTER POLICY.")
                 }
                 do throws(Failure) { return try condition.bind(over: scope, user: user) } catch {
                     throw Failure(
                         .insufficientPrivilege,
                         "permission denied: a policy on \(relation.name) no longer fits it: \(error.message)",
-                        hint: "Its owner can mend that with ALTER POLICY.")
+                        hint: "Its owner can fix that with ALTER POLICY.")
                 }
             }
         }

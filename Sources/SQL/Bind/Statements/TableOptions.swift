@@ -103,7 +103,7 @@ struct TableOptions {
         if storage == .virtual, let option = given["tasks"] {
             throw Failure(
                 .invalidParameterValue, "option \"tasks\" is for records in the log", at: option.location,
-                hint: "All workers read a virtual topic. Leave the option out.")
+                hint: "All workers read an external table. Leave the option out.")
         }
         options["storage"] = storage.rawValue
         if storage == .virtual, !source.hasFormat { logForm = .native }
