@@ -15,9 +15,14 @@ from page_runner import Reader
 PAGES = [page for page in manual.pages() if page.is_hand_written]
 
 
+def marks(page: manual.Page) -> list[pytest.MarkDecorator]:
+    starts_cluster = any("cluster up" in block.text for block in page.blocks)
+    return [pytest.mark.long] * bool(set(page.needs) - QUICK) + [pytest.mark.holds("cluster-up")] * starts_cluster
+
+
 @pytest.mark.seconds(15)
 @pytest.mark.parametrize("page", [
-    pytest.param(page, id=page.name, marks=[] if set(page.needs) <= QUICK else [pytest.mark.long])
+    pytest.param(page, id=page.name, marks=marks(page))
     for page in PAGES if any("diagram" not in block.marks for block in page.blocks)])
 def test_page(page: manual.Page, folder: Path) -> None:
     reader = Reader(folder)
@@ -56,6 +61,6 @@ def test_a_false_page_fails(text: str, folder: Path) -> None:
         Reader(folder).follow(manual.Page("page", text))
 
 
-@pytest.mark.parametrize("marks", ["", "text", "bash", "sh skip", "sql diagram", "text output"])
-def test_a_block_that_nothing_runs_is_found(marks: str) -> None:
-    assert list(manual.idle_blocks(manual.Page("page", f"```{marks}\nls\n```")))
+@pytest.mark.parametrize("fence", ["", "text", "bash", "sh skip", "sql diagram", "text output"])
+def test_a_block_that_nothing_runs_is_found(fence: str) -> None:
+    assert list(manual.idle_blocks(manual.Page("page", f"```{fence}\nls\n```")))
