@@ -48,7 +48,7 @@ class Reader:
         (folder / "bin/dataprism").symlink_to(binary())
         self.environment = {name: value for name, value in os.environ.items() if not name.startswith(("DATAPRISM_", "AWS_", "PG", "XDG_"))} | {
             "PATH": f"{folder}/bin:{Path(sys.executable).parent}:{os.environ['PATH']}", "HOME": f"{folder}/home", "PWD": f"{folder}/home",
-            "REPOSITORY": str(ROOT), "DATAPRISM_WORKERS": "1", "DATAPRISM_URL": self.local("http://127.0.0.1:7070"),
+            "PYTHONPATH": str(ROOT / "python/src"), "DATAPRISM_WORKERS": "1", "DATAPRISM_URL": self.local("http://127.0.0.1:7070"),
             "DATAPRISM_HTTP": self.local("127.0.0.1:7070"), "DATAPRISM_POSTGRES": self.local("127.0.0.1:5433")}
 
     def local(self, text: str) -> str:

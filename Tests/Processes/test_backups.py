@@ -340,7 +340,7 @@ def test_drill_runs_without_sinks_and_changes_no_snapshot(folder):
     epoch = json.loads(drill.command("snapshot", "list", "--json"))["snapshots"][0]["epoch"]
     for words in ("create",), ("delete", epoch):
         assert "test restore" in refusal(drill, "snapshot", *words, "--url", f"http://127.0.0.1:{drill.port}")
-    assert "drill" in refusal(drill, "backup", "resume", "--data", drill.data)
+    assert "test restore" in refusal(drill, "backup", "resume", "--data", drill.data)
     assert drill.stop() == 0
     assert (files(folder), posted(hook), written(folder)) == (before, [1], [1])
 
