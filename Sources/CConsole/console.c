@@ -44,6 +44,9 @@ static const struct {
     {"core/catalog.js", (const unsigned char[]){
 #embed "web/core/catalog.js" suffix(,)
     0}},
+    {"core/csv.js", (const unsigned char[]){
+#embed "web/core/csv.js" suffix(,)
+    0}},
     {"core/dom.js", (const unsigned char[]){
 #embed "web/core/dom.js" suffix(,)
     0}},
@@ -68,8 +71,14 @@ static const struct {
     {"core/theme.js", (const unsigned char[]){
 #embed "web/core/theme.js" suffix(,)
     0}},
+    {"core/times.js", (const unsigned char[]){
+#embed "web/core/times.js" suffix(,)
+    0}},
     {"graph/canvas.js", (const unsigned char[]){
 #embed "web/graph/canvas.js" suffix(,)
+    0}},
+    {"graph/overview.js", (const unsigned char[]){
+#embed "web/graph/overview.js" suffix(,)
     0}},
     {"graph/part.js", (const unsigned char[]){
 #embed "web/graph/part.js" suffix(,)
@@ -82,6 +91,9 @@ static const struct {
     0}},
     {"main.js", (const unsigned char[]){
 #embed "web/main.js" suffix(,)
+    0}},
+    {"pages/access.js", (const unsigned char[]){
+#embed "web/pages/access.js" suffix(,)
     0}},
     {"pages/connectors.js", (const unsigned char[]){
 #embed "web/pages/connectors.js" suffix(,)
@@ -128,6 +140,9 @@ static const struct {
     {"pages/sql-names.js", (const unsigned char[]){
 #embed "web/pages/sql-names.js" suffix(,)
     0}},
+    {"pages/sql-saved.js", (const unsigned char[]){
+#embed "web/pages/sql-saved.js" suffix(,)
+    0}},
     {"pages/sql.js", (const unsigned char[]){
 #embed "web/pages/sql.js" suffix(,)
     0}},
@@ -167,11 +182,17 @@ static const struct {
     {"ui/parts.js", (const unsigned char[]){
 #embed "web/ui/parts.js" suffix(,)
     0}},
+    {"ui/result-chart.js", (const unsigned char[]){
+#embed "web/ui/result-chart.js" suffix(,)
+    0}},
     {"ui/result.js", (const unsigned char[]){
 #embed "web/ui/result.js" suffix(,)
     0}},
     {"ui/shell.js", (const unsigned char[]){
 #embed "web/ui/shell.js" suffix(,)
+    0}},
+    {"ui/trace.js", (const unsigned char[]){
+#embed "web/ui/trace.js" suffix(,)
     0}},
 };
 

@@ -23,6 +23,7 @@ struct Dataprism: AsyncParsableCommand {
             PlanCommand.self, EraseCommand.self,
             ClusterCommand.self, InitCommand.self, LoginCommand.self, LogoutCommand.self, TokenCommand.self,
             AdminCommand.self, ConnectorCommand.self, SinkCommand.self, ReplayCommand.self, BackfillCommand.self,
+            TraceCommand.self,
             LettersCommand.self, SnapshotCommand.self, BackupCommand.self,
             LogCommand.self, NewCommand.self,
         ])

@@ -14,11 +14,11 @@ from browser import Tab, chromium
 from node import log_of
 from playwright.sync_api import Browser, expect
 from stand_ins import Server
-from support import until
+from support import Bare, until
 from traffic import Traffic, slow
 from users import User
 
-PAGES = ["pipeline", "relations", "sql", "new", "new/connection", "releases", "quality", "dead", "connectors", "nodes", "snapshots"]
+PAGES = ["pipeline", "relations", "sql", "new", "new/connection", "releases", "quality", "dead", "connectors", "nodes", "snapshots", "access"]
 
 
 @pytest.fixture
@@ -162,12 +162,102 @@ def test_the_editor_completes_marks_errors_and_repeats_only_queries(bare, browse
     expect(tab.card("Answer")).to_contain_text("Only a query can be live")
     until("one update", lambda: bare.sql("SELECT quantity FROM orders WHERE id = 1") == [{"quantity": 6}])
 
-    # A chart over time goes on after the first 200 points.
+    # A chart over time goes on after the first 1,000 points.
     bare.sql("""CREATE MATERIALIZED VIEW daily AS
-        SELECT DATE '2020-01-01' + n AS day, sum(quantity) AS sold FROM orders, generate_series(0, 365) n GROUP BY 1""")
+        SELECT DATE '2020-01-01' + n AS day, sum(quantity) AS sold FROM orders, generate_series(-700, 365) n GROUP BY 1""")
     tab.open("relations/public/daily/chart")
     expect(tab.page.get_by_role("img", name="2020-12-30 13, 2020-12-31 13")).to_be_visible()
     tab.check(400, 400)
+
+
+def test_lines_by_group_csv_saved_queries_and_a_trace_by_keyboard(bare: Bare, browser: Browser) -> None:
+    bare.start().sql("""CREATE TABLE sales (day date, shop text, amount int);
+        CREATE MATERIALIZED VIEW daily AS SELECT day, shop, sum(amount) AS total FROM sales WHERE amount > 0 GROUP BY 1, 2;
+        INSERT INTO sales VALUES ('2024-01-01', 'a', 1), ('2024-01-01', 'b''s', 2), ('2024-01-02', 'a', 3), ('2024-01-11', 'b''s', 4),
+            ('2024-01-11', 'c', 0)""")
+    tab = tab_of(browser, bare).open("relations/public/daily/chart")
+    expect(tab.page.get_by_role("img", name="A line chart. a: 2024-01-01 1, 2024-01-02 3, 2024-01-11 unknown. b's: 2024-01-01 2")).to_be_visible()
+    first, second, last = tab.page.evaluate("Chart.getChart(document.querySelector('canvas')).getDatasetMeta(0).data.map(point => point.x)")
+    assert (last - first) / (second - first) == pytest.approx(10)
+
+    tab.open("relations/public/daily/rows").reach(tab.button("Why?").first)
+    tab.keys.press("Enter")
+    expect(tab.page.get_by_label("Where")).to_have_value("day = '2024-01-11' AND shop = 'b''s'")
+    expect(tab.card("Made from sales").locator(".value")).to_have_text(["2024-01-11", "b's", "4"])
+    tab.keys.press("Control+a")
+    tab.keys.insert_text("shop = 'c'")
+    tab.keys.press("Enter")
+    expect(tab.card("Dropped in daily")).to_contain_text("amount > 0 is not true")
+    tab.keys.press("Escape")
+    expect(tab.button("Why?").first).to_be_focused()
+
+    tab.open("sql").write("""SELECT -n AS n, '=1,"ö"' AS t, '' AS e, NULL AS z FROM generate_series(1, 1500) n ORDER BY 1""")
+    tab.press("Save")
+    tab.keys.insert_text("Numbers")
+    tab.keys.press("Enter")
+    expect(tab.button("Numbers")).to_be_visible()
+    tab.write("CREATE USER x PASSWORD 'secret'")
+    tab.press("Save")
+    tab.keys.press("Enter")
+    expect(tab.page.get_by_role("dialog")).to_contain_text("so it is not saved")
+    tab.page.evaluate("sessionStorage.clear()")
+    tab.page.reload()
+    tab.press("Numbers")
+    tab.keys.press("Control+Enter")
+    with tab.page.expect_download() as saved:
+        tab.press("CSV")
+    lines = saved.value.path().read_text("utf-8-sig").splitlines()
+    assert (len(lines), lines[:2]) == (1501, ["n,t,e,z", '-1500,"\'=1,""ö""","",'])
+    tab.press("Delete Numbers")
+    tab.press("Delete")
+    expect(tab.card("Saved queries")).to_contain_text("None yet")
+    tab.check()
+
+
+def test_users_and_grants_by_keyboard(bare: Bare, browser: Browser) -> None:
+    bare.start().sql('CREATE TABLE "My Orders" (id int, "Card" text)')
+    tab = tab_of(browser, bare).open("access")
+
+    def fill(button: str, fields: dict[str, str]) -> None:
+        tab.press(button)
+        for label, text in fields.items():
+            tab.reach(tab.page.get_by_role("dialog").get_by_label(re.compile(f"^{label}")))
+            tab.keys.insert_text(text)
+        tab.keys.press("Enter")
+
+    def press_in_row(label: str) -> None:
+        tab.reach(tab.card("Users and roles").get_by_role("row", name="Bo B").get_by_role("button", name=label))
+        tab.keys.press("Enter")
+
+    fill("New user", {"Name": "ada", "Password": "it's long"})
+    log_in(tab, "ada", "it's long")
+    tab.settle()
+    tab.errors = [text for text in tab.errors if "status of 401" not in text]
+    fill("New user", {"Name": "Bo B", "Password": "another one"})
+    fill("Grant", {"Columns": "Card", "To": "Bo"})
+    expect(tab.page.get_by_role("dialog")).to_contain_text("does not exist")
+    tab.keys.insert_text(" B")
+    tab.keys.press("Enter")
+    expect(tab.card("Grants")).to_contain_text("SELECT (Card) ON My Orders")
+    bo, query = User.named(bare, "Bo B", "another one"), 'SELECT "Card" FROM "My Orders"'
+    assert bo.status(query) == 200
+    tab.press("Revoke")
+    expect(tab.page.get_by_role("dialog")).to_be_visible()
+    tab.press("Revoke")
+    until("the right is gone", lambda: bo.status(query) == 403)
+    press_in_row("Roles")
+    tab.reach(tab.page.get_by_label("reader"))
+    tab.keys.press("Space")
+    tab.press("Save")
+    until("the role", lambda: bo.status(query) == 200)
+    fill("New token", {"Name": "ci"})
+    token = tab.page.get_by_role("dialog", name="The new token").get_by_role("textbox").input_value()
+    assert User.bearing(bare, token).sql("SHOW ACCESS")[0]["user"] == "ada"
+    tab.keys.press("Escape")
+    press_in_row("Drop")
+    tab.press("Drop")
+    until("the user is gone", lambda: bo.status(query) == 401)
+    tab.check(400)
 
 
 def test_a_whole_release_by_keyboard_and_a_reader_cannot_switch(bare, browser):
@@ -269,6 +359,15 @@ def test_many_views_are_shown_one_part_at_a_time(node, browser, views):
     seconds = time.monotonic() - began
     print(f"{views} views were drawn after {seconds:.2f} s")
     assert views < 500 or seconds < 2
+    expect(boxes).to_have_text(["t", *(f"{len(range(depth, views, 3))} views" for depth in range(3))])
+    tab.reach(tab.page.get_by_role("group", name="Graph"))
+    tab.keys.press("ArrowRight")
+    tab.keys.press("Enter")
+    tab.press("v3 ready")
+    expect(boxes).to_have_text(["v3", "t", "v4", "v5"])
+    tab.press("Overview")
+    tab.keys.press("Enter")
+    tab.press("Show its part")
     expect(tab.card("Graph")).to_contain_text(f"of {views + 1} relations, around t")
     seen = set()
     for part in range(1, views // 10 + 1):

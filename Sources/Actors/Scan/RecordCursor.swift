@@ -84,6 +84,9 @@ final class RecordCursor {
     private let readBytesMax: Int
     /// The append time of the first record, once that was read.
     private(set) var firstTime: Int64?
+    /// The latest append time so far.
+    private(set) var lastTime: Int64 = .min
+    private var readsPlaces: Bool = false
 
     /// Is told what came of each batch of records.
     var judged: ((SourceBatch) -> Void)?
@@ -106,6 +109,19 @@ final class RecordCursor {
     var isAtEnd: Bool { position >= part.offsets.upperBound }
     var highestEventTime: Int64? { decoder?.highestEventTime }
     var byteCount: Int { held.reduce(parsed?.byteCount ?? 0) { $0 + $1.records.bytes.count } }
+
+    /// As a worker reports it: it waits for the records that amendments admit.
+    var watermark: Int64? { highestEventTime.map { min($0, decoder?.amendments?.watermarkMax(at: position) ?? .max) } }
+
+    /// Rows get their places in their requests, and perhaps the last column of ``OperatorKind/records(table:)``.
+    func readAsWorkersDo(addingWatermarks: Bool) {
+        readsPlaces = true
+        decoder?.addsWatermarks = addingWatermarks
+        if addingWatermarks { columns = nil }
+    }
+
+    /// The dead letters that no amendment has closed.
+    func open(_ letters: Delta) -> Delta { decoder?.amendments?.counting(letters, at: 1) ?? letters }
 
     /// The rows of the next records. nil if these give none.
     func next() async throws(QueryError) -> Delta? {
@@ -137,6 +153,7 @@ final class RecordCursor {
         let count: Int = min(most, inEra, batch.records.count - done.records)
         let rows: Delta? = count > 0 ? decode(count, of: batch, with: decoder) : nil
         if count > 0, firstTime == nil { firstTime = batch.appendTime }
+        lastTime = max(lastTime, batch.appendTime)
         pass(count, of: batch)
         position += Int64(count)
         if done.records == batch.records.count { (held, done) = (Array(held.dropFirst())[...], (0, 0)) }
@@ -148,6 +165,9 @@ final class RecordCursor {
             position + Int64(most), records.offsets.upperBound, table.schema.endOfEra(at: position, in: part.partition))
         let made: ParsedRecords.Decoded = records.decode(position..<end, with: decoder)
         (firstTime, position) = (firstTime ?? records.appendTime(from: position), made.end)
+        if position > records.offsets.lowerBound {
+            lastTime = max(lastTime, records.appendTime(from: position - 1) ?? .min)
+        }
         if position < end || position == records.offsets.upperBound {
             (parsed, rawBelow) = (nil, records.offsets.upperBound)
         }
@@ -180,10 +200,13 @@ final class RecordCursor {
             batch.records.bytes.withUnsafeBytes { bytes in
                 guard let base: UnsafeRawPointer = bytes.baseAddress, let first: UnsafeRawPointer = lengths.baseAddress
                 else { return nil }
-                let made: SourceBatch = decoder.decode(
-                    RawRecords(
-                        bytes: base + done.bytes, lengths: first + 8 * done.records, count: count,
-                        firstOffset: position, appendTime: batch.appendTime))
+                let made: SourceBatch = batch.records.places.withUnsafeBufferPointer { places in
+                    decoder.decode(
+                        RawRecords(
+                            bytes: base + done.bytes, lengths: first + 8 * done.records,
+                            places: readsPlaces && !places.isEmpty ? places.baseAddress.map { $0 + done.records } : nil,
+                            count: count, firstOffset: position, appendTime: batch.appendTime))
+                }
                 judged?(made)
                 return made.rows
             }

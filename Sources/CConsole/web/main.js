@@ -22,6 +22,7 @@ const pages = [
   {path: 'nodes', title: 'Nodes', icon: 'node', key: 'n', group: 'Operate', load: () => import('./pages/nodes.js')},
   {path: 'snapshots', title: 'Snapshots and backups', icon: 'archive', key: 's', group: 'Operate',
     load: () => import('./pages/snapshots.js')},
+  {path: 'access', title: 'Users and grants', icon: 'user', key: 'u', group: 'Operate', load: () => import('./pages/access.js')},
 ];
 
 async function run() {

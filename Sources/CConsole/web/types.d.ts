@@ -16,6 +16,8 @@ interface Relation extends Named {
   id: string; kind: string; owner: string; key: string[]; comment: string | null;
   may_read: boolean; may_read_dead_letters: boolean; may_steer: boolean; owns: boolean;
   inputs: Relation[]; readers: Relation[];
+  /** Only for a group in the overview of the graph. */
+  members?: Relation[];
 }
 
 interface Column<Item = Row> { title: string; cell: (item: Item) => Child; style?: 'number' | 'prose' | 'actions' }
@@ -45,7 +47,7 @@ interface Editor {
   refresh(): void;
 }
 
-interface ChartInstance { data: object; update(): void; destroy(): void }
+interface ChartInstance { data: {labels: string[]; datasets: object[]}; options: object; update(): void; destroy(): void }
 
 interface LayoutGraph {
   setGraph(options: object): void;

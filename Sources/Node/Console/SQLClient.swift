@@ -38,7 +38,7 @@ final class SQLClient {
             var line = StatementText()
             line.add(statement.text)
             let word = line.line.drop { $0 == "(" || $0.isWhitespace }.prefix { $0.isLetter }.lowercased()
-            guard ["select", "with", "values", "table", "show", "explain"].contains(word) else {
+            guard ["select", "with", "values", "table", "show", "explain", "trace"].contains(word) else {
                 group.append(statement)
                 continue
             }

@@ -49,7 +49,7 @@ package struct OperatorText {
         return text.isEmpty ? nil : Self.cut(text)
     }
 
-    private mutating func names(of id: OperatorID) -> [String] {
+    mutating func names(of id: OperatorID) -> [String] {
         if let names: [String] = known[id] { return names }
         // Inputs have lower ids. A loop needs no deep stack for a long chain of them.
         var (open, needed): ([OperatorID], Set<OperatorID>) = ([id], [])

@@ -66,7 +66,7 @@ struct SliceNeeds {
         }
     }
 
-    private func inputs(of node: GraphNode, _ terms: [Term]) -> [[Term]] {
+    func inputs(of node: GraphNode, _ terms: [Term]) -> [[Term]] {
         let width: Int = node.inputs.first.flatMap { types[$0]?.count } ?? 0
         switch node.kind {
         case .filter, .exchange, .broadcast, .view, .unionAll: return node.inputs.map { _ in terms }
@@ -89,13 +89,13 @@ struct SliceNeeds {
     }
 
     /// The terms that read only these keys, for rows that have equal values in the `other` columns.
-    private static func terms(_ terms: [Term], on keys: [Int], as other: [Int]) -> [Term] {
+    static func terms(_ terms: [Term], on keys: [Int], as other: [Int]) -> [Term] {
         terms.filter { $0.columns.isSubset(of: keys) && $0.keepsEquals }.map { term in
             term.mapping { column in keys.firstIndex(of: column).map { other[$0] } ?? column }
         }
     }
 
-    private static func sides(of join: OperatorKind.Join, _ terms: [Term], _ width: Int) -> [[Term]] {
+    static func sides(of join: OperatorKind.Join, _ terms: [Term], _ width: Int) -> [[Term]] {
         // A side that may be missing shows NULLs, whatever its rows are.
         let left: [Term] = join.kind == .full ? [] : terms.filter { $0.columns.allSatisfy { $0 < width } }
         let right: [Term] =

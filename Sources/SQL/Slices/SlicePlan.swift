@@ -178,7 +178,7 @@ extension RowSlice.Test {
 }
 
 extension OperatorKind {
-    fileprivate var takesWatermarks: Bool {
+    var takesWatermarks: Bool {
         switch self {
         case .gate, .process: true
         default: false
@@ -214,18 +214,20 @@ extension Catalog {
 extension StatementBinder {
     /// The terms of `WHERE condition` over a view, and of `FROM` and `TO` over its time. nil if it has no time for these.
     package func wishes(
-        for view: Relation, where condition: ExpressionSyntax?, from: ExpressionSyntax?, to: ExpressionSyntax?
+        for view: Relation, where condition: ExpressionSyntax?, from: ExpressionSyntax?, to: ExpressionSyntax?,
+        in clause: String = "a replay"
     ) throws(Failure) -> [SlicePlan.Wish]? {
         var wishes: [SlicePlan.Wish] = []
         let binder: ExpressionBinder = ExpressionBinder(
-            scope: Scope(columns: view.scopeColumns(as: view.localName)), clause: "a replay")
+            scope: Scope(columns: view.scopeColumns(as: view.localName)), clause: clause)
         for given in try condition.map({ syntax throws(Failure) in try binder.condition(syntax, "WHERE") })?.conjuncts
             ?? []
         {
             let test: Expression = ConstantFolding.settled(given.at(clock: .timestamptz(now)))
             guard test.readsNoSlot, !test.isVolatile, !test.hasEffect else {
                 throw .unsupported(
-                    "this condition of a replay", at: condition?.location, hint: "It may read only the view's columns.")
+                    "this condition of \(clause)", at: condition?.location, hint: "It may read only the view's columns."
+                )
             }
             let names: String = test.columns.sorted().map { "\"\(view.columns[$0].name)\"" }.joined(separator: ", ")
             wishes.append(

@@ -9,7 +9,7 @@ extension SQLSession {
             Replay.self, Backfill.self, RetryLetters.self, CorrectLetters.self, DismissLetters.self, UndoAmendment.self,
             SetRowSecurity.self, ResumeView.self, Rename.self, ColumnAlteration.self, SetDeadLetters.self,
             OrderSink.self, Subscribe.self,
-            ExplainWhy.self, ExplainStop.self, Verify.self, Erase.self,
+            ExplainWhy.self, ExplainStop.self, Verify.self, Erase.self, Trace.self,
             Vacuum.self, Analyze.self, Analyse.self, Checkpoint.self, RefreshView.self, LockTables.self,
             CreateRole.self, AlterRole.self, DropRole.self, AlterOwner.self, ReassignOwned.self, GrantStatement.self,
             RevokeStatement.self, CreateToken.self, DropToken.self, CreateIdentityProvider.self,

@@ -65,14 +65,14 @@ export const rowsMax = 1000;
  * Runs a user's SQL.
  * @param {string} text @param {AbortSignal} signal @returns {Promise<Answer>}
  */
-export async function query(text, signal) {
+export async function query(text, signal, most = rowsMax) {
   const began = performance.now();
   const response = await request('POST', 'sql', {body: text, signal});
   const reader = /** @type {ReadableStream<Uint8Array>} */ (response.body).pipeThrough(new TextDecoderStream()).getReader();
   /** @type {string[]} */
   let lines = [];
   let rest = '';
-  while (lines.length <= rowsMax) {
+  while (lines.length <= most) {
     const {value} = await reader.read().catch(brokenOff(signal));
     if (value === undefined) break;
     const parts = value.split('\n');
@@ -80,10 +80,10 @@ export async function query(text, signal) {
     rest = parts.pop() || '';
     lines = lines.concat(parts);
   }
-  const isCut = lines.length > rowsMax;
+  const isCut = lines.length > most;
   if (isCut) await reader.cancel();
   const list = (/** @type {string} */ name) => (response.headers.get(name) || '').split(',').filter(Boolean).map(decodeURIComponent);
-  const rows = lines.slice(0, rowsMax).map(cells);
+  const rows = lines.slice(0, most).map(cells);
   const columns = rows.length ? rows[0].names : list('Dataprism-Columns');
   return {
     columns, rows: rows.map(row => row.values), isCut, stale: list('Dataprism-Stale'), milliseconds: performance.now() - began,

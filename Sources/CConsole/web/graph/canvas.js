@@ -6,7 +6,7 @@ import {compact, rate, seconds} from '../core/format.js';
 import {fullName} from '../core/names.js';
 import {button} from '../ui/buttons.js';
 import {icon} from '../ui/icons.js';
-import {badge, tone} from '../ui/parts.js';
+import {tone} from '../ui/parts.js';
 import {reach} from './part.js';
 
 const size = {width: 212, height: 60};
@@ -33,6 +33,7 @@ function layOut(dagre, members) {
 
 /** @param {Relation} relation @param {Row} row */
 function figuresLine(relation, row) {
+  if (relation.members) return h('span', '', relation.comment || `such as ${fullName(relation.members[0])}`);
   if (relation.kind === 'view') return h('span', '', 'computed when it is read');
   if (relation.kind === 'alert') return h('span', '', 'fires for each row of its query');
   return [
@@ -40,6 +41,16 @@ function figuresLine(relation, row) {
     h('span', {title: 'Records that wait'}, 'lag ', h('b', '', compact(row.lag))),
     row.freshness != null && h('span', {title: 'Freshness'}, h('b', '', seconds(row.freshness)), ' old'),
   ];
+}
+
+/**
+ * The relations of a box with their states, the worst first.
+ * @param {Relation} box @param {Scene['figures']} figures @param {Scene['outcomes']} outcomes
+ */
+export function statesIn(box, figures, outcomes) {
+  const rank = (/** @type {string} */ state) => ['bad', 'warn', 'busy', 'calm', 'good'].indexOf(tone(state));
+  return (box.members || [box]).map(relation => ({relation, state: outcomes.get(fullName(relation)) || stateOf(figures.get(relation.id) || {})}))
+    .sort((one, other) => rank(one.state) - rank(other.state));
 }
 
 /** @param {Window['dagre']} dagre @param {(relation: Relation | null) => void} onChoice */
@@ -95,14 +106,16 @@ export function makeCanvas(dagre, onChoice) {
     }
     const lineage = chosen && new Set([chosen, ...reach(chosen, 'inputs').keys(), ...reach(chosen, 'readers').keys()]);
     /** @param {Relation} relation @returns {boolean} */
-    const isHit = relation => relation === chosen || outcomes.has(fullName(relation)) || (relation.kind === 'view' && relation.inputs.some(isHit));
+    const isHit = relation => relation === chosen || (relation.members || [relation]).some(one => outcomes.has(fullName(one)))
+      || (relation.kind === 'view' && relation.inputs.some(isHit));
     const isDim = (/** @type {Relation} */ relation) => (outcomes.size ? !isHit(relation) : lineage !== null && !lineage.has(relation));
     patch(lines, members.flatMap(reader => reader.inputs.filter(input => members.includes(input)).map(input => {
-      const [from, to, row] = [graph.node(input.id), graph.node(reader.id), figures.get(input.id) || {}];
+      const [from, to] = [graph.node(input.id), graph.node(reader.id)];
       const between = graph.edge(input.id, reader.id).points.slice(1, -1);
       // A long edge passes between the boxes of the columns that it crosses.
       const passes = between.filter((_, index) => index % 2).flatMap(({x, y}) => [{x: x - size.width / 2, y}, {x: x + size.width / 2, y}]);
-      const flows = !outcomes.size && (row.rows_out > 0 || (input.kind === 'view' && (figures.get(reader.id) || {}).rows_in > 0));
+      const flows = !outcomes.size && ((input.members || [input]).some(({id}) => (figures.get(id) || {}).rows_out > 0)
+        || (input.kind === 'view' && (figures.get(reader.id) || {}).rows_in > 0));
       return svg('path', {
         class: `${flows ? 'flows' : ''} ${isDim(input) || isDim(reader) ? 'dim' : ''}`,
         d: curve([{x: from.x + size.width / 2, y: from.y}, ...passes, {x: to.x - size.width / 2, y: to.y}]),
@@ -110,14 +123,17 @@ export function makeCanvas(dagre, onChoice) {
     })));
     patch(boxes, members.map(relation => {
       const [{x, y}, row] = [graph.node(relation.id), figures.get(relation.id) || {}];
-      const state = outcomes.get(fullName(relation)) || stateOf(row);
+      const states = statesIn(relation, figures, outcomes);
+      const [{state}] = states;
+      const mark = h('span', `badge ${tone(state)}`, relation.members && `${states.filter(one => one.state === state).length} `, state);
       const hidden = [...relation.inputs, ...relation.readers].filter(other => !members.includes(other)).length;
       return h('button', {
-        class: `box ${tone(state)} ${isDim(relation) ? 'dim' : ''}`, 'data-key': relation.id, 'data-kind': relation.kind,
+        class: `box ${tone(state)} ${isDim(relation) ? 'dim' : ''} ${relation.members ? 'group' : ''}`,
+        'data-key': relation.id, 'data-kind': relation.kind,
         'aria-pressed': relation === chosen, tabindex: relation === (chosen && members.includes(chosen) ? chosen : members[0]) ? 0 : -1,
         style: `left: ${x - size.width / 2}px; top: ${y - size.height / 2}px; width: ${size.width}px; height: ${size.height}px`,
         title: `${fullName(relation)}: ${relation.kind}, ${state}`, onclick: () => onChoice(relation === chosen ? null : relation),
-      }, h('span', 'title', icon(relation.kind), h('strong', '', fullName(relation)), tone(state) === 'good' ? h('i', 'dot') : badge(state)),
+      }, h('span', 'title', icon(relation.kind), h('strong', '', fullName(relation)), tone(state) === 'good' ? h('i', 'dot') : mark),
       h('span', 'figures', figuresLine(relation, row)), hidden > 0 && h('span', {class: 'more', title: 'Neighbours in other parts'}, `+${hidden}`));
     }));
     const pressed = boxes.querySelector('[aria-pressed=true]');

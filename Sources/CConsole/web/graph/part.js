@@ -40,12 +40,3 @@ export function partAround(centre, wanted) {
   }
   return {members: [...members], page, pages};
 }
-
-/**
- * The table that the most relations depend on.
- * @param {Relation[]} all
- */
-export function busiest(all) {
-  const sizes = all.map(relation => (relation.inputs.length ? -1 : reach(relation, 'readers').size));
-  return all[sizes.indexOf(Math.max(...sizes))];
-}

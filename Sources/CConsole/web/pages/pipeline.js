@@ -7,8 +7,9 @@ import {bytes, capital, compact, count, rate, seconds} from '../core/format.js';
 import {loadLayout} from '../core/libraries.js';
 import {address, fullName, idOf, sqlName} from '../core/names.js';
 import {poll, turns} from '../core/poll.js';
-import {makeCanvas} from '../graph/canvas.js';
-import {busiest, partAround, wholeMax} from '../graph/part.js';
+import {makeCanvas, statesIn} from '../graph/canvas.js';
+import {overview} from '../graph/overview.js';
+import {partAround, wholeMax} from '../graph/part.js';
 import {cause, whatIfButton} from '../ui/answers.js';
 import {button, linkButton} from '../ui/buttons.js';
 import {sqlButton} from '../ui/code.js';
@@ -46,6 +47,9 @@ export async function page(root, signal, [schema, name]) {
   let figures = new Map();
   /** @type {Map<string, string>} */
   let outcomes = new Map();
+  /** @type {Relation[]} */
+  let groups = [];
+  // Without a centre, a large pipeline is shown as its overview.
   let [centre, part, chosen] = [name ? idOf({schema, name}) : '', 0, name ? idOf({schema, name}) : ''];
   const [stage, trouble, pager, names] = [h('div', 'stage', loading()), h('div'), h('span', 'actions'), h('datalist', {id: 'relations'})];
   const [details, why] = [h('div', 'stack'), h('div')];
@@ -53,8 +57,8 @@ export async function page(root, signal, [schema, name]) {
   const finder = h('input', {list: 'relations', placeholder: 'Find a relation', 'aria-label': 'Find a relation', onchange() {
     const found = [...relations.values()].find(relation => fullName(relation) === finder.value);
     if (!found) return;
-    [centre, part, finder.value] = [found.id, 0, ''];
-    choose(found);
+    finder.value = '';
+    goTo(found);
   }});
   const late = panel(signal, {title: 'What is late, and why', sql: causesSQL, render: rows => {
     late.hidden = !rows.length;
@@ -84,10 +88,27 @@ export async function page(root, signal, [schema, name]) {
   function choose(relation) {
     chosen = relation ? relation.id : '';
     const life = nextChoice();
-    const text = relation && (isMaintained(relation) || relation.kind === 'sink') && `EXPLAIN WHY ${sqlName(relation)}`;
+    const text = relation && !relation.members && (isMaintained(relation) || relation.kind === 'sink') && `EXPLAIN WHY ${sqlName(relation)}`;
     put(why, text && [h('header', '', h('h3', '', 'Why'), sqlButton('Why', () => [text])),
       live(life, text, 3, rows => rows.slice(0, 2).map(row => cause(row)))]);
     draw();
+  }
+
+  /** @param {Relation | null} relation null for the overview */
+  function goTo(relation) {
+    [centre, part] = [relation ? relation.id : '', 0];
+    choose(relation);
+    const box = stage.querySelector('.box[tabindex="0"]');
+    if (box instanceof HTMLElement && document.activeElement !== finder) box.focus();
+  }
+
+  /** @param {Relation} group */
+  function listMembers(group) {
+    patch(details,
+      h('header', '', icon(group.kind), h('div', '', h('h3', '', group.name), h('small', '', group.comment)),
+        button('Close', () => choose(null), {icon: 'close', style: 'quiet bare'})),
+      h('div', 'members', statesIn(group, figures, outcomes).map(({relation, state}) =>
+        h('button', {'data-key': relation.id, onclick: () => goTo(relation)}, h('span', '', fullName(relation)), badge(state)))));
   }
 
   /** @param {Relation} relation */
@@ -104,13 +125,13 @@ export async function page(root, signal, [schema, name]) {
         button('Close', () => choose(null), {icon: 'close', style: 'quiet bare'})),
       h('div', 'actions', linkButton('Open', address('relations', relation.schema, relation.name), {style: 'primary small'}),
         whatIfButton('What if this stops?', fullName(relation), sqlName(relation), {style: 'small', onRows: mark}),
-        relations.size > wholeMax && relation.id !== centre && button('Show its part', () => turn(0, relation.id), {style: 'small'})),
+        relations.size > wholeMax && relation.id !== centre && button('Show its part', () => goTo(relation), {style: 'small'})),
       row.error && notice('bad', row.error), facts(known.filter(([, value]) => value && value !== '–')));
   }
 
   /** @param {number} wanted */
-  function turn(wanted, around = centre) {
-    [part, centre] = [wanted, around];
+  function turn(wanted) {
+    part = wanted;
     draw();
   }
 
@@ -124,19 +145,21 @@ export async function page(root, signal, [schema, name]) {
       session.may_create && h('div', 'actions', linkButton('Add a source', '#/new', {style: 'primary'}), linkButton('Write SQL', '#/sql'))));
       return;
     }
-    const middle = relations.get(centre) || busiest(all);
-    const shown = all.length > wholeMax ? partAround(middle, part) : null;
-    [centre, part] = [middle.id, shown ? shown.page : 0];
-    patch(pager, shown && [
+    const middle = relations.get(centre);
+    const shown = all.length > wholeMax && middle ? partAround(middle, part) : null;
+    const members = shown ? shown.members : all.length > wholeMax ? groups : all;
+    part = shown ? shown.page : 0;
+    patch(pager, members === groups && muted(`All ${count(all.length)} relations, in groups`), shown && middle && [
+      button('Overview', () => goTo(null), {icon: 'fit', style: 'small'}),
       h('span', 'muted', `${shown.members.length} of ${count(all.length)} relations, around `, h('b', '', fullName(middle))),
       shown.pages > 1 && [button('Previous part', () => turn((part || shown.pages) - 1), {icon: 'left', style: 'quiet bare'}),
         h('span', '', `${part + 1} / ${shown.pages}`),
         button('Next part', () => turn((part + 1) % shown.pages), {icon: 'right', style: 'quiet bare'})]]);
-    const relation = relations.get(chosen) || null;
+    const relation = members.find(({id}) => id === chosen) || relations.get(chosen) || null;
     inspector.hidden = !relation;
-    if (relation) inspect(relation);
+    if (relation) (relation.members ? listMembers : inspect)(relation);
     if (!canvas.element.isConnected) put(stage, canvas.element, inspector);
-    canvas.draw({members: shown ? shown.members : all, figures, chosen: relation, outcomes});
+    canvas.draw({members, figures, chosen: relation, outcomes});
   }
 
   let round = 0;
@@ -148,6 +171,7 @@ export async function page(root, signal, [schema, name]) {
     const isStale = round % 8 === 0 || found.size !== figures.size || [...figures.keys()].some(id => !found.has(id));
     const newest = isStale ? await loadRelations(signal) : found;
     if (newest !== relations) patch(names, [...newest.values()].map(relation => h('option', {value: fullName(relation)})));
+    if (newest !== relations && newest.size > wholeMax) groups = overview([...newest.values()]);
     relations = newest;
     patch(trouble);
     if (round === 1) choose(relations.get(chosen) || null);

@@ -6,13 +6,16 @@ import {h, patch, put} from '../core/dom.js';
 import {bytes, capital, compact, count, date, rate, seconds, time} from '../core/format.js';
 import {address, fullName, idOf, isNamed, literal, quoted, sqlName} from '../core/names.js';
 import {poll} from '../core/poll.js';
+import {localTime} from '../core/times.js';
 import {cause, whatIfButton} from '../ui/answers.js';
 import {button, linkButton} from '../ui/buttons.js';
 import {makeChart} from '../ui/chart.js';
 import {code, openInEditor, sqlButton} from '../ui/code.js';
 import {panel, tiles} from '../ui/panel.js';
 import {badge, card, empty, facts, heading, loading, muted, notice, problem, relationLink, table, tabs} from '../ui/parts.js';
-import {chartDisplay, summary, tableDisplay} from '../ui/result.js';
+import {csvButton, summary, tableDisplay} from '../ui/result.js';
+import {chartDisplay} from '../ui/result-chart.js';
+import {openTrace, traceRow} from '../ui/trace.js';
 import {plan} from './relation-plan.js';
 
 /** @typedef {(relation: Relation, signal: AbortSignal) => Child | Promise<Child>} Tab */
@@ -61,40 +64,41 @@ function overview(relation, signal) {
 
 /**
  * Of rows that go by time, the newest are read. A table without a key is the log itself, so only its end is read.
- * @param {Relation} relation @param {AbortSignal} signal
+ * @param {Relation} relation @param {AbortSignal} signal @param {number} most
  */
-async function rowsSQL(relation, signal) {
+async function rowsSQL(relation, signal, most) {
   const all = `SELECT * FROM ${sqlName(relation)}`;
   if (relation.key.length || isMaintained(relation)) {
     const [clock] = await sql(`SELECT column_name FROM dataprism.columns
 WHERE ${isNamed(relation)} AND type ~ '^(timestamp.*zone|date)$' ${relation.key.length ? 'AND in_key' : ''} ORDER BY position`, {signal});
     const others = relation.key.filter(name => !clock || name !== clock.column_name).map(quoted);
     const order = clock ? [`${quoted(clock.column_name)} DESC NULLS LAST`, ...others] : others;
-    return `${all}${order.length ? ` ORDER BY ${order.join(', ')}` : ''} LIMIT 200`;
+    return `${all}${order.length ? ` ORDER BY ${order.join(', ')}` : ''} LIMIT ${most}`;
   }
   const [end] = relation.kind === 'table' ? await sql(`SELECT (last_record - INTERVAL '5 seconds')::timestamp AS start
 FROM dataprism.rates WHERE ${isNamed(relation)}`, {signal}) : [];
-  return end && end.start ? `${all} WHERE _append_time > ${literal(end.start)} ORDER BY _append_time DESC LIMIT 200` : `${all} LIMIT 200`;
+  return end && end.start ? `${all} WHERE _append_time > ${literal(end.start)} ORDER BY _append_time DESC LIMIT ${most}` : `${all} LIMIT ${most}`;
 }
 
 /** @param {Relation} relation @param {AbortSignal} signal @param {string} title @param {import('../ui/result.js').Display} display */
-function liveRows(relation, signal, title, display) {
+function liveRows(relation, signal, title, display, most = 200) {
   if (!relation.may_read) return unreadable();
   const [state, trouble] = [h('span', 'muted'), h('div', '', loading())];
   let [text, plainUntil] = ['', 0];
   poll(signal, 1, async () => {
-    if (performance.now() >= plainUntil) text = await rowsSQL(relation, signal);
+    if (performance.now() >= plainUntil) text = await rowsSQL(relation, signal, most);
     let answer = await query(text, signal);
     if (!answer.rows.length && text.includes('WHERE _append_time')) {
       // The records of a virtual table have other times.
-      [text, plainUntil] = [`SELECT * FROM ${sqlName(relation)} LIMIT 200`, performance.now() + 30000];
+      [text, plainUntil] = [`SELECT * FROM ${sqlName(relation)} LIMIT ${most}`, performance.now() + 30000];
       answer = await query(text, signal);
     }
     display.show(answer);
-    patch(state, h('i', 'dot live'), answer.rows.length === 200 && (text.includes(' DESC ') ? 'The newest ' : 'The first '), summary(answer));
+    patch(state, h('i', 'dot live'), answer.rows.length === most && (text.includes(' DESC ') ? 'The newest ' : 'The first '), summary(answer));
     patch(trouble);
   }, error => patch(trouble, problem(error)));
-  return card(title, [state, sqlButton(title, () => [text])], trouble, display.element);
+  return card(title, [state, csvButton(relation.name, signal, () => `TABLE ${sqlName(relation)}`), sqlButton(title, () => [text])],
+    trouble, display.element);
 }
 
 /** @type {[string, string, (value: number) => string][]} */
@@ -111,7 +115,7 @@ function history(relation, signal) {
         chart.element.hidden = rows.every(row => row.value == null);
         if (chart.element.hidden) return empty('chart', 'No samples', 'One is taken every ten seconds, and kept for 15 minutes.');
         chart.draw({kind: 'line', labels: rows.map(row => date(row.time).toLocaleTimeString('en-GB')),
-          series: [{name: title, values: rows.map(row => row.value)}]});
+          times: rows.map(row => localTime(date(row.time))), series: [{name: title, values: rows.map(row => row.value)}]});
         return null;
       },
     });
@@ -135,8 +139,9 @@ ORDER BY time DESC LIMIT 50`,
 
 /** @type {Record<string, Tab>} */
 const parts = {
-  overview, rows: (relation, signal) => liveRows(relation, signal, 'Live rows', tableDisplay()),
-  chart: (relation, signal) => liveRows(relation, signal, 'Live chart', chartDisplay(signal)), plan, history,
+  overview, rows: (relation, signal) => liveRows(relation, signal, 'Live rows', tableDisplay((columns, row) =>
+    button('Why?', () => traceRow(relation, columns, row), {style: 'quiet small'}))),
+  chart: (relation, signal) => liveRows(relation, signal, 'Live chart', chartDisplay(signal), 1000), plan, history,
 };
 
 /** @type {Page} */
@@ -154,6 +159,7 @@ export async function page(root, signal, [schema, name, wanted]) {
   put(root, heading(fullName(relation), relation.comment || capital(relation.kind),
     linkButton('Show in the graph', address('pipeline', schema, name), {icon: 'pipeline'}),
     whatIfButton('What if this stops?', fullName(relation), sqlName(relation)),
+    relation.kind !== 'sink' && button('Trace a row', () => openTrace(relation), {icon: 'search'}),
     relation.kind !== 'sink' && button('Query', () => openInEditor(`SELECT * FROM ${sqlName(relation)} LIMIT 100`, relation.may_read),
       {icon: 'sql', style: 'primary'})), bar);
   if (wanted) bar.querySelectorAll('a')[names.indexOf(shown)].focus();

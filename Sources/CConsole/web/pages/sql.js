@@ -8,15 +8,20 @@ import {code, handover} from '../ui/code.js';
 import {openDialog} from '../ui/dialog.js';
 import {makeEditor} from '../ui/editor.js';
 import {card, empty, heading, loading, notice, problem} from '../ui/parts.js';
-import {chartDisplay, summary, tableDisplay} from '../ui/result.js';
+import {csvButton, summary, tableDisplay} from '../ui/result.js';
+import {chartDisplay} from '../ui/result-chart.js';
 import {modifier} from '../ui/shell.js';
 import {namesCard} from './sql-names.js';
+import {savedQueries, secret} from './sql-saved.js';
 
 const historyMax = 20;
-/** Such a text is kept nowhere. */
-const secret = /password|dp_\w{8}/i;
 
 const quotedOrComment = /\b[eE]'(?:[^'\\]|\\[^]|'')*'|'[^']*'|"[^"]*"|(\$\w*\$)[^]*?\1|--.*|\/\*[^]*?\*\//g;
+
+/** A query that runs again must not write again. */
+const readOnly = (/** @type {string} */ text) => `BEGIN READ ONLY;\n${text}\n;COMMIT`;
+/** A second statement could end that transaction, or let it write. */
+const isSingle = (/** @type {string} */ text) => !/;\s*[^\s;]/.test(text.replace(quotedOrComment, ' '));
 
 /** @returns {string[]} */
 const earlier = () => JSON.parse(sessionStorage.getItem('statements') || '[]');
@@ -50,6 +55,7 @@ export async function page(root, signal) {
       made.setAttribute('aria-pressed', String(isOn));
       return made;
     };
+    const ran = last;
     patch(switches, h('span', 'joined', /** @type {const} */ (['Table', 'Chart']).map(name => toggle(name, shown === name, () => {
       shown = name;
       show();
@@ -57,7 +63,8 @@ export async function page(root, signal) {
       isLive = !isLive;
       repeat();
       show();
-    }));
+    }), ran && ran.answer.hasRows && csvButton('answer', signal, () => (ran.answer.isCut ? readOnly(ran.text) : ran.answer),
+      ran.answer.isCut && !isSingle(ran.text) && 'To save more rows than are shown, run the query alone.'));
     patch(state, last && [isLive && last.answer.hasRows && h('i', 'dot live'), last.answer.hasRows && summary(last.answer)]);
     if (!last) return;
     const display = last.answer.hasRows ? displays[shown] : displays.Table;
@@ -69,14 +76,12 @@ export async function page(root, signal) {
     const [life, ran] = [nextRepeat(), last];
     if (!isLive || !ran || !ran.answer.hasRows) return;
     const refuse = () => patch(trouble, notice('warn', 'Only a query can be live, and only one. This has run once.'));
-    // A second statement could end the transaction below, or let it write.
-    if (/;\s*[^\s;]/.test(ran.text.replace(quotedOrComment, ' '))) {
+    if (!isSingle(ran.text)) {
       refuse();
       return;
     }
     poll(life, 1, async () => {
-      // So a statement that writes is never done twice.
-      ran.answer = await query(`BEGIN READ ONLY;\n${ran.text}\n;COMMIT`, life);
+      ran.answer = await query(readOnly(ran.text), life);
       patch(trouble);
       show();
     }, error => {
@@ -128,16 +133,17 @@ export async function page(root, signal) {
     }}, code(text))), !earlier().length && empty('sql', 'None yet'));
   }
 
+  const saved = savedQueries(signal, editor);
   stop.hidden = true;
   put(body, empty('sql', 'The answer appears here', `${modifier}+Enter runs the selection, or else all. Ctrl+Space completes a name.`));
   put(root, heading('SQL editor', 'Query any relation, or change the pipeline.'),
     h('div', 'workbench', h('div', 'stack',
-      card('Statements', [button('Earlier', showEarlier), stop, button('Run', run, {icon: 'run', style: 'primary'})], element),
+      card('Statements', [button('Earlier', showEarlier), button('Save', saved.save), stop, button('Run', run, {icon: 'run', style: 'primary'})], element),
       card('Answer', [state, switches], trouble, body)),
-    namesCard(signal, text => {
+    h('div', 'stack', saved.element, namesCard(signal, text => {
       editor.replaceSelection(text);
       editor.focus();
-    })));
+    }))));
   show();
   editor.refresh();
   editor.focus();

@@ -4,21 +4,43 @@ import {h} from '../core/dom.js';
 import {bytes, compact, count} from '../core/format.js';
 import {loadCharts} from '../core/libraries.js';
 import {theme} from '../core/theme.js';
+import {ticks} from '../core/times.js';
 
-/** @typedef {{kind: string, labels: string[], series: {name: string, values: (number | null)[]}[]}} Plot */
+/**
+ * With `times`, which ascend, the labels have their places on an axis of time.
+ * @typedef {{kind: string, labels: string[], times?: number[], hasGroups?: boolean, series: {name: string, values: (number | null)[]}[]}} Plot
+ */
 
 /** @param {string} name */
 const token = name => getComputedStyle(document.documentElement).getPropertyValue(`--${name}`).trim();
 
 /** @param {Plot} plot */
-function data({kind, labels, series}) {
-  return {labels, datasets: series.map(({name, values}, index) => {
-    const colour = token(`series-${index % 6}`);
-    return kind === 'bar' ? {label: name, data: values, backgroundColor: colour, borderRadius: 3, maxBarThickness: 56} : {
-      label: name, data: values, borderColor: colour, backgroundColor: `${colour}1f`, pointBackgroundColor: colour, borderWidth: 2,
-      fill: series.length === 1, pointRadius: labels.length < 3 ? 3 : 0, cubicInterpolationMode: 'monotone',
+function data({kind, labels, times, hasGroups, series}) {
+  return {labels: times ? [] : labels, datasets: series.map(({name, values}, index) => {
+    const [colour, isSecond] = [token(`series-${index % 6}`), index >= 6];
+    const common = {label: name, data: times ? values.map((y, place) => ({x: times[place], y})) : values};
+    return kind === 'bar' ? {...common, backgroundColor: isSecond ? `${colour}70` : colour, borderRadius: 3, maxBarThickness: 56} : {
+      ...common, borderColor: colour, backgroundColor: `${colour}1f`, pointBackgroundColor: colour, borderWidth: 2,
+      borderDash: isSecond ? [4, 3] : [], fill: series.length === 1, spanGaps: hasGroups === true, clip: 4,
+      pointRadius: values.filter(value => value !== null).length < 30 ? 2 : 0, cubicInterpolationMode: 'monotone',
     };
   })};
+}
+
+/** @param {number[]} times @param {string} kind @param {object} text */
+function timeAxis(times, kind, text) {
+  const [first, last] = [times[0], times[times.length - 1]];
+  const gaps = times.slice(1).map((time, place) => time - times[place]).filter(Boolean);
+  const margin = !gaps.length ? 60000 : kind === 'bar' ? Math.min(...gaps) / 2 : 0;
+  let marks = new Map();
+  return {
+    type: 'linear', min: first - margin, max: last + margin, offset: false,
+    afterBuildTicks(/** @type {Row} */ axis) {
+      marks = ticks(axis.min, axis.max, Math.max(3, axis.chart.width / 100));
+      axis.ticks = [...marks.keys()].map(value => ({value}));
+    },
+    ticks: {...text, maxRotation: 0, autoSkip: false, callback: (/** @type {number} */ value) => marks.get(value)},
+  };
 }
 
 /** @param {Plot} plot @param {(value: number) => string} write */
@@ -29,12 +51,16 @@ function options(plot, write) {
   return {
     animation: false, maintainAspectRatio: false, interaction: {mode: 'index', intersect: false},
     plugins: {
-      legend: {display: plot.series.length > 1, position: 'bottom', labels: {...text, boxWidth: 10, boxHeight: 10}},
-      tooltip: {padding: 10, boxPadding: 4, callbacks: write === compact ? {} : {label: (/** @type {Row} */ item) => write(item.raw)}},
+      legend: {display: plot.series.length > 1 || plot.hasGroups === true, position: 'bottom', labels: {...text, boxWidth: 10, boxHeight: 10}},
+      tooltip: {padding: 10, boxPadding: 4, callbacks: {
+        title: (/** @type {Row[]} */ [item]) => item && plot.labels[item.dataIndex],
+        ...(write !== compact && {label: (/** @type {Row} */ item) => write(item.parsed.y)}),
+      }},
     },
     scales: {
       x: {grid: {display: false, borderColor: token('line')},
-        ticks: {...text, maxRotation: plot.kind === 'bar' ? 45 : 0, autoSkipPadding: plot.kind === 'bar' ? 4 : 32}},
+        ticks: {...text, maxRotation: plot.kind === 'bar' ? 45 : 0, autoSkipPadding: plot.kind === 'bar' ? 4 : 32},
+        ...(plot.times && timeAxis(plot.times, plot.kind, text))},
       y: {beginAtZero: true, grid: {color: token('line'), drawBorder: false, drawTicks: false},
         ticks: {...text, padding: 8, maxTicksLimit: 6, stepSize, precision: write === count ? 0 : undefined, callback: write}},
     },
@@ -53,8 +79,13 @@ export function makeChart(signal, write = compact) {
   async function draw(plot, isAnew = false) {
     const Chart = await loadCharts();
     if (signal.aborted) return;
-    if (chart && shown && !isAnew && shown.kind === plot.kind && shown.series.length === plot.series.length && write !== bytes) {
-      chart.data = data(plot);
+    const form = (/** @type {Plot} */ {kind, times, series}) => JSON.stringify([kind, !times, series.map(({name}) => name)]);
+    if (chart && shown && !isAnew && form(shown) === form(plot)) {
+      // The series stay the same objects, so those that the user has hidden stay hidden.
+      const next = data(plot);
+      chart.data.labels = next.labels;
+      chart.data.datasets.forEach((series, index) => Object.assign(series, next.datasets[index]));
+      chart.options = options(plot, write);
       chart.update();
     } else {
       if (chart) chart.destroy();

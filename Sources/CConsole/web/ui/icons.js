@@ -38,6 +38,7 @@ const paths = {
   warning: 'M12 3l10 18H2zM12 10v4M12 17.5h.01',
   lock: 'M5 11h14v10H5zM8 11V7a4 4 0 0 1 8 0v4',
   upload: 'M4 15v5h16v-5M12 15V4M7 9l5-5 5 5',
+  download: 'M4 15v5h16v-5M12 4v11M7 10l5 5 5-5',
   chart: 'M4 4v16h16M8 15l4-5 3 3 5-6',
 };
 

@@ -1,0 +1,150 @@
+package import Dataflow
+internal import Glibc
+internal import Reading
+
+/// Some records of one partition, as a source would give them to its operators.
+package struct PartitionSlice: Sendable {
+    package let partition: Int
+    /// In the order of the log, with the weights of an upsert table's records.
+    package fileprivate(set) var rows: [Delta] = []
+    /// The newest open dead letters of the whole partition, and how many older ones there are.
+    package fileprivate(set) var letters: ArraySlice<Delta> = []
+    package fileprivate(set) var lettersLeftOut: Int = 0
+    /// The watermark after some append times. The last one is always there.
+    package fileprivate(set) var watermarks: [(time: Int64, value: Int64)] = []
+
+    package struct Request: Sendable {
+        package typealias Sieve = (Delta) -> Delta
+
+        /// The other columns are NULL.
+        let needed: Set<Int>
+        /// Whether the rows are for ``OperatorKind/records(table:)``.
+        let addsWatermarks: Bool
+        /// Each partition gets a sieve of its own.
+        let makeSieve: @Sendable () throws(QueryError) -> Sieve
+        /// Is told of each further amount of memory, also of none. It throws to end the work.
+        let take: @Sendable (Int) throws(QueryError) -> Void
+
+        package init(
+            needed: Set<Int>, addsWatermarks: Bool, makeSieve: @escaping @Sendable () throws(QueryError) -> Sieve,
+            take: @escaping @Sendable (Int) throws(QueryError) -> Void
+        ) {
+            self.needed = needed
+            self.addsWatermarks = addsWatermarks
+            self.makeSieve = makeSieve
+            self.take = take
+        }
+    }
+}
+
+extension TableLog {
+    /// Reads all parts, on threads of their own.
+    package func slices(_ request: PartitionSlice.Request, threadsMax: Int) async throws(QueryError) -> [PartitionSlice]
+    {
+        let threads: [SliceReader] = (0..<min(threadsMax, parts.count)).map { SliceReader(number: $0) }
+        var slices: [PartitionSlice] = []
+        var failure: QueryError?
+        await withTaskGroup(of: Result<[PartitionSlice], QueryError>.self) { group in
+            for (number, thread) in threads.enumerated() {
+                let own: [Part] = stride(from: number, to: parts.count, by: threads.count).map { parts[$0] }
+                group.addTask { await thread.read(own, of: self, request) }
+            }
+            for await result in group {
+                do throws(QueryError) { slices += try result.get() } catch {
+                    failure = failure ?? error
+                    group.cancelAll()
+                }
+            }
+        }
+        await reader?.close()
+        if let failure { throw failure }
+        return slices.sorted { $0.partition < $1.partition }
+    }
+}
+
+/// It has a low priority, so that epochs go first.
+private actor SliceReader {
+    private nonisolated let executor: WorkerExecutor
+
+    /// Of all partitions together.
+    private static let letterBytesMax: Int = 16 << 20
+    /// Beyond this, every second watermark of a partition is forgotten.
+    private static let watermarksMax: Int = 512
+
+    nonisolated var unownedExecutor: UnownedSerialExecutor { executor.asUnownedSerialExecutor() }
+
+    init(number: Int) { executor = WorkerExecutor(index: number) }
+
+    deinit { executor.stop() }
+
+    func read(_ parts: [TableLog.Part], of table: TableLog, _ request: PartitionSlice.Request) async
+        -> Result<[PartitionSlice], QueryError>
+    {
+        // This affects only the calling thread.
+        _ = setpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0, 5)
+        var slices: [PartitionSlice] = []
+        do throws(QueryError) {
+            for part in parts { slices.append(try await read(part, of: table, request)) }
+        } catch { return .failure(error) }
+        return .success(slices)
+    }
+
+    private func read(_ part: TableLog.Part, of table: TableLog, _ request: PartitionSlice.Request)
+        async throws(QueryError) -> PartitionSlice
+    {
+        let sieve: PartitionSlice.Request.Sieve = try request.makeSieve()
+        let cursor: RecordCursor = RecordCursor(part, of: table, needed: request.needed)
+        cursor.readAsWorkersDo(addingWatermarks: request.addsWatermarks)
+        var slice: PartitionSlice = PartitionSlice(partition: part.partition)
+        var batches: [SourceBatch] = []
+        var letterBytes: Int = 0
+        cursor.judged = { batches.append($0) }
+        slice.note(cursor.watermark, at: .min)
+        while !cursor.isAtEnd {
+            let made: Delta? = try await cursor.next()
+            var bytes: Int = -letterBytes
+            // Nobody judges the rows of a generator.
+            let generated: Delta? = table.origin.computed == nil ? nil : made
+            for var rows in generated.map({ [$0] }) ?? batches.flatMap({ $0.parts ?? [$0.rows] }) where rows.count > 0 {
+                for place in table.schema.columns.indices where !request.needed.contains(place) {
+                    rows.columns[place] = Column(nulls: rows.count, of: rows.columns[place].type)
+                }
+                rows = sieve(rows)
+                guard rows.count > 0 else { continue }
+                slice.rows.append(rows)
+                bytes += rows.byteCount + 128 * rows.columns.count
+            }
+            for batch in exchange(&batches, with: []) where batch.dead.count > 0 {
+                let open: Delta = cursor.open(batch.dead)
+                slice.letters.append(open)
+                letterBytes += open.byteCount
+            }
+            while letterBytes > Self.letterBytesMax / table.parts.count, slice.letters.count > 1 {
+                let oldest: Delta = slice.letters.removeFirst()
+                letterBytes -= oldest.byteCount
+                slice.lettersLeftOut += oldest.count
+            }
+            if let generated { slice.note(generated, of: table.schema) }
+            slice.note(cursor.watermark, at: cursor.lastTime)
+            if slice.watermarks.count > Self.watermarksMax {
+                slice.watermarks = stride(from: 0, through: Self.watermarksMax, by: 2).map { slice.watermarks[$0] }
+            }
+            try request.take(bytes + letterBytes)
+        }
+        return slice
+    }
+}
+
+extension PartitionSlice {
+    fileprivate mutating func note(_ watermark: Int64?, at time: Int64) {
+        if let watermark, watermark > watermarks.last?.value ?? .min { watermarks.append((time, watermark)) }
+    }
+
+    fileprivate mutating func note(_ generated: Delta, of table: TableSchema) {
+        func newest(_ column: Int) -> Int64? { generated.columns[column].withValues(as: Int64.self) { $0.max() } }
+        guard let column: Int = table.eventTime?.column, let time: Int64 = newest(table.columns.count + 2) else {
+            return
+        }
+        note(newest(column), at: time)
+    }
+}

@@ -1,0 +1,32 @@
+package import Actors
+package import Dataflow
+package import Log
+internal import Reading
+
+extension Coordinator {
+    /// Reads a slice of a table's records below a frontier. Returns also where each partition now begins, if the table
+    /// has lost its first records.
+    package nonisolated func slices(of table: RelationID, below end: Frontier, _ request: PartitionSlice.Request)
+        async throws -> (slices: [PartitionSlice], trimmed: [Int: Int64])
+    {
+        let held: HeldRecords = try await replays.records(of: table)
+        let starts: [Int: Int64] = held.topic.start(of: held.table)
+        let known: [Int: SourceReport] = held.topic.known(of: held.table) ?? [:]
+        var source: TableLog = held.log(as: held.table.schema)
+        source.parts = held.topic.partitions.map {
+            TableLog.Part(
+                partition: $0.partition, offsets: min(starts[$0.partition] ?? 0, end[$0])..<end[$0],
+                origins: known[$0.partition]?.times ?? Origins())
+        }
+        let slices: [PartitionSlice]
+        do throws(QueryError) {
+            // A thread waits for the log between its batches.
+            slices = try await source.slices(request, threadsMax: 2 * context.configuration.workers)
+        } catch {
+            await held.release()
+            throw error
+        }
+        await held.release()
+        return (slices, starts.filter { $0.value > held.table.first[$0.key] ?? 0 })
+    }
+}

@@ -1,0 +1,110 @@
+internal import Actors
+internal import Coordination
+internal import Dataflow
+internal import Glibc
+internal import Log
+internal import SQL
+internal import Synchronization
+
+/// Shows the records that have made some rows, how the rows have changed, and what was dropped on the way.
+struct Trace: OwnStatement {
+    static let form: String = "TRACE view [WHERE condition] [LIMIT n]"
+    private let name: NameSyntax
+    private var condition: ExpressionSyntax?
+    private var limit: Int = 100
+
+    init(_ parser: inout StatementParser) throws(Failure) {
+        name = try parser.name()
+        if parser.take("WHERE") { condition = try parser.expression(before: "LIMIT") }
+        if parser.take("LIMIT") { limit = Int(try parser.integer(in: 1...100_000)) }
+    }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        let plan: TracePlan = try binder.trace(name, where: condition)
+        // The binder has checked the rights, as for a query.
+        let outcome: Outcome = Outcome()
+        var action: Action = Action(name: "TRACE", needs: [.logIn], isReadOnly: true) { _ in
+            outcome.result.withLock { $0.take() } ?? StatementResult(.skipped)
+        }
+        action.onSession = { (session) async throws(SessionError) in
+            let result: StatementResult = try await session.trace(plan, limit: limit)
+            outcome.result.withLock { $0 = result }
+        }
+        action.columns = TraceReport.columns
+        return .action(action)
+    }
+
+    private final class Outcome: Sendable {
+        let result: Mutex<StatementResult?> = Mutex(nil)
+    }
+}
+
+extension SQLSession {
+    /// Each has several threads.
+    private static let tracesMax: Int = 4
+    private static let traces: Atomic<Int> = Atomic(0)
+
+    fileprivate func trace(_ plan: TracePlan, limit: Int) async throws(SessionError) -> StatementResult {
+        let place: RoleUse.Share? = use.share(.queries, rights)
+        let isFull: Bool = Self.traces.add(1, ordering: .relaxed).newValue > Self.tracesMax
+        defer {
+            place?.release()
+            Self.traces.subtract(1, ordering: .relaxed)
+        }
+        if let reason: String = isFull ? "\(Self.tracesMax) traces are running on this node" : place?.set(1) {
+            throw SessionError(.overload, .tooManyConnections, reason + "; try again soon")
+        }
+        let deadline: ContinuousClock.Instant = deadline
+        let query: RunningQuery = queries.enter(text, before: deadline)
+        defer { queries.leave(query) }
+        var reads: TraceReads = TraceReads(
+            platform: platform, room: queries, text: text, deadline: deadline, waitLimit: settings.waitLimit,
+            after: settings.after.merging(seen),
+            budget: TraceBudget(query, queries.memory.share(.queries), use.share(.memory, rights)))
+        do {
+            let needsClock: Bool = plan.query.readsClock
+            reads.point = try await readPoint(for: plan.scanned, needsClock: needsClock, timeout: reads.timeout)
+            if reads.point == nil, plan.readsShards {
+                reads.point = .pinned(
+                    try await platform.coordinator.pin(
+                        for: plan.scanned, after: reads.after, needsClock: needsClock, timeout: reads.timeout))
+            }
+            let (rows, read) = try await TraceThread().run(plan, reads, rights: rights, limit: limit, settings.style)
+            var result: StatementResult = StatementResult(.rows(Rows(TraceReport.columns, rows), of: .show))
+            result.epoch = read.epoch == .min ? nil : read.epoch
+            result.stoppedTables = read.stoppedTables
+            result.limit(to: rights, reading: plan.scanned)
+            return result
+        } catch {
+            try query.check()
+            switch error {
+            case let error as SessionError: throw error
+            case let error as QueryError: throw SessionError(error)
+            case let error as CoordinationError: throw SessionError(error)
+            default: throw SessionError(.execution, .internalError, "TRACE failed: \(error)")
+            }
+        }
+    }
+}
+
+/// It has a low priority, so that epochs go first.
+private actor TraceThread {
+    private nonisolated let executor: WorkerExecutor = WorkerExecutor(index: 0)
+
+    nonisolated var unownedExecutor: UnownedSerialExecutor { executor.asUnownedSerialExecutor() }
+
+    deinit { executor.stop() }
+
+    func run(_ plan: TracePlan, _ reads: TraceReads, rights: Rights?, limit: Int, _ style: TextStyle) async throws
+        -> ([[Datum]], ViewRead)
+    {
+        // This affects only the calling thread.
+        _ = setpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0, 5)
+        let (served, read): ([Delta], ViewRead) = try await reads.rows(of: plan.query, plan.scanned)
+        let tables: TraceTables = TraceTables(reads, plan.catalog, below: read.frontier)
+        let tracer: Tracer = Tracer(plan, input: tables, clock: read.clock, changesMax: limit)
+        let findings: TraceFindings = try await tracer.run(served: served)
+        let report: TraceReport = TraceReport(plan, tables, rights: rights, limit: limit, style)
+        return (try await report.lines(served: served, findings), read)
+    }
+}
