@@ -173,6 +173,7 @@ extension SQLSession {
         case "explain": return Self.explanation([]).rows?.columns
         case "erase": return Erase.columns
         case "verify": return Verify.columns
+        case "trace": return TraceReport.columns
         case "subscribe": return try await bind(statement, await catalogForDescribing()).columns
         case _ where words.last == "release": return try await bind(statement, await catalogForDescribing()).columns
         default:

@@ -214,6 +214,7 @@ def test_lines_by_group_csv_saved_queries_and_a_trace_by_keyboard(bare: Bare, br
     tab.check()
 
 
+@pytest.mark.long
 def test_users_and_grants_by_keyboard(bare: Bare, browser: Browser) -> None:
     bare.start().sql('CREATE TABLE "My Orders" (id int, "Card" text)')
     tab = tab_of(browser, bare).open("access")

@@ -125,7 +125,7 @@ OPERATORS = [
     (f"{HOURS} EMIT ON WINDOW CLOSE", "true", "o0 o1 o2 o3", {"o4": "waiting"}),
     ("SELECT window_start AS t, sum(amount) FROM hop(orders, at, INTERVAL '5 minutes', INTERVAL '10 minutes') GROUP BY 1",
      "t = '2024-01-01 10:05'", "o1 o2", {}),
-    ("SELECT customer, window_end, count(*) FROM session(orders, at, INTERVAL '20 minutes', customer) GROUP BY 1, 2", "customer = 1", "o0 o3", {}),
+    ("SELECT customer, window_end, count(*) FROM session(orders PARTITION BY customer, at, INTERVAL '20 minutes') GROUP BY 1, 2", "customer = 1", "o0 o3", {}),
     ("SELECT id FROM orders ORDER BY amount DESC LIMIT 2", "id IN (1, 2)", "o1", {"o2": "outranked"}),
     ("SELECT id, lag(amount) OVER (PARTITION BY customer ORDER BY at) FROM orders", "id = 3", "o0 o3", {}),
     ("SELECT id, 100 / amount AS share FROM orders", "share = 10", "o0", {"o3": "error"}),
