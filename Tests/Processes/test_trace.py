@@ -2,6 +2,7 @@
 
 import json
 from collections import Counter
+from pathlib import Path
 
 import pytest
 from node import Node, Refused
@@ -172,6 +173,23 @@ def test_each_operator(bare: Bare) -> None:
     node.sql("TABLE v0", after=sent["token"])
     busy = Trace(node, "v0 WHERE t = '2024-01-02' LIMIT 2")
     assert ([change[-1] for change in busy.changes], busy.records) == ([209, 210], ["o218", "o219"])
+
+
+def test_records_in_the_archive_and_of_a_generator(bare: Bare, folder: Path) -> None:
+    bare.extra = ["--archive", str(folder / "archive")]
+    bare.start().sql(SHOP.replace("partitions = 1", "partitions = 1, archive = true, retention = '1 millisecond'"))
+    order(bare, (0, 1, 10, "10:00"), (1, 1, 99, "08:00"), (2, 3, 5, "10:10"))
+    until("the move", lambda: bare.sql("SELECT FROM dataprism.archives WHERE moved_records >= 3"))
+    found = Trace(bare, NORTH)
+    assert (found.records, found.drops, len(found.changes), found.notes) == (["c1", "c3", "o0", "o2"], {"o1": "late"}, 3, [])
+    bare.sql("""CREATE SOURCE bid WITH (connector = 'generator', kind = 'bid', count = 500);
+        CREATE MATERIALIZED VIEW bids AS SELECT auction, count(*) FROM bid GROUP BY 1""")
+    row = until("bids", lambda: bare.sql("TABLE bids"))[0]
+    found = Trace(bare, f"bids WHERE auction = {row['auction']} LIMIT 5000")
+    found.check_changes()
+    assert [line["data"]["auction"] for line in found.part("record")] == [row["auction"]] * found.rows[0]["count"]
+    with pytest.raises(Refused, match="not committed"):
+        bare.sql("BEGIN; CREATE TABLE new (a int); TRACE new; COMMIT")
 
 
 def test_it_stops_where_the_rights_end(bare: Bare) -> None:

@@ -80,6 +80,7 @@ package struct OperatorText {
         case .expand(let expand):
             return all + expand.functions.flatMap { call in call.types.map { _ in Self.text(call, all) } }
         case .repeated(let count): return all.indices.filter { $0 != count }.map { all[$0] }
+        case .over(let over): return all + over.calls.map { _ in "… OVER (…)" }
         case .topN: return all + ["row_number()"]
         default: return all
         }

@@ -79,10 +79,6 @@ extension Tracer {
         case .temporal: try noteLost(.filtered, "the condition on now() is not true")
         case .gate(let gate) where gate.kind == .keeps: try noteLost(.expired, "older than the view keeps its rows")
         case .gate: try noteLost(.waiting, "the watermark has not passed its time")
-        case .repeated(let count):
-            let lost: [Delta] = rows.having(
-                all.filter { $0 != count }, in: RowValueSet(step.made, all.dropLast()), false)
-            try note(.excluded, "EXCEPT or INTERSECT leaves none of its rows", lost, of: from, in: step)
         default: break
         }
     }

@@ -45,6 +45,12 @@ extension SQLSession {
     private static let traces: Atomic<Int> = Atomic(0)
 
     fileprivate func trace(_ plan: TracePlan, limit: Int) async throws(SessionError) -> StatementResult {
+        guard await platform.catalog().0[plan.relation.id] != nil else {
+            throw SessionError(
+                .statement, .objectNotInPrerequisiteState,
+                "this version of \"\(plan.relation.name)\" is not committed, or was just replaced",
+                hint: "Trace it again after COMMIT.")
+        }
         let place: RoleUse.Share? = use.share(.queries, rights)
         let isFull: Bool = Self.traces.add(1, ordering: .relaxed).newValue > Self.tracesMax
         defer {

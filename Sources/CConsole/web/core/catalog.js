@@ -35,6 +35,9 @@ FROM dataprism.relations JOIN dataprism.privileges USING (schema, name)`, {signa
  */
 export const isMaintained = relation => ['materialized view', 'expectation'].includes(relation.kind);
 
+/** The condition that leaves out the versions in `staged` and `previous`. */
+export const serves = 'schema IN (SELECT schema FROM dataprism.relations)';
+
 /** A row for each relation. */
 export const figuresSQL = `SELECT schema, name, r.kind, coalesce(a.state, e.state, nullif(s.state, 'passive'), k.state, v.state) AS state,
        t.rows_in, t.rows_out, t.lag, v.rows, v.memory, f.broken,

@@ -2,10 +2,10 @@
 
 import {count} from '../core/format.js';
 import {fullName} from '../core/names.js';
+import {wholeMax} from './part.js';
 
-const boxesMax = 24;
 /** How many boxes fit above each other, and beside each other. */
-const [rowsMax, depthMax] = [9, 5];
+const [rowsMax, depthMax] = [12, 5];
 
 /** @typedef {{depth: number, tables: Set<string>}} Position */
 
@@ -38,7 +38,7 @@ export function overview(all) {
     }
     return [...groups].map(([id, members]) => ({id, members, comment: trait(members[0]), depth: position(members[0]).depth}));
   });
-  const fitting = groupings.filter(groups => groups.length <= boxesMax
+  const fitting = groupings.filter(groups => groups.length <= wholeMax
     && groups.every(({depth}) => groups.filter(other => other.depth === depth).length <= rowsMax));
   const groups = fitting.sort((one, other) => other.length - one.length)[0] || groupings[traits.length - 1];
 

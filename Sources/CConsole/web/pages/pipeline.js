@@ -1,7 +1,7 @@
 // The first page: how the pipeline is doing, and its graph.
 
 import {sql} from '../core/api.js';
-import {figuresSQL, isMaintained, loadRelations, session, stateOf} from '../core/catalog.js';
+import {figuresSQL, isMaintained, loadRelations, serves, session, stateOf} from '../core/catalog.js';
 import {h, patch, put} from '../core/dom.js';
 import {bytes, capital, compact, count, rate, seconds} from '../core/format.js';
 import {loadLayout} from '../core/libraries.js';
@@ -22,7 +22,7 @@ const statusSQL = `SELECT records_per_second, epoch, memory, views_memory, views
 FROM dataprism.status`;
 
 const causesSQL = `SELECT DISTINCT ON (cause, subject) *, count(*) OVER (PARTITION BY cause, subject) - 1 AS others
-FROM dataprism.causes WHERE rank = 1 AND problem = 'late'
+FROM dataprism.causes WHERE rank = 1 AND problem = 'late' AND ${serves}
 ORDER BY cause, subject, name = subject DESC, share DESC NULLS LAST, schema, name LIMIT 20`;
 
 /** @param {AbortSignal} signal */

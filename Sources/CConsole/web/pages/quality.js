@@ -36,7 +36,7 @@ export function page(root, signal) {
   put(root, heading('Quality and alerts', 'What the data must be like, and who is told if it is not.'),
     panel(signal, {
       title: 'Alerts', actions: newButton('alert'),
-      sql: "SELECT * FROM dataprism.alerts ORDER BY state = 'ok', state = 'pending', name, since LIMIT 200",
+      sql: `SELECT * FROM dataprism.alerts WHERE ${serves} ORDER BY state = 'ok', state = 'pending', name, since LIMIT 200`,
       render: rows => (rows.length ? table(rows, [
         name, {title: 'State', cell: row => badge(row.state)}, {title: 'Severity', cell: row => row.severity || '–'},
         {title: 'About', cell: row => [pairs(row.labels), pairs(row.annotations)], style: 'prose'}, {title: 'Since', cell: row => time(row.since)},
@@ -44,7 +44,8 @@ export function page(root, signal) {
       ], idOf) : empty('alert', 'No alerts', 'An alert is a query. It fires for each row, through any sink.')),
     }),
     panel(signal, {
-      title: 'Expectations', actions: newButton('expectation'), sql: "SELECT * FROM dataprism.expectations ORDER BY state = 'met', name",
+      title: 'Expectations', actions: newButton('expectation'),
+      sql: `SELECT * FROM dataprism.expectations WHERE ${serves} ORDER BY state = 'met', name`,
       render: rows => (rows.length ? table(rows, [
         name, {title: 'State', cell: row => badge(row.state)}, {title: 'On', cell: row => row.relation || muted('several relations')},
         {title: 'A violation', cell: row => [muted(effects[row.action] || row.action), row.holds && h('p', '', row.holds)], style: 'prose'},
@@ -57,14 +58,15 @@ export function page(root, signal) {
     }),
     h('div', 'columns',
       panel(signal, {
-        title: 'Promises of freshness', sql: 'SELECT * FROM dataprism.freshness WHERE promise IS NOT NULL ORDER BY broken DESC, name LIMIT 200',
+        title: 'Promises of freshness',
+        sql: `SELECT * FROM dataprism.freshness WHERE ${serves} AND promise IS NOT NULL ORDER BY broken DESC, name LIMIT 200`,
         render: rows => (rows.length ? table(rows, [
           {title: 'Relation', cell: row => relationLink(row, row.kind)}, {title: 'State', cell: row => badge(row.broken ? 'broken' : 'holds')},
           {title: 'Now', cell: row => interval(row.freshness), style: 'number'}, {title: 'Promised', cell: row => interval(row.promise), style: 'number'},
         ]) : empty('check', 'No promises', 'Give a view or a sink one:', h('code', '', "WITH (freshness = '5 seconds')"))),
       }),
       panel(signal, {
-        title: 'Unusual sources', sql: 'SELECT * FROM dataprism.anomalies ORDER BY since DESC', seconds: 5,
+        title: 'Unusual sources', sql: `SELECT * FROM dataprism.anomalies WHERE ${serves} ORDER BY since DESC`, seconds: 5,
         render: rows => (rows.length ? h('div', 'findings', rows.map(row => h('div', 'finding',
           h('div', 'lead', relationLink(row), badge(row.kind), h('span', 'when', `since ${time(row.since)}`)), h('p', '', capital(row.message)))))
           : empty('check', 'All as usual', 'No source has fallen silent, and no share of refusals or NULLs has jumped.')),
