@@ -1,5 +1,6 @@
 // Alerts, expectations, promises of freshness, and sources that behave unusually.
 
+import {serves} from '../core/catalog.js';
 import {h, put} from '../core/dom.js';
 import {capital, count, interval, time} from '../core/format.js';
 import {idOf, sqlName} from '../core/names.js';
