@@ -24,7 +24,7 @@ struct Dataprism: AsyncParsableCommand {
                 subcommands: [
                     NewCommand.self, DevCommand.self, TestCommand.self, PushCommand.self, TailCommand.self,
                     SQLCommand.self, StatusCommand.self,
-                    ReleaseCommand.self,
+                    TraceCommand.self, ReleaseCommand.self,
                 ]),
             CommandGroup(
                 name: "Data",

@@ -49,7 +49,7 @@ package struct OperatorText {
         return text.isEmpty ? nil : Self.cut(text)
     }
 
-    private mutating func names(of id: OperatorID) -> [String] {
+    mutating func names(of id: OperatorID) -> [String] {
         if let names: [String] = known[id] { return names }
         // Inputs have lower ids. A loop needs no deep stack for a long chain of them.
         var (open, needed): ([OperatorID], Set<OperatorID>) = ([id], [])
@@ -80,6 +80,7 @@ package struct OperatorText {
         case .expand(let expand):
             return all + expand.functions.flatMap { call in call.types.map { _ in Self.text(call, all) } }
         case .repeated(let count): return all.indices.filter { $0 != count }.map { all[$0] }
+        case .over(let over): return all + over.calls.map { _ in "… OVER (…)" }
         case .topN: return all + ["row_number()"]
         default: return all
         }
