@@ -44,7 +44,7 @@ static bool find(const char *name, char path[PATH_MAX]) {
 }
 
 // The system's time zones and TLS roots come first, because they get updates.
-__attribute__((constructor)) static void prepare(void) {
+static void prepare(void) {
     static const char *const roots[] = {"/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt",
         "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem", "/etc/ssl/ca-bundle.pem", "/etc/ssl/cert.pem", NULL};
     char path[PATH_MAX];
@@ -54,6 +54,21 @@ __attribute__((constructor)) static void prepare(void) {
     const char *const *root = roots;
     while (*root && access(*root, R_OK) != 0) root++;
     setenv("SSL_CERT_FILE", *root ? *root : path, 0);
+}
+
+// A constructor would be too early: Swift's runtime finds the arguments through `environ`, which setenv moves.
+typedef int Main(int, char **, char **);
+static Main *swift_main;
+int __real___libc_start_main(Main *, int, char **, void *, void *, void *, void *);
+
+static int prepared_main(int count, char **arguments, char **variables) {
+    prepare();
+    return swift_main(count, arguments, variables);
+}
+
+int __wrap___libc_start_main(Main *given, int count, char **arguments, void *init, void *fini, void *loader_fini, void *stack) {
+    swift_main = given;
+    return __real___libc_start_main(prepared_main, count, arguments, init, fini, loader_fini, stack);
 }
 
 static const char *moved(const char *path, char other[PATH_MAX]) {

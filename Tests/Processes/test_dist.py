@@ -12,8 +12,10 @@ from node import Node, free_port
 from secure import Certificate, Site
 from support import PATIENCE_SECONDS, run, succeed, until
 
-pytestmark = [pytest.mark.long, pytest.mark.built, pytest.mark.alone, pytest.mark.seconds(300),
+pytestmark = [pytest.mark.long, pytest.mark.alone, pytest.mark.seconds(300),
               pytest.mark.skipif(os.geteuid() != 0, reason="only root can enter a system's folder")]
+if "DIST" not in os.environ:
+    pytestmark.append(pytest.mark.built)
 
 
 @pytest.fixture
@@ -61,7 +63,9 @@ def work(root: Path, command: str, authorities: str) -> None:
     until("the project", lambda: "analyst" in str(node.sql("TABLE dataprism.grants")))
     pyarrow.parquet.write_table(pyarrow.table({"id": [1], "country": ["NL"], "amount": [5]}), root / "a.parquet")
     (root / "b.csv").write_text("id,country,amount\n2,NL,7\n", "utf-16")
-    assert "2 records accepted" in succeed(*inside, "push", "orders", "a.parquet", "b.csv", "--url", f"http://inside.test:{node.port}")
+    assert "2 records accepted" in succeed(*inside, "push", "orders", "a.parquet", "b.csv", "--url", node.url)
+    # Only the node can refuse this name, so it was resolved.
+    assert "does not serve the host" in run(*inside, "status", "--url", f"http://inside.test:{node.port}")[1]
     assert node.sql("""SELECT total, round(distance_km(0, 0, 1, 0)) AS km, extract(hour FROM timestamptz '2026-07-01 12:00Z' AT TIME ZONE 'Asia/Tokyo') AS hour
                        FROM revenue""") == [{"total": 12, "km": 111, "hour": 21}]
     until("a Parquet file", lambda: list(root.glob("lake/data/*.parquet")))

@@ -104,7 +104,7 @@ package enum StatementOrder {
                 case "references", "table", "setof": .certain
                 case "like" where text.kind == "TABLE", "of", "only", "returns": .likely
                 case "(" where levels.dropLast().last(where: \.isQuery)?.isInFrom == true: .likely
-                default: top == 0 && !words[..<place].contains("as") ? .likely : .possible
+                default: text.kind != "FUNCTION" && top == 0 && !words[..<place].contains("as") ? .likely : .possible
                 }
             for other in others { found[other] = max(found[other] ?? .none, certainty) }
         }
