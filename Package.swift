@@ -131,7 +131,8 @@ let package = Package(
             swiftSettings: strict
         ),
         .target(
-            name: "Plugins", dependencies: ["CPlugin", "CPluginHost", "Log", "Dataflow", "Reading", "Actors", "Connectors"],
+            name: "Plugins",
+            dependencies: ["CPlugin", "CPluginHost", "Log", "Dataflow", "Reading", "Actors", "Connectors"],
             swiftSettings: strict + unchecked),
         .target(
             name: "Coordination",

@@ -36,7 +36,8 @@ struct BackupCommand: AsyncParsableCommand {
         func settings() async throws -> NodeSettings {
             let settings: NodeSettings = try await NodeSettings.load(
                 NodeSettings.Flags(
-                    data: data, log: log, insecure: true, plugins: plugins.plugins, hosts: plugins.given, snapshots: snapshots,
+                    data: data, log: log, insecure: true, plugins: plugins.plugins, hosts: plugins.given,
+                    snapshots: snapshots,
                     configuration: config))
             try PluginFlags.load(settings.plugins, settings.hosts)
             return settings

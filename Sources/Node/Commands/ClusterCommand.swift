@@ -78,7 +78,8 @@ struct ClusterCommand: AsyncParsableCommand {
                 try await withThrowingTaskGroup(of: Void.self) { group in
                     group.addTask { for await _ in signals { break } }
                     group.addTask {
-                        try cluster.start(names, http: http, postgres: postgres, plugins: plugins.arguments(loading: loaded))
+                        try cluster.start(
+                            names, http: http, postgres: postgres, plugins: plugins.arguments(loading: loaded))
                         try await cluster.waitUntilReady()
                         if let pipeline, let first = cluster.children.first {
                             try await pipeline.deploy(to: cluster.client(of: first), replacing: replace, force: force)

@@ -5,10 +5,13 @@ internal import Plugins
 
 /// The flags of all commands that run or compile a pipeline. They are the only way in which code gets into a node.
 struct PluginFlags: ParsableArguments {
-    @Option(help: ArgumentHelp("A folder of plug-ins (*.py, *.so), or one such file; may be repeated.", valueName: "dir"))
+    @Option(
+        help: ArgumentHelp("A folder of plug-ins (*.py, *.so), or one such file; may be repeated.", valueName: "dir"))
     var plugins: [String] = []
 
-    @Option(help: ArgumentHelp("The virtual environment or the interpreter for plug-ins. Default: python3.", valueName: "path"))
+    @Option(
+        help: ArgumentHelp(
+            "The virtual environment or the interpreter for plug-ins. Default: python3.", valueName: "path"))
     var python: String?
 
     @Option(help: ArgumentHelp("How long a Python function may take for one row. Default: 5.", valueName: "seconds"))
@@ -19,18 +22,23 @@ struct PluginFlags: ParsableArguments {
 
     /// The settings of their processes, by name.
     var given: [String: String] {
-        ["python": python, "python-timeout": pythonTimeout.map(String.init), "plugin-memory": pluginMemory].compactMapValues { $0 }
+        ["python": python, "python-timeout": pythonTimeout.map(String.init), "plugin-memory": pluginMemory]
+            .compactMapValues { $0 }
     }
 
     /// The same flags, for another process.
-    func arguments(loading paths: [String]) -> [String] { paths.flatMap { ["--plugins", $0] } + given.flatMap { ["--\($0)", $1] } }
+    func arguments(loading paths: [String]) -> [String] {
+        paths.flatMap { ["--plugins", $0] } + given.flatMap { ["--\($0)", $1] }
+    }
 
     /// For commands without a node's settings. Returns the paths.
     @discardableResult
     func load(with projects: [Project?] = []) throws(ConfigurationFailure) -> [String] {
         let listed: String = ProcessInfo.processInfo.environment["DATAPRISM_PLUGINS"] ?? ""
-        let all: [String] = projects.reduce(plugins.isEmpty ? listed.split(separator: ":").map(String.init) : plugins, Self.paths)
-        try Self.load(all, try HostSettings { given[$0] ?? ProcessInfo.processInfo.environment[SettingPlaces.variable($0)] })
+        let all: [String] = projects.reduce(
+            plugins.isEmpty ? listed.split(separator: ":").map(String.init) : plugins, Self.paths)
+        try Self.load(
+            all, try HostSettings { given[$0] ?? ProcessInfo.processInfo.environment[SettingPlaces.variable($0)] })
         return all
     }
 

@@ -46,7 +46,9 @@ struct DevCommand: AsyncParsableCommand {
         try await assembly.run(serving: true) { assembly in
             var display = Display(json: json, settings: assembly.settings)
             try await display.waitUntilReady(assembly.coordinator)
-            try await pipeline.deploy(to: assembly, replacing: replace, force: force, atStart: true, edited: replace ? assembly.edited.keys : [])
+            try await pipeline.deploy(
+                to: assembly, replacing: replace, force: force, atStart: true,
+                edited: replace ? assembly.edited.keys : [])
             if let open: Release = await assembly.coordinator.catalog().0.releases.open.first(where: \.isAutomatic) {
                 Logger.node(json: json).warning(
                     "a release waits for the copy of a source, and the last version serves until then",

@@ -69,7 +69,9 @@ struct Pipeline: Sendable {
     ///   - atStart: whether it may leave a release open that waits for a database.
     ///   - edited: the keys of plug-ins' items whose views are built again.
     @discardableResult
-    func deploy(to node: NodeAssembly, replacing: Bool, force: Bool = false, atStart: Bool = false, edited: Set<String> = []) async throws
+    func deploy(
+        to node: NodeAssembly, replacing: Bool, force: Bool = false, atStart: Bool = false, edited: Set<String> = []
+    ) async throws
         -> Release?
     {
         let releaser: Releaser = Releaser(node.sessions, for: .node)
@@ -81,7 +83,9 @@ struct Pipeline: Sendable {
         var draft: ReleaseDraft = draft
         draft.acceptsLoss = force
         let callers: [Relation] = await node.coordinator.catalog().0.relations(with: .plugins)
-        draft.rebuilt = Set(callers.filter { $0.standby == nil && $0.schema == nil && !edited.isDisjoint(with: $0.plugins ?? []) }.map(\.id))
+        draft.rebuilt = Set(
+            callers.filter { $0.standby == nil && $0.schema == nil && !edited.isDisjoint(with: $0.plugins ?? []) }.map(
+                \.id))
         if !draft.rebuilt.isEmpty {
             draft.prepare = { _, catalog in catalog.sharing = .nothing }
             // After a restart, the old versions would run the new code.

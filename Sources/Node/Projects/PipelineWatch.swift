@@ -49,7 +49,9 @@ struct PipelineWatch: Sendable {
                     code = texts
                 }
                 message = try await release(node, force: force, edited: edited)
-                if !exchange(&edited, with: []).isEmpty { _ = EditedCode(data: node.settings.data, Logger.node(json: json)) }
+                if !exchange(&edited, with: []).isEmpty {
+                    _ = EditedCode(data: node.settings.data, Logger.node(json: json))
+                }
             } catch {
                 guard !Task.isCancelled else { return }
                 (event, message) = ("not released", "\(error)\nthe last version goes on")
@@ -62,14 +64,17 @@ struct PipelineWatch: Sendable {
 
     /// A project may have got its first plug-in since the start.
     private func plugins(of node: NodeAssembly) -> [String] {
-        do { return PluginFlags.paths(node.settings.plugins, with: try source.project) } catch { return node.settings.plugins }
+        do { return PluginFlags.paths(node.settings.plugins, with: try source.project) } catch {
+            return node.settings.plugins
+        }
     }
 
     /// Returns what to tell the user.
     private func release(_ node: NodeAssembly, force: Bool, edited: Set<String>) async throws -> String {
         let pipeline: Pipeline = try Pipeline(PipelineText(source))
         let title: String = source.isProject ? pipeline.text.name.name : source.path
-        guard let release: Release = try await pipeline.deploy(to: node, replacing: true, force: force, edited: edited) else {
+        guard let release: Release = try await pipeline.deploy(to: node, replacing: true, force: force, edited: edited)
+        else {
             return "\(title): \(source.isProject ? "no relation" : "nothing") changes"
         }
         let changes: [String] = release.members.map { "\($0.change.rawValue) \($0.name)" }

@@ -16,7 +16,7 @@ struct ProjectGrants: Sendable {
     mutating func add(_ statement: PipelineText.Statement) throws(CommandFailure) -> Bool {
         guard
             let step: AccessStep = try statement.file.reading({ () throws(SQLError) in try AccessStep(statement.parsed)
-                })
+            })
         else { return false }
         steps.insert((step, statement), at: steps.firstIndex { $0.step > step } ?? steps.count)
         return true
