@@ -127,13 +127,13 @@ def upgrade(arguments):
 
 
 def comeback(live, member, old, new):
-    """The earlier release cannot read what was created since. Its node is refused, and the others go on."""
+    """The earlier release cannot read what was created since. Its node stops and says why, or is refused, and the others go on."""
     live.alive.remove(member)
     member.stop(60)
     os.environ["DATAPRISM"], flags, member.extra = old, member.extra, []
     live.start(member)
     os.environ["DATAPRISM"], member.extra = new, flags
-    until("a refusal of the earlier node", 60, lambda: any(
+    until("a refusal of the earlier node", 60, lambda: member.process.poll() and "run the release that wrote them" in member.tail() or any(
         e["kind"] == "join" and e.get("refusal") and e["who"].startswith(member.name + "#") for e in live.history()))
     live.check(f"{member.name} came back with the earlier release and was refused")
     member.stop(60)

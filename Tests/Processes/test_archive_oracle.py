@@ -2,6 +2,7 @@
 
 import json
 import random
+import re
 import sqlite3
 from pathlib import Path
 
@@ -30,8 +31,8 @@ FIRST_STAGES = ["SELECT k, v, s FROM stock", "SELECT k, v, s FROM events", "SELE
 class Oracle:
     def __init__(self, dice: random.Random) -> None:
         self.dice, self.lateness = dice, dice.choice([0, 5, 60])
-        self.offset, self.highest = 0, 0
-        self.dead: list[dict] = []
+        self.place, self.highest = 0, 0
+        self.dead: list[tuple[int, str]] = []
         self.database = sqlite3.connect(":memory:")
         self.database.row_factory = sqlite3.Row
         self.database.executescript("CREATE TABLE events (k, v, s, doc, place); CREATE TABLE stock (k PRIMARY KEY, v, s)")
@@ -49,15 +50,15 @@ class Oracle:
 
     def event(self) -> dict:
         shift = self.dice.choices([0, -self.lateness - 1, -self.lateness - 2, 2_000_000_000], [200, 4, 4, 1])[0]
-        row = self.values() | {"at": BEGINNING + self.offset + shift, "doc": {"s": self.dice.choice(WORDS), "a": [*range(self.offset % 9, 9)]}}
+        row = self.values() | {"place": self.place, "at": BEGINNING + self.place + shift, "doc": {"s": self.dice.choice(WORDS), "a": [*range(self.place % 9, 9)]}}
         if self.dice.random() < 0.01:
             row["v"] = "many"
         if reason := "malformed" if row["v"] == "many" else "skew" if shift > 0 else "late" * (row["at"] < self.highest - self.lateness):
-            self.dead.append({"_offset": self.offset, "reason": reason})
+            self.dead.append((self.place, reason))
         else:
             self.highest = max(self.highest, row["at"])
-            self.database.execute("INSERT INTO events VALUES (:k, :v, :s, :doc, :place)", row | {"doc": json.dumps(row["doc"]), "place": self.offset})
-        self.offset += 1
+            self.database.execute("INSERT INTO events VALUES (:k, :v, :s, :doc, :place)", row | {"doc": json.dumps(row["doc"])})
+        self.place += 1
         return row
 
 
@@ -67,7 +68,7 @@ def test_rows_and_dead_letters_equal_the_oracles(bare: Bare, folder: Path, seed:
     dice = random.Random(seed)
     oracle = Oracle(dice)
     start(bare, folder).sql(f"""
-        CREATE TABLE events (k bigint, v bigint, s text, doc jsonb, at timestamptz)
+        CREATE TABLE events (k bigint, v bigint, s text, doc jsonb, place bigint, at timestamptz)
             WITH ({AT_ONCE}, partitions = 1, event_time = 'at', lateness = '{oracle.lateness} seconds');
         CREATE TABLE stock (k bigint PRIMARY KEY, v bigint, s text) WITH ({AT_ONCE}, partitions = {dice.randint(1, 3)})""")
     cuts = {table: sorted(dice.sample(range(12), 2)) for table in ("events", "stock")}
@@ -80,7 +81,7 @@ def test_rows_and_dead_letters_equal_the_oracles(bare: Bare, folder: Path, seed:
                 move(bare, table)
             if step == cuts[table][-1]:
                 bare.sql(f"ALTER TABLE {table} SET (retention = '1 day', archive_interval = '1 second')")
-    others_see(bare, oracle.rows("SELECT k, v, s, place AS _log_offset FROM events"), topic="events")
+    others_see(bare, oracle.rows("SELECT k, v, s, place FROM events"), topic="events")
     names: list[str] = []
     for number, stage in enumerate([*FIRST_STAGES, *dice.choices(STAGES, k=8)]):
         query = stage.format(a=dice.choice(names), b=dice.choice(names), n=dice.randint(2, 7)) if names else stage
@@ -90,7 +91,8 @@ def test_rows_and_dead_letters_equal_the_oracles(bare: Bare, folder: Path, seed:
     for is_last in (False, True):
         for name in names:
             assert bag(bare.sql(f"TABLE {name}")) == bag(oracle.rows(f"SELECT * FROM {name}")), name
-        assert bare.sql("SELECT _offset, reason FROM events.dead ORDER BY 1") == oracle.dead
+        dead = bare.sql("SELECT * FROM events.dead ORDER BY _offset")
+        assert [(int(re.search(r'"place": (\d+)', str(row))[1]), row["reason"]) for row in dead] == oracle.dead
         if not is_last:
             # Without snapshots, the dead letters and the table with a key come from the archive, too.
             bare.kill()
