@@ -99,6 +99,7 @@ def test_a_row_waits_for_its_answer_and_no_replay_asks_again(bare: Bare, service
     until("why to name it", lambda: 'answers of "f"' in " ".join(bare.command("why", "behind").split()))
     assert ask(bare, "SELECT name FROM dataprism.freshness WHERE freshness >= '1 second' AND name <> 'other' ORDER BY 1") == [("behind",), ("v",)]
     assert ask(bare, "SELECT waiting, under_way FROM dataprism.calls") == [(5, 2)] and service.asked.total() == 2
+    assert "waiting" in [row["step"] for row in bare.sql("TRACE v WHERE id = 0")]
     service.open.set()
     rows = settled(bare)
     assert rows == [(number, service.answers.get(text)) for number, text in enumerate(texts)]

@@ -21,7 +21,7 @@ SCRIPTS = [
     script("openapi-long", 120, "Tests/OpenAPI/run", SCHEMATHESIS, LONG),
     script("references", 5, "scripts/reference --check"),
     script("alerts", 5, "Tests/Alerts/run"),
-    script("hostile-text", 30, "Tests/HostileText/run"),
+    script("hostile-text", 30, "Tests/HostileText/run", LONG),
     script("slow-and-greedy-clients", 45, "Tests/Clients/run"),
     script("demo", 45, "scripts/demo --once --data {folder}/demo --http 0", UP),
     script("package-in-a-fresh-system", 120, "Tests/Package/run", BUILT, ALONE, LONG),
@@ -50,7 +50,7 @@ SCRIPTS = [
     script("sinks-of-a-cluster", 30, "chaos/sinks.py --rounds 3 --nodes 2", UP),
     # Clusters
     script("up-and-down", 45, "chaos/updown.py", UP),
-    script("age", 120, "chaos/age --days 5 --nodes 2 --untimed"),
+    script("age", 120, "chaos/age --days 5 --nodes 2 --untimed", LONG),
     script("model", 45, "chaos/model --seed 1 --histories 3 --steps 80 --shrink 0"),
     script("model-long", 600, "chaos/model --seed 1001 --histories 20 --shrink 0", LONG),
     script("model-with-state-on-disk", 300, "env DATAPRISM_STATE_MEMORY=1kB chaos/model --seed 5001 --histories 10 --shrink 0", LONG),

@@ -18,7 +18,7 @@ GROUPS = {
     "transport": "ClusterTests",
 }
 # The first tier takes the first cases of those that the second one has.
-FEWER_CASES = {"ORACLE_PIPELINES": "40", "ORACLE_VIEWS": "600", "ANALYSTS": "3", "SIMULATION_SEEDS": "120"}
+FEWER_CASES = {"ORACLE_PIPELINES": "30", "ORACLE_VIEWS": "400", "ANALYSTS": "3", "SIMULATION_SEEDS": "80"}
 
 
 def modules(*groups):
