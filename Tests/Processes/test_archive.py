@@ -277,11 +277,6 @@ def test_no_release_or_rollback_deletes_the_archive(bare: Bare, folder: Path) ->
             step()
     bare.sql("ALTER TABLE people RESET (retention)")
     bare.sql("ROLLBACK RELEASE")
-    bare.sql("CREATE TABLE brief (id int) WITH (retention = '1 day')")
-    bare.sql("CREATE TABLE whole (id int) WITH (topic = 'brief', retention = '1 day')")
-    bare.sql("ALTER TABLE whole SET (archive = true)")
-    with pytest.raises(Refused, match="would lose"):
-        bare.sql("DROP TABLE whole")
 
 
 @pytest.mark.long

@@ -44,15 +44,9 @@ extension [CatalogOperation] {
             table.options = options
             tables.append(table)
         }
-        // A rollback, or the drop of an archived table, may leave its records to another table's retention.
+        // A rollback brings back the options of the old version.
         for case .standBy(let id, nil) in self {
             if let table: TableSchema = state.catalog[id]?.schema, !table.isArchived { tables.append(table) }
-        }
-        let gone: Set<RelationID> = Set(dropped)
-        for case let table? in gone.map({ state.catalog[$0]?.schema }) where table.isArchived {
-            let serving: [ControlState.Topic.Table] = state.topics[table.topic].map(state.servingTables) ?? []
-            let left: [TableSchema] = serving.map(\.schema).filter { !gone.contains($0.id) }
-            if left.allSatisfy({ !$0.isArchived && $0.retention != nil }) { tables += left }
         }
         for table in tables {
             func refusal(_ reason: String) -> CoordinationError {
