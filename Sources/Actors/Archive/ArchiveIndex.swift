@@ -13,6 +13,8 @@ package struct ArchivedTopic: Sendable {
         /// The columns of its Iceberg table, and the highest number that one has ever had.
         package var fields: [LakeField] = []
         package var lastID: Int = 0
+        /// By partition, what was erased while no table read the topic. Kafka may still have these records.
+        package var erased: [Int: [Range<Int64>]]?
 
         package init(folder: String, topic: String) { (self.folder, self.topic) = (folder, topic) }
     }

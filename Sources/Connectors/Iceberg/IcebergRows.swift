@@ -152,7 +152,7 @@ final class IcebergRows {
     }
 
     /// Merges small files, and rewrites those that have lost a third of their rows.
-    func compact() async throws {
+    func compact(marks: [String: JSONTree]) async throws {
         let files: [IcebergFile] = try await table.files(of: table.current).sorted { $0.bytes > $1.bytes }
         let (data, deletes): ([IcebergFile], [IcebergFile]) = (
             files.filter { $0.content == .data }, files.filter { $0.content != .data }
@@ -176,6 +176,7 @@ final class IcebergRows {
             try fields(), try await table.deleted(from: old, by: deletes)
         )
         var change: IcebergTable.Change = .init(removed: old.union(spent.map(\.path)), isCompaction: true)
+        change.marks = marks
         change.marks[Self.countName] = .text("\(try await count(files))")
         change.added = try await write(fields) { add in
             for file in data where old.contains(file.path) && deleted.positions[file.path]?.count != file.rows {

@@ -116,6 +116,9 @@ actor IcebergSink: SinkTarget {
         return try await step { own, rows in
             // Another cluster may have had a sink with this name and number.
             if batch.record.from == nil, try await !rows.table.files(of: rows.table.current).isEmpty {
+                guard Self.mark(Self.markName, of: rows.table) == own.expected else {
+                    throw LakeError(.passing, "another node has written the table")
+                }
                 try await own.claim(rows)
                 own.expected = Self.mark(Self.markName, of: rows.table)
             }
@@ -133,7 +136,7 @@ actor IcebergSink: SinkTarget {
                     batch, marks: [Self.markName: .text(mark), "dataprism.epoch": .text("\(batch.record.to.epoch)")])
             }
             own.expected = mark
-            try await rows.compact()
+            try await rows.compact(marks: [Self.markName: .text(mark)])
             guard own.mayHaveLeftovers || rows.table.snapshots.count >= own.snapshotsKept + Self.expiredAtOnce else {
                 return
             }

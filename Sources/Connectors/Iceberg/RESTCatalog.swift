@@ -39,7 +39,11 @@ final class RESTCatalog: IcebergCatalog {
 
     func create(_ fields: [LakeField]) async throws -> JSONTree {
         let request: JSONTree = [
-            "name": .text(name), "schema": IcebergSchema.tree(fields, id: 0), "properties": ["format-version": "2"],
+            "name": .text(name), "schema": IcebergSchema.tree(fields, id: 0),
+            "properties": [
+                "format-version": "2", "write.metadata.delete-after-commit.enabled": "true",
+                "write.metadata.previous-versions-max": "5",
+            ],
         ]
         do { _ = try await ask(namespaces() + parent) } catch let error as LakeError where error.kind == .missing {
             _ = try await ask(namespaces(), ["namespace": .list(namespace.map(JSONTree.text)), "properties": [:]])

@@ -2,6 +2,7 @@ internal import Actors
 internal import Cluster
 internal import Dataflow
 internal import Lake
+internal import Log
 
 extension WireVersions {
     /// What a node must speak to read the archive.
@@ -37,7 +38,7 @@ extension [CatalogOperation] {
     }
 
     /// Refuses options of the archive that cannot work, or that would delete its records by accident.
-    func checkArchives(in state: ControlState, _ configuration: CoordinatorConfiguration) throws(CoordinationError) {
+    @NodeActor func checkArchives(in state: ControlState, _ context: NodeContext) async throws(CoordinationError) {
         var tables: [TableSchema] = deployments.compactMap(\.relation.schema)
         for case .setOptions(let id, let options, _) in self {
             guard var table: TableSchema = state.catalog[id]?.schema else { continue }
@@ -56,17 +57,23 @@ extension [CatalogOperation] {
                 if let name: String = table.options.keys.filter({ $0.hasPrefix("archive_") }).min() {
                     throw refusal("has the option \"\(name)\", which needs archive = true")
                 }
-                guard table.retention != nil, state.archivingTable(of: table.topic)?.schema.isArchived == true else {
-                    continue
+                guard table.retention != nil else { continue }
+                var wasArchived: Bool? = state.archivingTable(of: table.topic)?.schema.isArchived
+                // A dropped table leaves its archive.
+                if wasArchived == nil, let index: ArchiveIndex = context.archived?.index {
+                    wasArchived = try await context.once { () async throws(LogError) in
+                        try await index.read()[table.topic] != nil
+                    }
                 }
+                guard wasArchived == true else { continue }
                 throw refusal(
-                    "would lose all archived records that are older than its retention; remove the option \"retention\", too"
+                    "would lose all archived records that are older than its retention; say archive = true, or remove the option \"retention\", too"
                 )
             }
             guard table.options["storage"] != "virtual" else {
                 throw refusal("has no records in the log to archive; add storage = 'stored'")
             }
-            guard configuration.archive != nil else {
+            guard context.configuration.archive != nil else {
                 throw refusal("needs an archive: start the nodes with --archive")
             }
             if let whole: Int64 = table.retention, whole < table.logRetention ?? 0 {

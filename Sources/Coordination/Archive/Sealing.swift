@@ -53,7 +53,9 @@ struct Sealing: Sendable {
     /// Writes files, and returns what makes them count. Unless it takes `all` offsets, it ends after the first file.
     func write(_ offsets: Range<Int64>, all: Bool) async throws -> ArchiveIndex.Change {
         var (made, before): ([Stretch], Stretch?) = ([], stretches.last { $0.offsets.upperBound == offsets.lowerBound })
-        let blanked: OffsetSet = OffsetSet(joining: [erased, table?.erased ?? OffsetSet()])
+        let blanked: OffsetSet = OffsetSet(joining: [
+            erased, OffsetSet(head.erased ?? [:]), table?.erased ?? OffsetSet(),
+        ])
         var next: Int64 = offsets.lowerBound
         repeat {
             // This also shows that `--archive` still names the place that has the earlier files.

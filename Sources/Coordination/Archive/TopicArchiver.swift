@@ -23,8 +23,10 @@ internal import Log
     private let holds: SnapshotHolds
     private let snapshots: Snapshots
     private let iceberg: any ArchiveTable
-    /// The files that were read back whole, as long as the log has their records. And those that are damaged or missing.
-    private var (checked, damaged): (Set<Stretch>, Set<Stretch>) = ([], [])
+    /// When files were read back whole, as long as the log has their records.
+    private var checked: [Stretch: ContinuousClock.Instant] = [:]
+    /// Those that are damaged or missing.
+    private var damaged: Set<Stretch> = []
     /// The version that other engines see, when that was made sure, and the files that their snapshots have.
     private var shown: (version: Int64, time: ContinuousClock.Instant, files: Set<String>)?
     private var mayHaveLeftovers: Bool = true
@@ -108,8 +110,16 @@ internal import Log
 
     /// Returns when no file has these records any more.
     func erase(_ records: OffsetSet) async throws {
+        if table == nil {
+            var head: ArchivedTopic.Head = try archived.head
+            head.erased = OffsetSet(joining: [OffsetSet(head.erased ?? [:]), records]).ranges
+            try await tools.append(.head(head))
+        }
         for var own in try await sealings() {
             own.erased = records
+            // Nothing else repairs or gives up a file while an erasure is open.
+            try await expire(own)
+            for bad in own.stretches where damaged.contains(bad) { try await write(bad.offsets, own) }
             while let old: Stretch = own.outdated { try await write(old.offsets, own) }
             // The records that a table names have outdated their files.
             let rest: [Range<Int64>] = table?.erased == records ? [] : records.ranges[own.partition.partition] ?? []
@@ -165,14 +175,14 @@ internal import Log
     }
 
     private func check(_ stretch: Stretch) async throws {
-        guard !checked.contains(stretch) else { return }
+        if let time: ContinuousClock.Instant = checked[stretch], .now - time < .seconds(600) { return }
         do {
             try await tools.thread.perform { [tools, folder] in try await tools.reader.check(stretch, in: folder) }
         } catch {
             if LakeError(error).kind != .passing { damaged.insert(stretch) }
             throw error
         }
-        checked.insert(stretch)
+        checked[stretch] = .now
     }
 
     /// Deletes old records from the log, once their files were read back. A start from the newest snapshot needs none of them.
@@ -182,7 +192,7 @@ internal import Log
         guard let table, table.isArchived, let retention: Int64 = table.logRetention else { return }
         let pause: Duration = .microseconds(min(retention / 10, 600_000_000))
         guard .now >= nextTrim || nextTrim > .now + pause else { return }
-        var below: Frontier = Frontier()
+        var (below, files): (Frontier, [Stretch]) = (Frontier(), [])
         for own in all {
             let earliest: Int64 = bounds[own.partition]?.earliest ?? 0
             guard let last: Int64 = own.stretches.last?.offsets.upperBound, last > earliest else { continue }
@@ -190,16 +200,19 @@ internal import Log
                 last, try await tools.log.recent.offset(own.partition, atOrAfter: WallClock.microseconds - retention))
             // The original of a restored log may delete its files at any time.
             guard end > earliest, own.stretches.allSatisfy({ $0.home == tools.reader.place.home }) else { continue }
-            for stretch in own.stretches where stretch.offsets.overlaps(earliest..<end) { try await check(stretch) }
+            files += own.stretches.filter { $0.offsets.overlaps(earliest..<end) }
             below[own.partition] = end
         }
         if !below.offsets.isEmpty, try await !holds.all().contains(where: \.isAll) {
             if makesSnapshots, control.state.snapshots.last.flatMap(control.state.frontier)?.covers(below) != true {
                 _ = try await snapshots.make()
             }
+            for stretch in files { try await check(stretch) }
+            // A backup may have begun meanwhile.
+            guard try await !holds.all().contains(where: \.isAll) else { return }
             for (partition, end) in below.offsets { try await tools.log.trim(partition, below: end) }
         }
-        (checked, nextTrim) = ([], .now + pause)
+        (checked, nextTrim) = ([:], .now + pause)
     }
 
     /// Brings the Iceberg table up to date, and deletes the files that nobody needs.

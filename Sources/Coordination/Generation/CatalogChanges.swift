@@ -97,8 +97,8 @@ internal import Log
         if request.operations.dropped.contains(where: { state.catalog[$0]?.standby?.role == .previous }) {
             await awaitEpochs { generation.isSwitching }
         }
+        try await request.operations.checkArchives(in: state, context)
         try checkVersion(request.after)
-        try request.operations.checkArchives(in: state, context.configuration)
         try await keepHistory(through: request.operations)
         var change: ControlRecord.Change = record(of: request)
         if !deployments.isEmpty {
