@@ -207,7 +207,7 @@ struct BackupCommand: AsyncParsableCommand {
                 rows.with { $0 = found }
             }
             guard let found = rows.with({ $0 }) else {
-                throw CommandFailure("the trial.isOn ended before it was ready")
+                throw CommandFailure("the test restore ended before it was ready")
             }
             return found
         }

@@ -55,7 +55,7 @@ struct ClusterCommand: AsyncParsableCommand {
             try LocalCluster.check(nodes: nodes, workers: workers, http: http)
             // The variable gives the first port. If it has none, the nodes read it themselves.
             let address: String = ProcessInfo.processInfo.environment["DATAPRISM_POSTGRES"] ?? "5433"
-            let first: Int? = address.split(separator: ":").last.flatMap { Int($0) }
+            let first: Int? = Int(address.replacing("127.0.0.1:", with: ""))
             let postgres: Int? = postgres ?? (first == 0 ? nil : first)
             if let postgres, !(1...65_536 - nodes).contains(postgres) {
                 throw ConfigurationFailure("postgres: \(postgres); the first port can be 1 to \(65_536 - nodes)")

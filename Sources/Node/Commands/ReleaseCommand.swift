@@ -128,7 +128,14 @@ struct ReleaseCommand: AsyncParsableCommand {
 
         func run() async throws {
             let request: Request = try file.read()
-            let earlier: [Int] = try await request.client.list().map(\.number)
+            let all: [ReleaseLine] = try await request.client.list()
+            let earlier: [Int] = all.map(\.number)
+            for other in all
+            where other.source == request.text.name.name
+                && (other.state == "blocked" || other.rolledBackAt != nil && other.keptUntil != nil)
+            {
+                throw CommandFailure("a preview would end release \(other.number); switch, discard or finish it first")
+            }
             let staged: (value: ReleaseOutcome, json: String) = try await request.post("stage", [:])
             guard let number: Int = staged.value.release?.number else { return try show(staged, file.flags) }
             var failure: (any Error)?
@@ -181,19 +188,12 @@ struct ReleaseCommand: AsyncParsableCommand {
             "Asks the gate, and moves all views, sinks and subscribers to the new version.", "switch")
         @OptionGroup var target: Target
         @Flag(help: "Switch even if a rule is broken, or if history is missing.") var force: Bool = false
-        @OptionGroup var variables: VariableFlags
 
         func run() async throws {
             let answer: (value: ReleaseOutcome, json: String) = try await target.post("switch", ["force": "\(force)"])
             try show(answer, target.flags)
             guard let name: String = answer.value.release?.source, PipelineName(name).isProject else { return }
-            let own: PipelineText? = try Project.folder(around: ".").map {
-                try PipelineText(PipelineSource($0, target.flags.environment, variables))
-            }
-            guard let own, own.name.name == name else {
-                return complain("note: if \(name) has new grants, run dataprism release apply in its folder")
-            }
-            try await Request(client: ReleaseClient(try target.flags.client), text: own).grant(target.flags)
+            complain("note: if \(name) has new grants, run dataprism release apply in its folder")
         }
     }
 

@@ -49,6 +49,9 @@ struct CSVConverter {
             if body.count > first { body.append(0x2C) }
             body += columns[count].name
             if columns[count].isJSON {
+                do { _ = try TextFormat.parse(String(decoding: field, as: UTF8.self), as: .json) } catch {
+                    return "field \(count + 1) is not JSON"
+                }
                 body += field
             } else {
                 field.withUnsafeBufferPointer { JSONFormat.appendString($0, to: &body) }

@@ -60,7 +60,8 @@ struct PushSender {
     }
 
     private mutating func post(_ body: ByteBuffer) async throws -> String {
-        let (key, end): (String, ContinuousClock.Instant) = (UUID().uuidString, .now + Self.patience)
+        let key: String = UUID().uuidString
+        var end: ContinuousClock.Instant?
         while true {
             var failure: CommandFailure
             do {
@@ -71,7 +72,8 @@ struct PushSender {
             } catch let error as CommandFailure where error.mayPass {
                 failure = error
             }
-            guard .now < end else {
+            end = end ?? .now + Self.patience
+            guard let end, .now < end else {
                 failure.description += "\n  the last batch may or may not be stored"
                 throw failure
             }

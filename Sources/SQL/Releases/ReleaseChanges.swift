@@ -123,9 +123,9 @@ struct ReleaseChanges {
                 } else if own.isProject {
                     other.same > 0 || isForced
                 } else if other.name.folder == nil {
-                    other.same + other.renamed > 0
+                    other.same > 0 || other.renamed == other.there
                 } else {
-                    other.share >= 0.5 || other.same > 0 && !other.dropsTable
+                    other.share >= 0.5 || other.same == written.count && !other.dropsTable
                 }
             if goesOn || other.there == 0 { return other.file }
         }

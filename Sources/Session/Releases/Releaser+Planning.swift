@@ -27,7 +27,9 @@ extension Releaser {
     }
 
     func compile(_ given: ReleaseDraft, _ catalog: Catalog) async throws(SessionError) -> ReleasePlan {
-        let draft: ReleaseDraft = try await withColumns(given, catalog)
+        var draft: ReleaseDraft = try await withColumns(given, catalog)
+        // Nodes of an earlier release know a file by its name alone.
+        if await !coordinator.takesWorkflows { draft.file = draft.file.map { PipelineName(stored: $0).name } }
         let (rights, act): (Rights?, Release.Act) = (try await platform.caller.rights(), try await act())
         let connectors: [ConnectorDescription] = coordinator.connectors.descriptions
         var whole: Catalog = catalog.with(SystemTable.objects)
@@ -36,7 +38,8 @@ extension Releaser {
         // A node must start, and finish what it has accepted, whatever queries hold.
         let budget: MemoryBudget? = platform.caller.client.identity == .node ? nil : coordinator.memory
         do throws(SQLError) {
-            return try await SQLCompiler.inBackground(bytes: bytes, budget: budget) { [whole] () throws(SQLError) in
+            return try await SQLCompiler.inBackground(bytes: bytes, budget: budget) {
+                [whole, draft] () throws(SQLError) in
                 try ReleasePlan(draft, whole, connectors, by: act, owner: rights?.owner) { $0.limited(to: rights) }
             }
         } catch { throw SessionError(error) }

@@ -13,7 +13,7 @@ extension OwnState {
 
     private static func running(_ context: SystemContext, where isWanted: (Relation) -> Bool) async -> [Running] {
         let status: PipelineStatus = await context.coordinator.status()
-        return listed(context) { isWanted($0) ? [status] : [] }
+        return each(context) { isWanted($0) ? [status] : [] }
     }
 
     private static let views: SystemTable = table(

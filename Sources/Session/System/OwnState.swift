@@ -98,11 +98,6 @@ enum OwnState {
         }
     }
 
-    /// The same, without the versions that do not serve.
-    static func listed<Part>(_ context: SystemContext, _ parts: (Relation) -> [Part]) -> [Of<Part>] {
-        each(context) { $0.standby == nil ? parts($0) : [] }
-    }
-
     private static let ofCatalog: [SystemTable] = [
         schemas, relations, columns, dependencies, functions, calls, amendments, verifications,
     ]
@@ -122,7 +117,7 @@ enum OwnState {
             .text("comment") { $0.relation.comment },
             .text("definition") { item in item.inner(SQLText.definition(of: item.relation, in: item.context.catalog)) },
         ]
-    ) { listed($0) { [$0.statementName.lowercased()] } }
+    ) { each($0) { [$0.statementName.lowercased()] } }
 
     private static let columns: SystemTable = table(
         "columns", of: Of<Int>.self,
@@ -134,13 +129,13 @@ enum OwnState {
             .flag("in_key") { $0.relation.key.contains($0.part) },
             .text("comment") { $0.relation.columnComments?[$0.relation.columns[$0.part].name] },
         ]
-    ) { listed($0) { Array($0.columns.indices) } }
+    ) { each($0) { Array($0.columns.indices) } }
 
     private static let dependencies: SystemTable = table(
         "dependencies", of: Of<Relation>.self,
         Of.names + [.text("input_schema") { $0.part.schemaName }, .text("input_name") { $0.part.localName }]
     ) { context in
-        listed(context) { (relation: Relation) -> [Relation] in
+        each(context) { (relation: Relation) -> [Relation] in
             let watched: [RelationID] = relation.alert.map { context.catalog.watched(by: $0).map(\.id) } ?? []
             return (context.catalog.inputs(of: relation) + watched).compactMap { context.catalog[$0] }
                 .filter { $0.id != relation.id && $0.function == nil && context.allows(.see($0.id)) }

@@ -44,8 +44,13 @@ final class TraceReport {
             try await addVoid(of: schema, slices)
         }
         for drop in findings.drops.reversed() {
+            // A condition is a part of the view's definition.
+            let isShown: Bool =
+                rights?.allows(.steer(drop.relation), in: plan.catalog) != false
+                || [.deleted, .replaced, .waiting, .expired].contains(drop.step)
             let head: Head = Head(
-                part: "dropped", step: drop.step.rawValue, relation: drop.relation, detail: drop.detail)
+                part: "dropped", step: drop.step.rawValue, relation: drop.relation,
+                detail: isShown ? drop.detail : "its owner can see the condition")
             if drop.records.isEmpty { try add(head) } else { try await add(head, drop.records) }
         }
         noteGaps(findings)

@@ -195,7 +195,7 @@ struct QueryRoutes {
         let status = await coordinator.status()
         return Response(
             .array(
-                catalog.limited(to: rights).listed.filter(\.isQueryable).map { relation in
+                catalog.limited(to: rights).shown.filter(\.isQueryable).map { relation in
                     let view = status.views[relation.name]
                     return [
                         "name": JSON(relation.name),
