@@ -181,6 +181,10 @@ def test_options_that_cannot_work_are_refused(bare: Bare, folder: Path) -> None:
                               ("ALTER TABLE people RESET (archive)", "would lose")]:
         with pytest.raises(Refused, match=reason):
             bare.sql(statement)
+    until("its archive", lambda: bare.sql("TABLE dataprism.archives"))
+    bare.sql("DROP TABLE people")
+    with pytest.raises(Refused, match="would lose"):
+        bare.sql("CREATE TABLE people (id int) WITH (retention = '1 day')")
 
 
 @pytest.mark.long

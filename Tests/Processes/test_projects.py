@@ -39,12 +39,16 @@ def test_a_new_project_goes_through_ci_to_a_release(bare: Bare, folder: Path) ->
 
     shop.write({"grants.sql": "GRANT SELECT ON regions TO analyst"}).ask("release", "stage", "--env", "production")
     assert "regions" not in str(bare.sql("SELECT privilege FROM dataprism.grants WHERE role = 'analyst'"))
-    Shell(shop.folder / "sql", bare).ask("release", "switch", "--force")
+    shop.ask("release", "diff", code=3)
+    assert "would end release" in shop.ask("release", "preview", code=1)
+    assert "has new grants" in shop.ask("release", "switch", "--force")
+    Shell(shop.folder / "sql", bare).ask("release", "apply", "--env", "production")
     assert "regions" in str(bare.sql("SELECT privilege FROM dataprism.grants WHERE role = 'analyst'"))
     assert bare.sql("TABLE large_orders") == [] and "nordic" in str(bare.sql("TABLE revenue"))
 
-    lists = [bare.sql(text) for text in ("SHOW VIEWS", "SHOW SCHEMAS", "TABLE dataprism.relations", "TABLE dataprism.views")]
-    assert "previous" not in str([lists, bare.request("GET", "/views"), shop.ask("status"), shop.ask("plan", "stop", "orders")])
+    lists = [bare.sql(text) for text in ("SHOW VIEWS", "SHOW SCHEMAS")]
+    assert "previous" in str(bare.sql("TABLE dataprism.views")) and b"previous" in bare.request("GET", "/views")[2]
+    assert "previous" not in str([lists, shop.ask("status"), shop.ask("plan", "stop", "orders")])
     assert "previous.revenue" in shop.ask("status", "--all") and len(bare.sql("TABLE dataprism.versions")) == 3
     shop.ask("release", "rollback")
     assert bare.sql("TABLE revenue ORDER BY region") == before

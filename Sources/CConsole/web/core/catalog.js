@@ -14,7 +14,7 @@ export async function loadSession() {
 export async function loadRelations(signal) {
   const [rows, edges] = await Promise.all([
     sql(`SELECT schema, name, kind, owner, key, comment, may_read, may_read_dead_letters, may_steer, owns
-FROM dataprism.relations JOIN dataprism.privileges USING (schema, name)`, {signal}),
+FROM dataprism.relations JOIN dataprism.privileges USING (schema, name) WHERE ${serves}`, {signal}),
     sql('SELECT * FROM dataprism.dependencies', {signal}),
   ]);
   const order = new Intl.Collator('en', {numeric: true});
@@ -36,7 +36,7 @@ FROM dataprism.relations JOIN dataprism.privileges USING (schema, name)`, {signa
 export const isMaintained = relation => ['materialized view', 'expectation'].includes(relation.kind);
 
 /** The condition that leaves out the versions in `staged` and `previous`. */
-export const serves = 'schema IN (SELECT schema FROM dataprism.relations)';
+export const serves = 'schema NOT IN (SELECT schema FROM dataprism.versions)';
 
 /** A row for each relation. */
 export const figuresSQL = `SELECT schema, name, r.kind, coalesce(a.state, e.state, nullif(s.state, 'passive'), k.state, v.state) AS state,
@@ -44,7 +44,7 @@ export const figuresSQL = `SELECT schema, name, r.kind, coalesce(a.state, e.stat
        extract(epoch FROM f.freshness) AS freshness, extract(epoch FROM f.promise) AS promise,
        CASE WHEN r.kind <> 'alert' THEN coalesce(s.connector, k.connector) END AS connector,
        coalesce(v.error, s.error, k.error) AS error
-FROM dataprism.relations r
+FROM (SELECT * FROM dataprism.relations WHERE ${serves}) r
 LEFT JOIN dataprism.views v USING (schema, name)
 LEFT JOIN dataprism.sources s USING (schema, name)
 LEFT JOIN dataprism.sinks k USING (schema, name)

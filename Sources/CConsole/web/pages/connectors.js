@@ -47,7 +47,8 @@ const common = [
 
 /** @param {string} name */
 const listSQL = name => `SELECT * FROM dataprism.${name} JOIN dataprism.privileges USING (schema, name)
-WHERE (schema, name) NOT IN (SELECT schema, name FROM dataprism.relations WHERE kind = 'alert')
+WHERE (schema, name) NOT IN (SELECT schema, name FROM dataprism.relations WHERE kind IN ('alert', 'function'))
+  AND schema NOT IN (SELECT schema FROM dataprism.versions)
 ORDER BY error IS NULL, schema, name`;
 
 /** @type {Page} */

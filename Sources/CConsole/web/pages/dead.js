@@ -1,7 +1,7 @@
 // Dead letters: what was refused and why, and what to do about it.
 
 import {query, sql} from '../core/api.js';
-import {loadRelations} from '../core/catalog.js';
+import {loadRelations, serves} from '../core/catalog.js';
 import {h, patch, put} from '../core/dom.js';
 import {count, time} from '../core/format.js';
 import {address, fullName, idOf, literal, sqlName} from '../core/names.js';
@@ -15,8 +15,8 @@ import {badge, card, empty, field, heading, muted, problem, table} from '../ui/p
 import {tableDisplay} from '../ui/result.js';
 
 const ownersSQL = `SELECT schema, name, 'table' AS kind, late + skewed + malformed AS letters FROM dataprism.sources
-WHERE late + skewed + malformed > 0
-UNION ALL SELECT schema, name, 'materialized view', dead_letters FROM dataprism.views WHERE dead_letters > 0
+WHERE late + skewed + malformed > 0 AND ${serves}
+UNION ALL SELECT schema, name, 'materialized view', dead_letters FROM dataprism.views WHERE dead_letters > 0 AND ${serves}
 UNION ALL SELECT schema, name, 'sink', NULL FROM dataprism.sinks
 ORDER BY letters DESC NULLS LAST, name`;
 

@@ -7,7 +7,7 @@ import {quoted, sqlName} from '../core/names.js';
 import {poll} from '../core/poll.js';
 
 export const columnsSQL = `SELECT table_schema AS schema, table_name AS name, column_name, udt_name AS type FROM information_schema.columns
-WHERE table_schema = 'dataprism' OR table_schema IN (SELECT schema FROM dataprism.relations)
+WHERE table_schema = 'dataprism' OR table_schema IN (SELECT schema FROM dataprism.relations EXCEPT SELECT schema FROM dataprism.versions)
 ORDER BY table_schema = 'dataprism', 1, 2, ordinal_position`;
 
 const functions = 'avg coalesce count date_trunc extract greatest hop least lower max min now round row_number sum tumble upper'.split(' ');
