@@ -248,6 +248,8 @@ def test_kills_in_the_middle_of_a_backlog(bare, folder, kind, count):
             broker.restart()
         bare.kill()
     bare.start()
+    for tenth in range(1, 10):
+        until("more records", lambda: conformance.counts(bare)[1] >= count * tenth // 10)
     until("all records", lambda: conformance.counts(bare)[1] == count)
     broker.publish([("e", record(count), "")[:3 if kind is Rabbit else 2]])
     until("the last record", lambda: conformance.counts(bare)[1] > count)

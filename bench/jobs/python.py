@@ -2,11 +2,11 @@
 
 import asyncio
 import json
+import multiprocessing
 import random
 import statistics
 import subprocess
 import tempfile
-import threading
 import time
 from pathlib import Path
 
@@ -107,10 +107,15 @@ class SlowService(asyncio.Protocol):
             asyncio.get_running_loop().call_later(0.1, self.transport.write, b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n7")
 
 
-def service(session: Session) -> list[Goal]:
-    port, loop, count = free_port(), asyncio.new_event_loop(), session.scaled(ARGUMENTS)
+def serve(port: int) -> None:
+    loop = asyncio.new_event_loop()
     loop.run_until_complete(loop.create_server(SlowService, "127.0.0.1", port, backlog=512))
-    threading.Thread(target=loop.run_forever, daemon=True).start()
+    loop.run_forever()
+
+
+def service(session: Session) -> list[Goal]:
+    port, count = free_port(), session.scaled(ARGUMENTS)
+    multiprocessing.get_context("fork").Process(target=serve, args=[port], daemon=True).start()
     with Server(session.program, f"""
         CREATE CONNECTION c WITH (connector = 'api', base_url = 'http://127.0.0.1:{port}');
         CREATE FUNCTION f(n int) RETURNS int RECORDED WITH (connection = 'c', url = '/{{n}}', concurrency = 200);

@@ -39,6 +39,9 @@ actor Asker {
     private var parsed: [[UInt8]: Question] = [:]
     /// When a look first had to leave questions out. nil if the last one saw all.
     private var overflow: Int64?
+    /// Answers that the next append takes.
+    private var unstored: [(Question, Recording.Outcome)] = []
+    private var nextAppend: Task<Void, Never>?
     private var workers: Int = 0
     private var nextCall: ContinuousClock.Instant = .now
     private var pausedUntil: ContinuousClock.Instant = .now
@@ -145,9 +148,13 @@ actor Asker {
         (open, status.waits) = (next, waits)
         status.clearedUpTo = next.values.reduce(now) { min($0, $1.seen) }
         let time: ContinuousClock.Instant = .now
-        queue = open.filter { $1.due <= time && !underWay.contains($0) }
-            .sorted { ($0.value.isRenewal ? 1 : 0, $0.value.due) > ($1.value.isRenewal ? 1 : 0, $1.value.due) }.map(
-                \.key)
+        // The oldest go first, and renewals last.
+        var ranks: [Int64: [Question]] = [:]
+        for (question, own) in open where own.due <= time && !underWay.contains(question) {
+            ranks[own.isRenewal ? .max : own.outages > 0 ? now + Int64(own.outages) : own.since, default: []].append(
+                question)
+        }
+        queue = ranks.keys.sorted(by: >).flatMap { ranks[$0] ?? [] }
     }
 
     /// Some of a view's open questions, and how many it has.
@@ -296,8 +303,26 @@ actor Asker {
         if pauses { pausedUntil = max(pausedUntil, .now + (asked ?? (pausedUntil > .now ? .zero : backoff.next()))) }
     }
 
-    /// The answers are paid for, so it waits for a log that is away.
+    /// Returns when they are durable. Each append costs an epoch, so the answers of many calls share one.
     private func store(_ answers: [(Question, Recording.Outcome)]) async {
+        unstored += answers
+        let task: Task<Void, Never> =
+            nextAppend
+            ?? Task {
+                if status.underWay > 16 { await Doorbell().wait(atMost: .milliseconds(8)) }
+                nextAppend = nil
+                await append(exchange(&unstored, with: []))
+            }
+        nextAppend = task
+        await withTaskCancellationHandler {
+            await task.value
+        } onCancel: {
+            task.cancel()
+        }
+    }
+
+    /// The answers are paid for, so it waits for a log that is away.
+    private func append(_ answers: [(Question, Recording.Outcome)]) async {
         while !Task.isCancelled {
             do throws(CoordinationError) {
                 try await recording.record(answers)
@@ -309,7 +334,9 @@ actor Asker {
             } catch {
                 status.lastError = "answers cannot be stored: \(error.message)"
                 guard error.code != .tooLarge else {
-                    for (question, _) in answers { open[question]?.due = .now + .seconds(86_400) }
+                    for (question, _) in answers {
+                        open[question]?.due = .now + .seconds(answers.count > 1 ? 1 : 86_400)
+                    }
                     return
                 }
                 await Doorbell().wait(atMost: .milliseconds(200))
