@@ -7,27 +7,42 @@ internal import Plugins
 struct EditedCode: Sendable {
     /// The keys of these items.
     private(set) var keys: Set<String> = []
+    private let file: URL
+    private let logger: Logger
 
-    /// Also notes the code that is loaded now, in the data directory.
+    /// The items count as edited until ``forget()``, also if this start fails.
     init(data: String, _ logger: Logger) {
-        let (file, now): (URL, [String: Int]) = (URL(filePath: data + "/python.json"), PluginLibrary.digests)
-        guard !now.isEmpty else { return }
-        do {
-            if let stored: Data = FileManager.default.contents(atPath: file.path) {
+        (file, self.logger) = (URL(filePath: data + "/python.json"), logger)
+        var now: [String: Int] = PluginLibrary.digests
+        if let stored: Data = FileManager.default.contents(atPath: file.path) {
+            do {
                 keys = Set(
                     try JSONDecoder().decode([String: Int].self, from: stored).filter { now[$0] ?? $1 != $1 }.keys)
-            }
-            try JSONEncoder().encode(now).write(to: file, options: .atomic)
-        } catch {
-            logger.warning(
-                "edits of Python functions cannot be noticed", metadata: ["file": "\(file.path)", "error": "\(error)"])
+            } catch { report(error) }
         }
+        for key in keys { now[key] = 0 }
+        store(now)
     }
 
-    func warn(_ logger: Logger) {
+    /// Notes that the views have the results of the code that is loaded now.
+    func forget() { store(PluginLibrary.digests) }
+
+    /// Leaves it to the operator.
+    func warn() {
         guard !keys.isEmpty else { return }
         logger.warning(
             "a function was edited and has kept its version. If its results differ, raise that, or replay its views",
             metadata: ["function": "\(PluginSignature.titles(keys))"])
+        forget()
+    }
+
+    private func store(_ digests: [String: Int]) {
+        guard !digests.isEmpty else { return }
+        do { try JSONEncoder().encode(digests).write(to: file, options: .atomic) } catch { report(error) }
+    }
+
+    private func report(_ error: any Error) {
+        logger.warning(
+            "edits of Python functions cannot be noticed", metadata: ["file": "\(file.path)", "error": "\(error)"])
     }
 }

@@ -68,10 +68,31 @@ struct Dataprism: AsyncParsableCommand {
         } catch {
             // Either wrong arguments, which the message repeats, or something that was asked for, such as --help.
             let (message, code) = (fullMessage(for: error), exitCode(for: error))
+            if code == .validationFailure, let unknown: String = unknownCommand { fail(unknown, code: code.rawValue) }
             if !message.isEmpty { if code.isSuccess { print(message) } else { complain(message) } }
             end(code.rawValue)
         }
         end(0)
+    }
+
+    /// What to say of a mistyped command. The parser would blame the flags behind it.
+    private static var unknownCommand: String? {
+        var (known, path): (CommandConfiguration, String) = (configuration, "dataprism")
+        for word in CommandLine.arguments.dropFirst().prefix(while: { !$0.hasPrefix("-") && $0 != "help" }) {
+            guard !known.subcommands.isEmpty, known.defaultSubcommand == nil else { break }
+            guard
+                let next = known.subcommands.first(where: {
+                    $0._commandName == word || $0.configuration.aliases.contains(word)
+                })
+            else {
+                let names: [String] = known.subcommands.map { $0._commandName }
+                let near: String? = names.first { Array($0).difference(from: Array(word)).count <= 2 }
+                return
+                    "there is no command \"\(word)\"; \(near.map { "did you mean \"\($0)\"?" } ?? "\(path) --help lists them")"
+            }
+            (known, path) = (next.configuration, "\(path) \(word)")
+        }
+        return nil
     }
 
     /// Skips the exit handlers of libraries. They free memory that librdkafka's threads may still use.

@@ -40,7 +40,6 @@ struct NodeAssembly {
         if let path: String = settings.adminTokenFile { _ = try KeeperToken.read(path) }
         directory = try DataDirectory(settings.data)
         edited = EditedCode(data: settings.data, logger)
-        edited.warn(logger)
         let memory = MemoryLimit.budget(settings.memory)
         settings.state?.apply(folder: settings.data, logger)
         StateDisk.backlog.open(

@@ -22,6 +22,9 @@ extension [CatalogOperation] {
     /// What stays in the target of a sink that begins anew with these operations. nil if none does.
     var resyncNotice: String? {
         guard case .create(let new)? = last, new.relation.history?.inputs.isEmpty == true else { return nil }
+        if case .sink(let sink)? = new.graph.nodes.last?.kind, sink.connector == "iceberg" {
+            return "sink \"\(new.relation.name)\" replaces all rows of its table"
+        }
         let stays: String =
             new.relation.key.isEmpty ? "Rows that are there already are written again. Removals" : "Removals"
         return "sink \"\(new.relation.name)\" writes all rows anew, and removes nothing from its target. \(stays) "

@@ -14,7 +14,7 @@ import Testing
         newest_by next_field null oauth_client_id oauth_scope overlap page_parameter parameter_column parameters partition_column
         prefix publication queue records routing_key sasl_username schedule schema_registry_user schema_subject
         signature_header start stream subject table topic topics transaction_memory user value_column vhost
-        family index skip_tables slot
+        family index skip_tables slot scope warehouse
         """.split(whereSeparator: \.isWhitespace))
 
     private let connectors: [ConnectorDescription] = ConnectorRegistry.standard().descriptions

@@ -126,7 +126,7 @@ STATEMENTS = {
     "CREATE SINK {n} FROM clicks.dead WITH (connector = 'blackhole')": "", "BEGIN; CREATE TABLE {n} (a int); COMMIT": "deployer",
     "ALTER MATERIALIZED VIEW teams SET (memory = '1GB')": "", "ALTER MATERIALIZED VIEW teams RESUME": "operator",
     "ALTER MATERIALIZED VIEW teams SET (freshness = '1 hour')": "", "EXPLAIN WHY teams": "reader writer operator",
-    "EXPLAIN STOP clicks": "operator",
+    "EXPLAIN STOP clicks": "operator", "TRACE teams": "reader",
     "ALTER TABLE clicks SET (dead_letters = 'forever')": "", "ALTER TABLE clicks OWNER TO admin": "",
     "CREATE INDEX {n} ON teams (n)": "", "CREATE UNIQUE INDEX {n} ON teams (n)": "", "DROP INDEX IF EXISTS nothing": EVERYBODY,
     "ALTER INDEX IF EXISTS nothing RENAME TO {n}": EVERYBODY,

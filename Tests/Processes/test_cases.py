@@ -18,7 +18,7 @@ def write(folder: Path, text: str) -> Path:
 
 def test_the_examples_pass() -> None:
     code, text = run(binary(), "test", "examples")
-    assert code == 0 and "4 passed, 0 failed" in text
+    assert code == 0 and "5 passed, 0 failed" in text
     assert "1 passed" in run(binary(), "test", "examples/shop.sql", "--name", "late")[1]
     assert run(binary(), "test", "examples", "--name", "no such case")[0] == 78
 

@@ -20,7 +20,7 @@ def example(folder: Path, node: Node | None = None) -> Shell:
 
 
 def names(node: Node) -> set[str]:
-    return {row["name"] for row in node.sql("TABLE dataprism.relations")}
+    return {row["name"] for row in node.sql("SELECT name FROM dataprism.relations WHERE schema = 'public'")}
 
 
 def test_a_new_project_goes_through_ci_to_a_release(bare: Bare, folder: Path) -> None:
@@ -145,6 +145,10 @@ def test_dev_watches_a_whole_project(folder: Path) -> None:
     until("the error", lambda: "more/a.sql:2:" in log.read_text())
     shop.write({"seeds/cities.csv": "name\nOslo\n"})
     until("the view", lambda: node.sql("TABLE v") == [{"name": "Oslo"}])
+    shop.write({"old.sql": "CREATE TABLE old (n int) WITH (archive = true, archive_interval = '1 second')"})
+    until("the table", lambda: "old" in names(node))
+    node.sql("INSERT INTO old VALUES (1)")
+    until("its archive", lambda: list(shop.folder.glob("data/archive/**/*.parquet")))
     shutil.rmtree(shop.folder / "more")
     until("its drop", lambda: "v" not in names(node))
 

@@ -37,6 +37,9 @@ def test_push_takes_what_people_have(bare: Bare, folder: Path) -> None:
     assert "reads only csv" in shell.ask("push", "t6", "a.parquet", code=1)
     assert "is cut" in shell.ask("push", "t0", typed=gzip.compress(CSV.encode())[:-6], code=1)
     assert 'no table "t"' in shell.ask("push", "t", code=1)
+    assert 'did you mean "push"' in shell.ask("psuh", "t0", "--json", code=64).replace("\\", "")
+    bare.sql("CREATE SOURCE made (n int) WITH (connector = 'generator', count = 1)")
+    assert "takes no records" in shell.ask("push", "made", typed=CSV.encode(), code=1)
     assert "missing.csv" in shell.ask("push", "t0", "a.avro", "missing.csv", code=1) and len(bare.sql("TABLE t0")) == 4
 
     bare.sql("CREATE TABLE keyed (id int PRIMARY KEY, doc jsonb, price numeric, note text NOT NULL DEFAULT 'none')")

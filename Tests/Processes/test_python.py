@@ -195,10 +195,22 @@ def test_watch_takes_up_a_saved_file(node: Single, folder: Path) -> None:
         until("the new rows", lambda: ask(node, "TABLE v") == [(factor,)])
     node.stop()
     written(folder, SCORE.format(2, 13))
+    # A start that fails must not use up the edit.
+    Path(node.pipeline).write_text(SCORED + "; CREATE SOURCE s WITH (connector = 'file', path = 'missing.csv')")
+    assert subprocess.run(node.process.args, env=node.environment, timeout=120).returncode == 1
+    Path(node.pipeline).write_text(SCORED)
     with open(node.log_path, "ab") as log:
         node.process = subprocess.Popen(node.process.args, stdout=log, stderr=log, env=node.environment)
     node.wait_ready()
-    assert ask(node, "TABLE v") == [(13,)] and "has kept its version" in Path(node.log_path).read_text()
+    assert ask(node, "TABLE v") == [(13,)] and "rebuilt the views of edited code" in Path(node.log_path).read_text()
+    written(folder, SCORE.format(2, "mistyped"))
+    until("the dead letter", lambda: "v: 1 row failed" in node.tail())
+    assert "dataprism tail v.dead" in node.command("status", "--url", f"http://127.0.0.1:{node.port}")
+    node.stop()
+    written(folder, SCORE.format(2, 14))
+    with open(node.log_path, "ab") as log:
+        node.process = subprocess.Popen([word for word in node.process.args if word != "--watch"], stdout=log, stderr=log, env=node.environment)
+    until("the warning", lambda: "has kept its version" in node.tail())
 
 
 def test_mistakes_are_named_at_the_start(bare: Bare, folder: Path) -> None:

@@ -167,6 +167,8 @@ def test_batches_retries_dead_letters_and_an_outage(bare: Bare, service: Service
     until("the reason", lambda: "answers 503" in " ".join(bare.command("why", "v").split()))
     bare.sql(f"ALTER CONNECTION c SET (base_url = 'http://127.0.0.1:{free_port()}')")
     until("the next reason", lambda: ask(bare, "SELECT down FROM dataprism.calls WHERE last_error LIKE '%refused%'") == [(True,)])
+    metrics = bare.request("GET", "/metrics")[2].decode()
+    assert all(f"\ndataprism_function_{name}_total{{" in metrics for name in ("calls", "failures"))
     service.status = 200
     bare.sql(f"ALTER CONNECTION c SET (base_url = 'http://127.0.0.1:{service.server_port}')")
     assert settled(bare, token)[-1] == (200, service.answers["patient"])

@@ -50,7 +50,7 @@ actor IcebergSink: SinkTarget {
 
     func notes() -> [String] {
         sink.columns.filter { $0.type == .numeric && LakeField($0, id: 0).digits == nil }.map {
-            "column \"\($0.name)\" is a string in the table; for a decimal, cast it to a type such as numeric(38, 2)"
+            "column \"\($0.name)\" is a string in the table; for a decimal, cast it to a type such as numeric(38, 2), and then say ALTER SINK … RESYNC"
         }
     }
 

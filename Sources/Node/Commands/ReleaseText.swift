@@ -106,6 +106,9 @@ extension ReleaseOutcome {
         var lines: [String] = (diff.map { $0.lines + [""] } ?? []) + [message]
         if ["staged", "building", "switched"].contains(result) { lines += release?.changes.map { "  " + $0 } ?? [] }
         if let time: Int64 = release?.keptUntil { lines.append("the other version is kept until \(moment(time)) UTC") }
+        if isBlocked, diff != nil {
+            lines.append("hint: fix it and apply again. If the change is right: dataprism release switch --force")
+        }
         return lines + notes.map { "note: \($0)" }
     }
 }

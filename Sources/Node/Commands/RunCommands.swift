@@ -36,7 +36,8 @@ struct DevCommand: AsyncParsableCommand {
     func run() async throws {
         let source: PipelineSource = try PipelineSource(file, environment, variables)
         let changes: PipelineWatch? = watch ? PipelineWatch(source) : nil
-        let settings = try await node.settings(serve, project: source.project)
+        var settings = try await node.settings(serve, project: source.project)
+        if settings.archive == nil, watch || source.isProject { try settings.useArchive(settings.ownArchive) }
         try settings.checkDeployable()
         let pipeline = try Pipeline(PipelineText(source))
         if node.check { return node.report(settings, pipeline) }
@@ -45,19 +46,24 @@ struct DevCommand: AsyncParsableCommand {
         await assembly.coordinator.awaitPipeline(true)
         try await assembly.run(serving: true) { assembly in
             var display = Display(json: json, settings: assembly.settings)
+            display.isWatching = changes != nil
             try await display.waitUntilReady(assembly.coordinator)
-            try await pipeline.deploy(
-                to: assembly, replacing: replace, force: force, atStart: true,
-                edited: replace ? assembly.edited.keys : [])
+            let edited: Set<String> = replace ? assembly.edited.keys : []
+            try await pipeline.deploy(to: assembly, replacing: replace, force: force, atStart: true, edited: edited)
+            if edited.isEmpty {
+                assembly.edited.warn()
+            } else {
+                assembly.edited.forget()
+                display.announce("released", "rebuilt the views of edited code: \(PluginSignature.titles(edited))")
+            }
             if let open: Release = await assembly.coordinator.catalog().0.releases.open.first(where: \.isAutomatic) {
                 Logger.node(json: json).warning(
                     "a release waits for the copy of a source, and the last version serves until then",
                     metadata: ["release": "\(open.number)"])
             }
             await assembly.coordinator.awaitPipeline(false)
-            let news: Mutexed<[String]> = display.news
             let watcher: Task<Void, Never>? = changes.map { changes in
-                Task { await changes.run(assembly, force: force, json: json, news: news) }
+                Task { [display] in await changes.run(assembly, force: force, display) }
             }
             defer { watcher?.cancel() }
             try await display.run(assembly)
@@ -110,6 +116,7 @@ struct NodeCommand: AsyncParsableCommand {
         try await assembly.run(serving: true) { assembly in
             var display = Display(json: json, settings: assembly.settings)
             if !assembly.settings.isSafe { try await display.waitUntilReady(assembly.coordinator) }
+            assembly.edited.warn()
             try await display.run(assembly)
         }
     }
@@ -155,6 +162,7 @@ struct RunCommand: AsyncParsableCommand {
                 if await assembly.coordinator.status(isBrief: true).phase == .stopped || Task.isCancelled { return }
             }
             try await pipeline.deploy(to: assembly, replacing: false)
+            assembly.edited.warn()
             let watch = Task { await Self.tellWaitingSinks(assembly.coordinator) }
             defer { watch.cancel() }
             do {

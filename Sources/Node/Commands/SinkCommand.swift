@@ -73,7 +73,7 @@ struct SinkCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             abstract: "Lets a sink forget what it has written, and write all rows anew.",
             discussion: """
-                It removes nothing from the target. Empty the target first if it may have other rows.
+                It replaces the rows of an Iceberg table. From other targets it removes nothing, so empty them first.
 
                 Example:
                   dataprism sink resync revenue_post

@@ -44,10 +44,9 @@ struct StatusCommand: AsyncParsableCommand {
         }
         let hidden: Set<String> =
             all ? [] : Set(answer.headers["dataprism-version-schemas"]?.components(separatedBy: ",") ?? [])
+        func isShown(_ name: String) -> Bool { !hidden.contains { name.hasPrefix($0 + ".") } }
         func table(_ title: String, _ key: String, _ columns: [(String, ([String: Any]) -> String)]) {
-            var entries = (status[key] as? [String: [String: Any]] ?? [:]).filter { name, _ in
-                !hidden.contains { name.hasPrefix($0 + ".") }
-            }
+            var entries = (status[key] as? [String: [String: Any]] ?? [:]).filter { isShown($0.key) }
             guard !entries.isEmpty else { return }
             for (name, fields) in entries {
                 for task in fields["tasks"] as? [[String: Any]] ?? [] { entries["\(name)/\(task["task"] ?? 0)"] = task }
@@ -88,7 +87,11 @@ struct StatusCommand: AsyncParsableCommand {
             ])
         table("sink", "sinks", [("rows", { number($0["rows"]) })])
         if !hidden.isEmpty { print("\nreleases keep other versions; --all shows them") }
-        let notes = Self.notes(status).flatMap(\.lines)
+        let backlogs: [String: [String: Any]] = status["backlogs"] as? [String: [String: Any]] ?? [:]
+        let failures: [String] = (status["views"] as? [String: Any] ?? [:]).keys.filter(isShown).sorted().compactMap {
+            Display.failure(of: TableText.printable($0), rows: (backlogs[$0]?["rows"] as? NSNumber)?.intValue ?? 0)
+        }
+        let notes = failures + Self.notes(status).flatMap(\.lines)
         if !notes.isEmpty { print("\n" + notes.joined(separator: "\n")) }
     }
 

@@ -24,8 +24,16 @@ struct TraceCommand: AsyncParsableCommand {
     @OptionGroup var flags: ClientFlags
 
     func run() async throws {
-        let answer: NodeClient.Answer = try await flags.client.long(
-            "SET statement_timeout = 0; TRACE \(view)\(condition.map { " WHERE \($0)" } ?? "")\nLIMIT \(limit)")
+        let answer: NodeClient.Answer
+        do {
+            answer = try await flags.client.long(
+                "SET statement_timeout = 0; TRACE \(view)\(condition.map { " WHERE \($0)" } ?? "")\nLIMIT \(limit)")
+        } catch var failure as CommandFailure
+            where failure.description.contains("[42703]") && condition?.contains("'") == false
+        {
+            failure.description += "\n  hint: a text needs quotes, as in --where \"region = 'north'\""
+            throw failure
+        }
         guard !flags.json else { return print(answer.body, terminator: "") }
         let rows: [OrderedRow] = answer.body.split(separator: "\n").compactMap { OrderedRow($0) }
         var blocks: [[String]] = rows.first?["part"] == "row" ? [] : [["No row meets the condition."]]

@@ -134,8 +134,7 @@ extension NodeClient {
         let answer: Answer = try await exchange(
             "POST", "/sql", body: .bytes(ByteBuffer(string: statement)), timeout: .hours(24 * 7)
         ) { try await Answer($0) }
-        guard answer.status == 200 else { throw CommandFailure(answer: answer.body) }
-        return answer
+        return try answer.checked(hidingPosition: true)
     }
 }
 

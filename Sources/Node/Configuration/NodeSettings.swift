@@ -234,9 +234,9 @@ struct NodeSettings: Sendable {
             guard !address.isEmpty else {
                 throw ConfigurationFailure("archive: the name of the folder is empty; leave it out")
             }
-            settings.archive = try ConfigurationFailure.of("archive: ") {
-                try IcebergArchive(address, environment: environment)
-            }
+            try settings.useArchive(address, environment: environment)
+        } else if Project.isFolder(settings.ownArchive) {
+            try settings.useArchive(settings.ownArchive)
         }
         guard settings.snapshots != "" else {
             throw ConfigurationFailure("snapshots: the name of the folder is empty; leave it out, or say none")
@@ -405,5 +405,14 @@ struct ConfigurationFailure: Error, Equatable, CustomStringConvertible {
         } catch {
             throw ConfigurationFailure("\(key)\(error)")
         }
+    }
+}
+
+extension NodeSettings {
+    /// Where `dev` keeps the archive without `--archive`. Later starts find it there.
+    var ownArchive: String { data + "/archive" }
+
+    mutating func useArchive(_ address: String, environment: [String: String] = [:]) throws(ConfigurationFailure) {
+        archive = try ConfigurationFailure.of("archive: ") { try IcebergArchive(address, environment: environment) }
     }
 }

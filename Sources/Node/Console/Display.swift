@@ -11,7 +11,9 @@ struct Display: Sendable {
     let json: Bool
     let settings: NodeSettings
     /// What came of the last change of a watched file.
-    let news: Mutexed<[String]> = Mutexed([])
+    private let news: Mutexed<[String]> = Mutexed([])
+    /// Then its lines also name the views that have dead letters, which takes a look at each view.
+    var isWatching: Bool = false
     private let isTerminal: Bool
     /// The port, once it is known.
     private var port: Int
@@ -21,6 +23,7 @@ struct Display: Sendable {
     private var firstRefusals: [String: Refusal.First] = [:]
     /// The last line printed about each table and source.
     private var told: [String: String] = [:]
+    private var failingViews: Set<String> = []
     private var url: String {
         "\(settings.scheme)://\(settings.host.contains(":") ? "[\(settings.host)]" : settings.host):\(port)"
     }
@@ -30,6 +33,12 @@ struct Display: Sendable {
         self.settings = settings
         port = settings.port
         isTerminal = isatty(STDOUT_FILENO) == 1 && !json && ProcessInfo.processInfo.environment["TERM"] != "dumb"
+    }
+
+    func announce(_ event: String, _ message: String) {
+        news.with { $0 = message.split(separator: "\n").map(String.init) }
+        if json { print(json: ["event": JSON(event), "message": JSON(message)]) } else { print(message) }
+        fflush(nil)
     }
 
     /// Shows the replay's progress until the node is ready.
@@ -103,7 +112,7 @@ struct Display: Sendable {
             if isTerminal {
                 let picture = await picture(assembly, round)
                 Swift.print("\u{1B}[H\u{1B}[J" + picture.joined(separator: "\n"))
-            } else if round < Self.pace || round % Self.pace == 0 {
+            } else if isWatching || round < Self.pace || round % Self.pace == 0 {
                 await tell(assembly, isDue: round > 0 && round % Self.pace == 0)
             }
             fflush(nil)
@@ -120,7 +129,14 @@ struct Display: Sendable {
 
     /// Prints refused records, sources that wait or have stopped, and notes about records. If `isDue`, it also prints the node's status.
     private mutating func tell(_ assembly: NodeAssembly, isDue: Bool) async {
-        let status = await assembly.coordinator.briefNodeStatus()
+        let status = isWatching ? await assembly.coordinator.status() : await assembly.coordinator.briefNodeStatus()
+        if isWatching, !json {
+            let failing: [String: String] = Self.failures(status, await assembly.coordinator.catalog().0)
+            for (name, line) in failing.sorted(by: <) where !failingViews.contains(name) {
+                print(TableText.printable(line))
+            }
+            failingViews = Set(failing.keys)
+        }
         for refusal in await Refusal.all(status, assembly.sessions, known: &firstRefusals).map(\.withoutValues) {
             let before = told[refusal.table]
             guard before == nil || isDue && before != refusal.summary else { continue }
@@ -158,6 +174,19 @@ struct Display: Sendable {
                 "epoch \(status.committedEpoch), \(Self.count(Int64(status.recordsPerSecond))) records/s, \(views.count) views"
             )
         }
+    }
+
+    /// A line for each view that lacks rows because of errors.
+    private static func failures(_ status: PipelineStatus, _ catalog: Catalog) -> [String: String] {
+        catalog.listed.filter(\.isQueryable).reduce(into: [:]) { lines, view in
+            lines[view.name] = failure(of: view.name, rows: status.backlogs?[view.name]?.rows ?? 0)
+        }
+    }
+
+    static func failure(of view: String, rows: Int) -> String? {
+        guard rows > 0 else { return nil }
+        return
+            "\(view): \(count(Int64(rows))) row\(rows == 1 ? "" : "s") failed; see why with: dataprism tail \(view).dead"
     }
 
     /// Sources that do not make progress, with the reason.
@@ -200,8 +229,9 @@ struct Display: Sendable {
             if let first = refusal.first { add("  the first: \(first.message)") }
         }
         for line in status.inputNotes.flatMap(\.lines) { add(line) }
-        head.append("")
         let (catalog, _) = await assembly.coordinator.catalog()
+        for line in Self.failures(status, catalog).values.sorted() { add(line, bold) }
+        head.append("")
         let views = catalog.listed.filter(\.isQueryable)
         let cells = views.map { relation in
             let view = status.views[relation.name]

@@ -1,7 +1,6 @@
 internal import Actors
 internal import Dataflow
 internal import Foundation
-internal import Logging
 internal import Plugins
 internal import SQL
 
@@ -29,7 +28,7 @@ struct PipelineWatch: Sendable {
     }
 
     /// Runs until the task is cancelled. If a release fails, the last version goes on.
-    func run(_ node: NodeAssembly, force: Bool, json: Bool, news: Mutexed<[String]>) async {
+    func run(_ node: NodeAssembly, force: Bool, _ display: Display) async {
         var code: [String] = PluginLibrary.pythonTexts(node.settings.plugins)
         var (released, seen): ([String]?, [String]?) = (first.map { $0 + code }, nil)
         var edited: Set<String> = []
@@ -46,19 +45,16 @@ struct PipelineWatch: Sendable {
             do {
                 if texts != code {
                     edited.formUnion(try await PluginLibrary.reload(paths, node.settings.hosts))
-                    code = texts
+                    (code, message) = (texts, "the Python code is loaded\n")
                 }
-                message = try await release(node, force: force, edited: edited)
-                if !exchange(&edited, with: []).isEmpty {
-                    _ = EditedCode(data: node.settings.data, Logger.node(json: json))
-                }
+                message += try await release(node, force: force, edited: edited)
+                edited = []
+                node.edited.forget()
             } catch {
                 guard !Task.isCancelled else { return }
                 (event, message) = ("not released", "\(error)\nthe last version goes on")
             }
-            news.with { [message] in $0 = message.split(separator: "\n").map(String.init) }
-            if json { print(json: ["event": JSON(event), "message": JSON(message)]) } else { print(message) }
-            fflush(nil)
+            display.announce(event, message)
         }
     }
 

@@ -172,7 +172,12 @@ extension Tracer {
             sides[1 - first] += try self.terms(
                 join.keys[1 - first], types[1 - first], among: join.keys[first], of: rows)
         }
-        let on: String = text.sql(of: step.node.id).map { " \($0)" } ?? ""
+        let keys: [[String]] = zip(join.keys, step.node.inputs).map { key, input in
+            key.map { text.names(of: input)[$0] }
+        }
+        let isUsing: Bool = keys[0] == keys[1] && !keys[0].isEmpty && join.condition == nil
+        let on: String =
+            isUsing ? " USING (\(keys[0].joined(separator: ", ")))" : text.sql(of: step.node.id).map { " \($0)" } ?? ""
         for side in join.kind == .inner ? [0, 1] : [0] where side != step.follower {
             let passed: RowValueSet = RowValueSet(step.made, side * width..<side * width + types[side].count)
             let lost: [Delta] = try slice(sides[side]).rows(of: step.inputs[side].rows)

@@ -90,6 +90,10 @@ struct Diagnosis {
         let flow: Measures.Flow = survey.flow(relation.id)
         var finding: String = "\(survey.quoted(relation.id)) keeps up."
         if let latency: Int64 = flow.latency { finding += " Its newest records took \(Figure.time(latency))." }
+        if let count: Int64 = flow.lag, count > 0, let sink: SinkDefinition = SinkDefinition(relation, survey.catalog) {
+            let interval: String = Figure.time(seconds: survey.connectors.interval(of: sink) / .seconds(1))
+            finding += " Changes wait for its next batch. Its option \"interval\" is \(interval)."
+        }
         if let (id, load) = costliest(of: survey.wiring.own[relation.id] ?? []).first, load.busy >= 0.05 {
             finding += " Most of its work is \(describe(id, load)): \(Figure.number(load.busy)) processors."
         }

@@ -139,7 +139,7 @@ struct ReleaseComparison {
         let most: Double = rule.isPercent ? rule.limit * Double(found.rowsOld) / 100 : rule.limit
         let cause: String = isWhole ? "" : ", because it loses \(found.columnsDropped.joined(separator: ", "))"
         return (
-            "\(count) \(count == 1 ? "row" : "rows") of \"\(found.name)\" \(count == 1 ? "differs" : "differ") (it has \(found.rowsOld))\(cause)",
+            "\(count) \(count == 1 ? "row" : "rows") of \"\(found.name)\" \(count == 1 ? "differs" : "differ") (of \(found.rowsOld)\(rule.condition == nil ? "" : " under the condition"))\(cause)",
             Double(count) <= most
         )
     }

@@ -156,7 +156,10 @@ package actor SinkTask {
             }
             (undone, resent) = ([], [])
         case .record(let record): try await logging { () async throws(LogError) in try await log.append(record) }
-        case .publish(let record): try await target.publish(SinkBatch(record: record, changes: changes))
+        case .publish(let record):
+            try await target.publish(SinkBatch(record: record, changes: changes))
+            // The columns may have changed since it was opened.
+            notes = await target.notes()
         case .examine(let record): return .examined(hasChanged: try await hasRefusedRowChanged(since: record.to.epoch))
         case .pass(let record, let place, .nextBatch):
             let rows: [Delta] = corrections?.changes(behind: refusal.row) ?? []

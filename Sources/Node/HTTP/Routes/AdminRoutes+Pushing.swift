@@ -1,6 +1,7 @@
 internal import Coordination
 internal import Dataflow
 internal import Hummingbird
+internal import Log
 internal import SQL
 internal import Session
 
@@ -10,7 +11,7 @@ extension AdminRoute {
         method: .get, path: prefix + "tables/{table}/input", id: "tableInput",
         summary: "How a table reads pushes. It needs the right to push.",
         answer: "Its topic, format, columns and options for reading.", rule: .logIn,
-        refusals: [400, 403, 404, 421, 503]
+        refusals: [400, 403, 404, 409, 421, 503]
     ) { routes, request, context in
         try request.parameters.check(single: [])
         let (name, catalog): (String, Catalog) = (
@@ -29,6 +30,13 @@ extension AdminRoute {
                     ? nil : "Tables: \(names.prefix(10).joined(separator: ", "))\(names.count > 10 ? ", …" : "")")
         }
         try await context.require(.write(topic: table.topic, deletes: false), routes.coordinator, for: "push")
+        do throws(CoordinationError) {
+            _ = try await routes.coordinator.append(
+                topic: table.topic, records: RecordSet(bytes: [], lengths: []), requests: [], idempotency: nil)
+        } catch {
+            // The push itself waits for what may pass.
+            if error.code == .notWritable { throw Failure(error) }
+        }
         return try Response(encoding: PushTarget(table))
     }
 }
