@@ -38,7 +38,7 @@ def test_push_takes_what_people_have(bare: Bare, folder: Path) -> None:
     assert "is cut" in shell.ask("push", "t0", typed=gzip.compress(CSV.encode())[:-6], code=1)
     assert 'no table "t"' in shell.ask("push", "t", code=1)
     assert 'did you mean "push"' in shell.ask("psuh", "t0", "--json", code=64).replace("\\", "")
-    bare.sql("CREATE SOURCE made (n int) WITH (connector = 'generator', count = 1)")
+    bare.sql("CREATE SOURCE made WITH (connector = 'generator', kind = 'bid', count = 1)")
     assert "takes no records" in shell.ask("push", "made", typed=CSV.encode(), code=1)
     assert "missing.csv" in shell.ask("push", "t0", "a.avro", "missing.csv", code=1) and len(bare.sql("TABLE t0")) == 4
 

@@ -215,7 +215,7 @@ package struct AppendRequest: Sendable {
         }
         guard topic.plan.origin.isStored else {
             throw CoordinationError(
-                .notWritable, "topic \"\(name)\" is virtual, so it takes no records")
+                .notWritable, "topic \"\(name)\" is generated or read in place, so it takes no records")
         }
         if let table = topic.tables.first(where: { context.connectors.hasTask($0.schema) }) {
             throw CoordinationError(

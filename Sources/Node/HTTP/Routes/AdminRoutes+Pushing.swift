@@ -32,7 +32,7 @@ extension AdminRoute {
         try await context.require(.write(topic: table.topic, deletes: false), routes.coordinator, for: "push")
         do throws(CoordinationError) {
             _ = try await routes.coordinator.append(
-                topic: table.topic, records: RecordSet(bytes: [], lengths: []), requests: [], idempotency: nil)
+                topic: table.topic, records: RecordSet(), requests: [], idempotency: nil)
         } catch {
             // The push itself waits for what may pass.
             if error.code == .notWritable { throw Failure(error) }
