@@ -312,3 +312,14 @@ private struct BodyService: Service {
         try await cancelWhenGracefulShutdown { try await body() }
     }
 }
+
+extension NodeAssembly {
+    /// For a command that ends by itself, and so cannot wait for a missing plug-in. False if the node was stopped.
+    func becomesReady() async throws(CommandFailure) -> Bool {
+        while await !coordinator.waitUntilReady(atMost: .milliseconds(100)) {
+            if let pause: String = await coordinator.pluginPause { throw CommandFailure(pause) }
+            if await coordinator.status(isBrief: true).phase == .stopped || Task.isCancelled { return false }
+        }
+        return true
+    }
+}

@@ -205,7 +205,12 @@ def test_watch_takes_up_a_saved_file(node: Single, folder: Path) -> None:
     assert ask(node, "TABLE v") == [(13,)] and "rebuilt the views of edited code" in Path(node.log_path).read_text()
     written(folder, SCORE.format(2, "mistyped"))
     until("the dead letter", lambda: "v: 1 row failed" in node.tail())
-    assert "dataprism tail v.dead" in node.command("status", "--url", f"http://127.0.0.1:{node.port}")
+    assert "dataprism tail v.dead" in node.command("status")
+    written(folder, SCORE.format(2, 13).replace("score", "scroe"))
+    until("the warning", lambda: "which no file has any more" in node.tail())
+    node.command("backup", "create", folder / "backup", "--data", node.data)
+    with pytest.raises(Refused, match="--plugins"):
+        node.command("backup", "restore", folder / "backup", "--data", folder / "trial", "--test")
     node.stop()
     written(folder, SCORE.format(2, 14))
     with open(node.log_path, "ab") as log:

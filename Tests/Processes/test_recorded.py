@@ -204,6 +204,8 @@ def test_a_release_counts_its_calls_and_waits_for_them(bare: Bare, service: Serv
     assert ask(bare, "TABLE v ORDER BY 1") == rows and service.asked.total() == 6
     bare.sql("CREATE OR REPLACE FUNCTION f(x text) RETURNS text RECORDED WITH (connection = 'c', result = 'echo.x')")
     assert ask(bare, "TABLE v ORDER BY 1") == list(enumerate("abac")) and verified(bare)
+    with pytest.raises(Refused, match="version = 2"):
+        bare.sql("CREATE OR REPLACE FUNCTION f(x text) RETURNS text RECORDED WITH (connection = 'c', result = 'n')")
     file.write_text(service.pipeline().replace("'n'", "'typo'"))
     assert "calls have failed for 4 rows" in " ".join(bare.command("release", "apply", file).split())
 

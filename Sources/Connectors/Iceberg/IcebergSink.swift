@@ -106,7 +106,7 @@ actor IcebergSink: SinkTarget {
     private func hasArrived(_ record: SinkRecord, in table: IcebergTable) throws -> Bool {
         let (marks, found): ([String], String?) = (Self.marks(of: record), Self.mark(Self.markName, of: table))
         guard let found, marks.contains(found) else {
-            throw refusal("was replaced or rolled back, or another sink writes it")
+            throw refusal("was replaced or rolled back, is ahead of a restored log, or has another writer")
         }
         return found == marks.last
     }

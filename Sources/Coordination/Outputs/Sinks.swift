@@ -234,7 +234,7 @@ internal import Logging
     }
 
     private func noteFailure(of sink: SinkDefinition, _ reason: String) {
-        guard !Task.isCancelled else { return }
+        guard !Task.isCancelled, !holds.isDrill else { return }
         context.logger.error(
             "the sink cannot start",
             metadata: ["sink": "\(state.catalog.name(of: sink.relation))", "error": "\(reason)"])

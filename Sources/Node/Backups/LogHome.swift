@@ -112,7 +112,7 @@ struct LogHome: Codable, Equatable {
             "dataprism backup resume --log \(location.directory.map { "embedded:" + SnapshotStore.absolute($0) } ?? "")"
         for (id, name) in held.sinks {
             holds.reasons[id] =
-                "the log was restored, and its last epoch was \(held.epoch). The target may have rows of later epochs, which the views no longer have. Remove or accept them, or empty the target and say ALTER SINK \(name) RESYNC. Then run: \(resume)"
+                "the log was restored, and its last epoch was \(held.epoch). The target may have rows of later epochs, which the views no longer have. Remove or accept them, or empty the target and say ALTER SINK \(name) RESYNC, which an Iceberg table with later rows always needs. Then run: \(resume)"
         }
         for id in held.sources.keys {
             holds.reasons[id] =

@@ -202,7 +202,12 @@ struct BackupCommand: AsyncParsableCommand {
             settings.data = scratch.path
             let rows = Mutexed<[String: Int]?>(nil)
             try await NodeAssembly(settings, logger: Logger.node(json: false, level: .error)).run(serving: false) {
-                guard await $0.coordinator.waitUntilReady() else { return }
+                guard try await $0.becomesReady() else { return }
+                for line in try await $0.coordinator.archiveLines() where line.moved > 0 {
+                    complain(
+                        "warning: the backup lacks the old records of \(line.topic). Keep a copy of the archive, and name it with --archive after a restore"
+                    )
+                }
                 let found = await $0.coordinator.status().views.mapValues { Int($0.rows) }
                 rows.with { $0 = found }
             }

@@ -157,10 +157,7 @@ struct RunCommand: AsyncParsableCommand {
         let json = node.json
         let isDone = Mutexed(false)
         try await assembly.run(serving: false) { assembly in
-            while await !assembly.coordinator.waitUntilReady(atMost: .milliseconds(100)) {
-                if let pause: String = await assembly.coordinator.pluginPause { throw CommandFailure(pause) }
-                if await assembly.coordinator.status(isBrief: true).phase == .stopped || Task.isCancelled { return }
-            }
+            guard try await assembly.becomesReady() else { return }
             try await pipeline.deploy(to: assembly, replacing: false)
             assembly.edited.warn()
             let watch = Task { await Self.tellWaitingSinks(assembly.coordinator) }

@@ -44,7 +44,9 @@ struct TraceCommand: AsyncParsableCommand {
                 Self.title($0) == title && $0["source"] == first["source"]
             }
             rest = rest.dropFirst(list.count)
-            blocks.append([TableText.printable(title)] + Self.lines(Array(list)).map { "  " + $0 })
+            let heading: String = TableText.printable(title)
+            if blocks.last?.first == heading { blocks[blocks.count - 1].append("") } else { blocks.append([heading]) }
+            blocks[blocks.count - 1] += Self.lines(Array(list)).map { "  " + $0 }
         }
         if rows.contains(where: { $0["step"] == "limit" }) { blocks[blocks.count - 1].append("  --limit shows more.") }
         print(blocks.map { $0.joined(separator: "\n") }.joined(separator: "\n\n"))

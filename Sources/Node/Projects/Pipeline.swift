@@ -33,13 +33,22 @@ struct Pipeline: Sendable {
             var (catalog, checked): (Catalog, ReleaseDraft) = (.forFiles, draft)
             catalog.numbersIDs = true
             // Only a node asks sources for their columns. So the check ends before the first source that must be asked.
+            var last: SQLError?
             for (place, statement) in draft.lackingColumns.sorted(by: { $0.key < $1.key }) {
-                guard try statement.draft(draft.withPrelude(catalog, connectors), connectors) != nil else { continue }
+                do throws(SQLError) {
+                    guard try statement.draft(draft.withPrelude(catalog, connectors), connectors) != nil else {
+                        continue
+                    }
+                } catch {
+                    // Its cause may be an earlier mistake, such as one in its connection.
+                    last = error
+                }
                 checked.statements.removeSubrange(place...)
                 (checked.additions, checked.rules) = ([], [])
                 break
             }
             let plan: ReleasePlan = try ReleasePlan(checked, catalog, connectors, by: Release.Act(user: "", time: 0))
+            if let last { throw last }
             if checked.statements.count == draft.statements.count { whole = plan.after }
         } catch {
             throw CommandFailure(text.describe(PipelineText.Problem(error)))

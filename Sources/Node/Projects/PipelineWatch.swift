@@ -31,7 +31,7 @@ struct PipelineWatch: Sendable {
     func run(_ node: NodeAssembly, force: Bool, _ display: Display) async {
         var code: [String] = PluginLibrary.pythonTexts(node.settings.plugins)
         var (released, seen): ([String]?, [String]?) = (first.map { $0 + code }, nil)
-        var edited: Set<String> = []
+        var (edited, gone): (Set<String>, Set<String>) = ([], [])
         while true {
             do { try await Task.sleep(for: .milliseconds(150)) } catch { return }
             let paths: [String] = plugins(of: node)
@@ -44,10 +44,13 @@ struct PipelineWatch: Sendable {
             var (event, message): (String, String) = ("released", "")
             do {
                 if texts != code {
-                    edited.formUnion(try await PluginLibrary.reload(paths, node.settings.hosts))
-                    (code, message) = (texts, "the Python code is loaded\n")
+                    let before: [String: Int] = PluginLibrary.digests
+                    let loaded: Set<String> = try await PluginLibrary.reload(paths, node.settings.hosts)
+                    (edited, gone) = (edited.union(loaded), Set(before.keys).subtracting(loaded))
+                    (code, message) = (texts, "the Python code is loaded\n" + Self.keptAnswers(since: before))
                 }
                 message += try await release(node, force: force, edited: edited)
+                message += Self.callers(of: gone, await node.coordinator.catalog().0)
                 edited = []
                 node.edited.forget()
             } catch {
@@ -56,6 +59,22 @@ struct PipelineWatch: Sendable {
             }
             display.announce(event, message)
         }
+    }
+
+    private static func keptAnswers(since digests: [String: Int]) -> String {
+        let keys: Set<String> = Set(PluginLibrary.digests.filter { digests[$0] ?? $1 != $1 }.keys)
+            .filter { PluginRegistry.entry(key: $0)?.signature.kind == .recorded }
+        return keys.isEmpty
+            ? "" : "the stored answers of \(PluginSignature.titles(keys)) stay; raise the version to ask anew\n"
+    }
+
+    private static func callers(of gone: Set<String>, _ catalog: Catalog) -> String {
+        catalog.relations(with: .plugins).filter { $0.standby == nil }.map { relation in
+            let keys: Set<String> = gone.intersection(relation.plugins ?? [])
+            return keys.isEmpty
+                ? ""
+                : "\nwarning: \(relation.name) calls \(PluginSignature.titles(keys)), which no file has any more; put it back before the next start"
+        }.joined()
     }
 
     /// A project may have got its first plug-in since the start.
@@ -73,7 +92,9 @@ struct PipelineWatch: Sendable {
         else {
             return "\(title): \(source.isProject ? "no relation" : "nothing") changes"
         }
-        let changes: [String] = release.members.map { "\($0.change.rawValue) \($0.name)" }
+        let changes: [String] = release.members.map {
+            "\($0.change == .follows ? "rebuilt" : $0.change.rawValue) \($0.name)"
+        }
         return "\(title): release \(release.number) is switched: \(changes.joined(separator: ", "))"
     }
 }

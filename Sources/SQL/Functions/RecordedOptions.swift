@@ -77,6 +77,14 @@ extension RecordedFunction {
         self.init(version: options["version"].flatMap { Int($0) } ?? 1, code: nil, options: options)
     }
 
+    /// An option by which it asks a service something else within one version. Batches need other requests for the same question.
+    func change(from old: RecordedFunction) -> String? {
+        guard version == old.version, (options["batch"] ?? "1" == "1") == (old.options["batch"] ?? "1" == "1") else {
+            return nil
+        }
+        return ["url", "body", "records", "result"].first { options[$0] ?? "" != old.options[$0] ?? "" }
+    }
+
     private static func code(named code: String, for name: FunctionName, _ result: DataType) throws(Failure)
         -> PluginSignature
     {

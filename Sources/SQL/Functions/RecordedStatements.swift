@@ -40,6 +40,13 @@ extension StatementBinder {
                 $0.columns.dropLast(3).map(\.type) != inputs.map(\.type) + [result]
                     || $0.parameters.map(\.name) != inputs.map(\.name)
             } == true
+        if !isOther, let before: RecordedFunction = old?.recorded, let option: String = function.change(from: before) {
+            throw Failure(
+                .invalidFunctionDefinition,
+                "option \"\(option)\" of \(name.name) has changed, so its stored answers no longer fit",
+                at: options.first { $0.name == option }?.location ?? name.location,
+                hint: "Set version = \(function.version + 1) to ask everything anew.")
+        }
         let definition: String = """
             CREATE TABLE t (\(zip(columns, inputs).map { "\($0) \($1.type.name), " }.joined()) result \(result.name),
             error text, asked_at timestamptz, version integer DEFAULT \(function.version),

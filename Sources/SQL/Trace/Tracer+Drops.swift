@@ -76,7 +76,11 @@ extension Tracer {
         case .topN(let top):
             try noteLost(.outranked, "not among the first \(top.limit)\(sql.isEmpty ? "" : " of ")\(sql)")
         case .expand: try noteLost(.filtered, "\(sql) gives no rows")
-        case .temporal: try noteLost(.filtered, "the condition on now() is not true")
+        case .temporal(let temporal):
+            let lost: [Delta] = rows.having(all, in: RowValueSet(step.made, all), false)
+            let values: String = Self.values(
+                Set(temporal.bounds.map(\.column)), of: lost, text.names(of: step.node.inputs[0]))
+            try note(.filtered, "the comparison with the current time is not true" + values, lost, of: from, in: step)
         case .gate(let gate) where gate.kind == .keeps: try noteLost(.expired, "older than the view keeps its rows")
         case .gate: try noteLost(.waiting, "the watermark has not passed its time")
         default: break

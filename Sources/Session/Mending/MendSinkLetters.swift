@@ -19,6 +19,9 @@ extension LetterOrder {
                 at: table.location,
                 hint:
                     "Each goes with its cause. UPDATE or DELETE the row in its table, or fix the query with CREATE OR REPLACE."
+                    + relation.dependencies.compactMap { binder.catalog[$0] }.filter { $0.recorded != nil }.map {
+                        " To repeat failed calls: DELETE FROM \($0.name) WHERE error IS NOT NULL."
+                    }.joined()
             )
         }
         guard kind == .retry || kind == .dismiss else {
