@@ -117,8 +117,7 @@ class Aggregate(Item):
 
     def update(self, call: Call, saved: bytes | None, rows: list[tuple[Any, ...]]) -> bytes:
         """A state also has the rows that have failed. Its group is a dead letter until they are taken back."""
-        failed: list[tuple[str, str]]
-        state, failed = (plugin.new(self.code), []) if saved is None else plugin.restore(saved)
+        state, failed = (plugin.new(self.code), list[tuple[str, str]]()) if saved is None else plugin.restore(saved)
         adds, keys = call.request.method == 1, [key for key, _ in failed]
         try:
             for row in rows:
