@@ -13,7 +13,7 @@ from urllib.parse import unquote
 
 import pytest
 import venvs
-from node import ROOT, Node, binary, free_port, log_of
+from node import ROOT, Node, Refused, binary, free_port, log_of
 from postgres_client import connect
 from support import PATIENCE_SECONDS, Bare, Cluster, Single, run, until
 from test_backups import tool
