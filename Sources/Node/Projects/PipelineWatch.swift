@@ -1,4 +1,5 @@
 internal import Actors
+internal import Coordination
 internal import Dataflow
 internal import Foundation
 internal import Plugins
