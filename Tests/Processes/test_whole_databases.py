@@ -135,6 +135,7 @@ def test_a_table_without_a_key_gets_its_updates(bare: Bare, shop: Database) -> N
     with writing(shop, step, pause=0.02):
         capture(bare, "bag", "" if is_postgres else "(n int, share float8, note text, _row uuid PRIMARY KEY)", partitions="3")
         copied(bare, "bag")
+    same(bare, shop, query)
     assert list(bare.sql("SELECT * FROM bag LIMIT 1")[0]) == ["n", "share", "note"]
     for change in ("UPDATE bag SET n = n + 1", "TRUNCATE bag", "INSERT INTO bag (n) VALUES (1), (1), (2)", "UPDATE bag SET n = 2"):
         same(bare, shop, query)
