@@ -10,6 +10,7 @@ import pyarrow.parquet
 import pytest
 from node import Node, free_port
 from secure import Certificate, Site
+from side_by_side import SHARED
 from support import PATIENCE_SECONDS, run, succeed, until
 
 pytestmark = [pytest.mark.long, pytest.mark.alone, pytest.mark.seconds(300),
@@ -19,9 +20,9 @@ if "DIST" not in os.environ:
 
 
 @pytest.fixture
-def dist(folder: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
+def dist(folder: Path, pytestconfig: pytest.Config) -> Path:
     succeed("scripts/setup", "package", "image", "dist")
-    place = Path(os.environ.get("DIST") or tmp_path_factory.getbasetemp() / "dist")
+    place = Path(os.environ.get("DIST") or pytestconfig.stash[SHARED] / "dist")
     if not (place / "SHA256SUMS").exists():
         succeed("packaging/dist", place)
     return place
