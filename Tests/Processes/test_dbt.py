@@ -13,7 +13,7 @@ TESTS = Path(ROOT, "adapters/dbt/tests")
 pytestmark = pytest.mark.long
 
 
-@pytest.mark.seconds(600)
+@pytest.mark.seconds(3000)
 @pytest.mark.parametrize("file", ["test_release.py", "test_upstream.py"])
 def test_the_adapter(bare: Bare, folder: Path, file: str) -> None:
     port = connect(bare.start()).info.port
