@@ -137,6 +137,7 @@ OPERATORS = [
     ("SELECT customer FROM orders GROUP BY 1 HAVING count(*) > 1", "customer < 3", "o0 o3", {"o1": "filtered"}),
     ("SELECT id FROM orders WHERE at > now() - INTERVAL '1 day'", "id = 1", "", {"o1": "filtered"}),
     ("SELECT id FROM orders WHERE at < now()", "id = 1", "o1", {}),
+    ("SELECT id FROM orders WHERE nullif(amount, 5) > 0", "id IN (1, 2)", "o1", {"o2": "filtered"}),
     ("SELECT a.id, b.amount FROM orders a ASOF JOIN orders b ON a.customer = b.customer AND a.at > b.at", "id IN (2, 3)", "o0 o3", {"o2": "no partner"}),
     ("SELECT o.id, rate FROM orders o JOIN rates FOR SYSTEM_TIME AS OF o.at r ON r.customer = o.customer", "id > 2", "o3 r1", {"o4": "waiting"}),
     ("SELECT id, n FROM orders, generate_series(1, amount) n", "id IN (2, 3)", "o2", {"o3": "filtered"}),
