@@ -189,10 +189,15 @@ def test_a_target_that_stops_freezes_only_its_sinks(bare: Bare, folder: Path, is
 def test_catching_up_takes_as_long_as_foretold(bare: Bare, folder: Path) -> None:
     def write(number: int) -> None:
         with open(folder / "t.ndjson", "a") as file:
-            file.writelines(json.dumps({"id": 1_000_000 + number * 150 + id}) + "\n" for id in range(150))
+            file.writelines(json.dumps({"id": 1_000_000 + number * batch + id}) + "\n" for id in range(batch))
 
+    # Ten batches a second take about 40% of a core, on any machine.
+    bare.start()
+    began = time.monotonic()
+    bare.sql(f"SELECT max({slow('id::text')}) FROM generate_series(1000000, 1003999) id")
+    batch = round(0.04 * 4000 / (time.monotonic() - began))
     write(0)
-    bare.start().sql(f"""CREATE SOURCE t (id int) WITH (connector = 'file', path = '{folder}/t.ndjson', follow = 'true', storage = 'stored', partitions = 1);
+    bare.sql(f"""CREATE SOURCE t (id int) WITH (connector = 'file', path = '{folder}/t.ndjson', follow = 'true', storage = 'stored', partitions = 1);
         CREATE MATERIALIZED VIEW v AS SELECT count(*) AS n, max({slow('id::text')}) FROM t""")
     with Traffic(lambda number: write(number + 1)) as traffic:
         until("records", lambda: traffic.count > 130)
@@ -202,7 +207,7 @@ def test_catching_up_takes_as_long_as_foretold(bare: Bare, folder: Path) -> None
         end = traffic.count + 150
         until("the outage's end", lambda: traffic.count >= end)
         bare.sql("ALTER SOURCE t RESUME")
-        took = time_until("the present", lambda: bare.sql("SELECT n FROM v")[0]["n"] >= (traffic.count - 4) * 150, time.monotonic())
+        took = time_until("the present", lambda: bare.sql("SELECT n FROM v")[0]["n"] >= (traffic.count - 4) * batch, time.monotonic())
         assert took == pytest.approx(row["after"], rel=0.2)
 
 
