@@ -194,4 +194,4 @@ def test_a_project_keeps_its_relations(bare: Bare, folder: Path) -> None:
 def test_a_mistake_in_a_connection_is_named_before_its_source(bare: Bare, folder: Path) -> None:
     text = """CREATE CONNECTION db WITH (connector = 'postgres', host = '127.0.0.1', dbname = 'x');
               CREATE SOURCE s WITH (connection = 'db', table = 't')"""
-    assert 'unknown option "dbname"' in Shell(folder, bare).write({"p.sql": text}).ask("dev", "p.sql", "--check", code=1)
+    assert 'unknown option "dbname"' in Shell(folder, bare).write({"p.sql": text}).run("dev", "p.sql", "--check", code=1)
