@@ -14,7 +14,8 @@ from databases import capture, database
 from node import Node, Refused
 from stand_ins import Server
 from support import Bare, Cluster, until
-from traffic import Traffic, measured, metric, seconds, slow
+from test_python import written
+from traffic import Traffic, measured, metric, seconds
 
 pytestmark = pytest.mark.seconds(40)
 Row = dict[str, Any]
@@ -189,25 +190,22 @@ def test_a_target_that_stops_freezes_only_its_sinks(bare: Bare, folder: Path, is
 def test_catching_up_takes_as_long_as_foretold(bare: Bare, folder: Path) -> None:
     def write(number: int) -> None:
         with open(folder / "t.ndjson", "a") as file:
-            file.writelines(json.dumps({"id": 1_000_000 + number * batch + id}) + "\n" for id in range(batch))
+            file.writelines(json.dumps({"id": number * 4 + id}) + "\n" for id in range(4))
 
-    # Ten batches a second take about 40% of a core, on any machine.
-    bare.start()
-    began = time.monotonic()
-    bare.sql(f"SELECT max({slow('id::text')}) FROM generate_series(1000000, 1003999) id")
-    batch = round(0.04 * 4000 / (time.monotonic() - began))
+    # Sleep takes the same time on any machine, also while its speed changes.
+    bare.extra = ["--plugins", written(folder, "import time\n@function\ndef nap(id: int) -> int:\n    time.sleep(0.01)\n    return id")]
     write(0)
-    bare.sql(f"""CREATE SOURCE t (id int) WITH (connector = 'file', path = '{folder}/t.ndjson', follow = 'true', storage = 'stored', partitions = 1);
-        CREATE MATERIALIZED VIEW v AS SELECT count(*) AS n, max({slow('id::text')}) FROM t""")
+    bare.start().sql(f"""CREATE SOURCE t (id int) WITH (connector = 'file', path = '{folder}/t.ndjson', follow = 'true', storage = 'stored', partitions = 1);
+        CREATE MATERIALIZED VIEW v AS SELECT count(*) AS n, max(nap(id)) FROM t""")
     with Traffic(lambda number: write(number + 1)) as traffic:
         until("records", lambda: traffic.count > 130)
         [row] = plan(bare, "t FOR '15 seconds'", "catch-up")
-        assert row["outcome"] == "takes" and row["after"] < 60, "the machine is too slow for this rate"
+        assert row["outcome"] == "takes"
         bare.sql("ALTER SOURCE t PAUSE")
         end = traffic.count + 150
         until("the outage's end", lambda: traffic.count >= end)
         bare.sql("ALTER SOURCE t RESUME")
-        took = time_until("the present", lambda: bare.sql("SELECT n FROM v")[0]["n"] >= (traffic.count - 4) * batch, time.monotonic())
+        took = time_until("the present", lambda: bare.sql("SELECT n FROM v")[0]["n"] >= (traffic.count - 4) * 4, time.monotonic())
         assert took == pytest.approx(row["after"], rel=0.2)
 
 
