@@ -23,7 +23,7 @@ import Testing
         (.jsonb, [#"{"a": [1, "b,\""]}"#, #""text""#, "1.50", "[]"]),
         (.array(of: .text), ["{}", #"{"a,b",NULL,"NULL",""}"#]), (.array(of: .integer), ["{1,NULL}"]),
     ]
-    /// Formats with schemas need a sink or a file of their own. Tests/Processes/test_formats.py has their round trips.
+    /// Formats with schemas need a sink or a file of their own. Tests/Processes/input/test_formats.py has their round trips.
     /// Alertmanager's is never read.
     static let formats = ConnectorRegistry.shared.formats.all.filter {
         $0.description.output != nil && $0.description.isText && !($0 is any PreparedFormat)

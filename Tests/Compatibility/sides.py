@@ -8,7 +8,7 @@ import sys
 import urllib.parse
 from collections.abc import Iterator
 
-sys.path += [str(pathlib.Path(__file__).resolve().parents[2] / folder) for folder in ("chaos", "Tests/Processes")]
+sys.path += [str(pathlib.Path(__file__).resolve().parents[2] / folder) for folder in ("chaos", "Tests/Processes/library")]
 from stand_ins import Answer, Request, Server
 
 # Where the stored sources lead. `DETOUR` in steps.py takes them to the ports of the sides.

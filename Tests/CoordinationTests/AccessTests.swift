@@ -6,7 +6,7 @@ import Dataflow
 import Log
 import Testing
 
-/// Roles and rights in the control log's fold. Tests/Processes/test_access.py has what they allow.
+/// Roles and rights in the control log's fold. Tests/Processes/access/test_access.py has what they allow.
 struct AccessTests {
     private var state = ControlState(.shared)
     private let ada: [AccessOperation] = [.createRole("ada"), .logIn("ada", isAllowed: true)]

@@ -1,6 +1,6 @@
 """Reads the manual, and checks what needs no node: its length, its links, and that each code block is run.
 
-Tests/Processes/test_manual.py runs the blocks of each page in order, in an empty folder. The words behind a fence say how:
+Tests/Processes/installing/test_manual.py runs the blocks of each page in order, in an empty folder. The words behind a fence say how:
 
   sh, sql, python        runs it. `cd` and `export` last. Unless the page starts a node, it gets one when it first needs it
     exit=3               it must fail with this code
@@ -14,7 +14,7 @@ Tests/Processes/test_manual.py runs the blocks of each page in order, in an empt
   text diagram           is only a picture
 
 Blocks inside <!-- and --> prepare or check what readers need not see. <!-- needs: postgres kafka --> names the servers and tools of
-Tests/Processes/page_needs.py. The usual ports, such as 7070, are replaced by free ones.
+Tests/Processes/library/page_needs.py. The usual ports, such as 7070, are replaced by free ones.
 """
 
 import re

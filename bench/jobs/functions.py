@@ -25,7 +25,7 @@ def write(folder: Path, records: int) -> None:
 
 def bench(session: Session) -> None:
     """Each view is built from the log, and its CPU time counts. It calls the function eight times, so that reading counts little."""
-    built = subprocess.run([sys.executable, ROOT / "Tests/Processes/plugins.py"], check=True, stdout=subprocess.PIPE, text=True).stdout
+    built = subprocess.run([sys.executable, ROOT / "Tests/Processes/library/plugins.py"], check=True, stdout=subprocess.PIPE, text=True).stdout
     records = session.scaled(RECORDS)
     data = dataset(f"levels-{records}", lambda folder: write(folder, records))
     seconds: dict[str, list[float]] = {name: [] for name in FUNCTIONS}

@@ -57,7 +57,7 @@ def ratio(session: Session, library: Path, records: int, keys: int) -> float:
 
 
 def bench(session: Session) -> None:
-    built = subprocess.run([sys.executable, ROOT / "Tests/Processes/plugins.py"], check=True, stdout=subprocess.PIPE, text=True).stdout
+    built = subprocess.run([sys.executable, ROOT / "Tests/Processes/library/plugins.py"], check=True, stdout=subprocess.PIPE, text=True).stdout
     library, records = Path(built.strip()) / "libMachines.so", session.scaled(RECORDS)
     session.judge("Processors", [Goal(f"a counting processor to GROUP BY, {keys:,} keys", ratio(session, library, records, keys), 0.4, 0.7)
                                  for keys in [1000, session.scaled(100_000)]])

@@ -1,4 +1,4 @@
-"""These tests need an empty node, whose port for PostgreSQL's clients is $DBT_TEST_PORT. Tests/Processes/test_dbt.py starts one."""
+"""These tests need an empty node, whose port for PostgreSQL's clients is $DBT_TEST_PORT. Tests/Processes/clients/test_dbt.py starts one."""
 
 import gc
 import os

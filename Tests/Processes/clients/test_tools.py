@@ -1,4 +1,4 @@
-"""Each script of `clients` is a tool's first quarter of an hour. It must print the same for Dataprism and for PostgreSQL."""
+"""Each script of `programs` is a tool's first quarter of an hour. It must print the same for Dataprism and for PostgreSQL."""
 
 import re
 import subprocess
@@ -11,7 +11,7 @@ import tools
 from postgres_client import address
 from support import ROOT, Bare
 
-CLIENTS = Path(__file__).with_name("clients")
+CLIENTS = Path(__file__).with_name("programs")
 
 
 @pytest.mark.long

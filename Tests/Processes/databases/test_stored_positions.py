@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from support import succeed
 
-FOLDER = Path(__file__).resolve().parent.parent / "Compatibility"
+FOLDER = Path(__file__).resolve().parents[2] / "Compatibility"
 # RabbitMQ is slow to start, and MQTT's position has the same form.
 ARCHIVES = [pytest.param(path, id=f"{path.parts[-3]}-{path.name.split('.')[0]}", marks=[pytest.mark.long] * (path.name == "amqp.tar.xz"))
             for path in sorted(FOLDER.glob("*/servers/*.tar.xz"))]

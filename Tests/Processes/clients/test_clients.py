@@ -213,7 +213,7 @@ def test_sqlalchemy_with_pandas(url):
 @pytest.mark.seconds(10)
 def test_jdbc(url):
     assert succeed("java", "-Xshare:auto", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", "/usr/share/java/postgresql.jar",
-                   Path(__file__).with_name("clients") / "Shop.java",
+                   Path(__file__).with_name("programs") / "Shop.java",
                    f"jdbc:postgresql://127.0.0.1:{urlsplit(url).port}/dataprism?user=dataprism").endswith("done\n")
 
 
