@@ -8,6 +8,9 @@ package protocol StoredLog: EventLog {
     /// The topics that this log has made for tables, by name. Those of other systems and other logs are left out.
     func tableTopics() async throws(LogError) -> [TopicDescription]
 
+    /// Why the log deletes no records of a table's topic. nil if it has made that topic.
+    func reasonToKeep(topic name: String) async throws(LogError) -> String?
+
     /// The name by which other programs know a topic. nil if only Dataprism can reach it.
     func outsideName(of topic: String) -> String?
 
@@ -30,7 +33,10 @@ package protocol StoredLog: EventLog {
     func forget(writers: [String]) async throws(LogError)
 }
 
-extension EmbeddedLog: StoredLog {}
+extension EmbeddedLog: StoredLog {
+    package func reasonToKeep(topic name: String) -> String? { nil }
+}
+
 extension KafkaLog: StoredLog {}
 
 /// Where an event log is: `embedded:DIRECTORY`, or `kafka://HOST:PORT,HOST:PORT/PREFIX?OPTION=VALUE`.

@@ -33,12 +33,20 @@ package struct SessionError: Error, Hashable, Sendable, CustomStringConvertible 
     package var context: String?
     /// PostgreSQL's function that reports it. Only set where drivers look at it.
     package var routine: String?
+    /// For a row that waits for a recorded function: its whole error. That has the arguments, which the client may
+    /// have no right to read.
+    private(set) var question: String?
 
     package init(_ origin: Origin, _ code: SQLState, _ message: String, hint: String? = nil) {
         self.origin = origin
         self.code = code
         self.message = message
         self.hint = hint
+        guard code == RecordedFunction.waiting, let mark = message.firstRange(of: RecordedFunction.unanswered) else {
+            return
+        }
+        question = message
+        self.message = message[..<mark.upperBound] + "a row"
     }
 
     package init(_ error: SQLError) {

@@ -15,8 +15,11 @@ extension IcebergTable {
 
     /// A manifest with fewer files is merged into the next snapshot's. None gets more than the second number.
     private static let manifestFiles: (least: Int, most: Int) = (128, 1024)
-    /// Some stores take only names that look like UUIDs.
-    private static let ownPrefix: String = "da7a9215-"
+
+    /// Begins the names of the files that are written for this table. It is the random end of the table's id, because
+    /// tables can share a folder: one that was renamed, and a new one with its former name. Some stores take only names
+    /// that look like UUIDs.
+    private var ownPrefix: String { "\((metadata["table-uuid"].string ?? "").suffix(8).lowercased())-" }
 
     private var nextSequence: Int { (metadata["last-sequence-number"].integer ?? 0) &+ 1 }
 
@@ -27,7 +30,7 @@ extension IcebergTable {
         }
         let parts: [Substring] =
             [32, 16, 0].map { digits(nextSequence >> $0, 4) } + [digits(.random(in: 0 ... .max), 12)]
-        return "\(location)\(folder)/\(Self.ownPrefix)\(parts.joined(separator: "-")).\(ending)"
+        return "\(location)\(folder)/\(ownPrefix)\(parts.joined(separator: "-")).\(ending)"
     }
 
     func put(_ writer: ParquetWriter, _ fields: [LakeField]) async throws -> IcebergFile {
@@ -175,7 +178,7 @@ extension IcebergTable {
         }
         let (needed, root): (Set<String>, String) = (try await paths(of: snapshots), Self.plain(location))
         for folder in folders where sweeps && mayDelete {
-            let prefix: String = try store.name(of: root + folder + Self.ownPrefix)
+            let prefix: String = try store.name(of: root + folder + ownPrefix)
             for name in try await store.list(prefix).keys
             where Int(name.dropFirst(prefix.count).split(separator: "-").prefix(3).joined(), radix: 16) ?? .max
                 < nextSequence

@@ -37,6 +37,8 @@ package enum Demand: Hashable, Sendable {
     case ownSchema(String)
     /// To name the connection in a table or sink.
     case useConnection(String)
+    /// To make a recorded function of the plug-in's item with this key.
+    case useCode(String)
     /// To change or drop the connection, and to grant its use.
     case ownConnection(String)
     /// To pause or resume it.
@@ -298,6 +300,15 @@ package struct Rights: Sendable {
             let grant: Grant = Grant(using: connection)
             let isGranted: Bool = holder.roles.contains { policy.was($0, granted: grant) }
             return isGranted || lack(.ownConnection(name), of: holder, catalog) == nil ? nil : grant.text(catalog)
+        case .useCode(let key):
+            // The first function that has it guards it, in all its versions. The statement's own does not count.
+            let guards: [Relation] = policy.catalog.relations(with: .recorded).filter {
+                $0.standby == nil && $0.recorded?.code?.prefix { $0 != "@" } == key.prefix { $0 != "@" }
+            }
+            guard let first: Relation = guards.first,
+                guards.allSatisfy({ lack(.read($0.id), of: holder, policy.catalog) != nil })
+            else { return nil }
+            return "SELECT ON \(first.name), which runs the same code"
         case .ownConnection(let name):
             let owner: String = catalog.connections[name]?.owner ?? Access.admin
             let owns: Bool =

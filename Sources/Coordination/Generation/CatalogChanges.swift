@@ -251,6 +251,12 @@ internal import Log
         // Read once: a statement may create many tables.
         var existing: [String: Int]?
         let dropped: Set<RelationID> = Set(deploy.operations.dropped)
+        for case .setOptions(let id, let options, _) in deploy.operations where options["retention"] != nil {
+            guard let table: TableSchema = state.catalog[id]?.schema, table.options["retention"] == nil,
+                state.reads(stored: table.topic)
+            else { continue }
+            try await context.checkOwnership(of: table.topic)
+        }
         for deployment in deploy.operations.deployments {
             guard case .table(let schema) = deployment.relation.kind else { continue }
             guard !schema.topic.hasPrefix(PlatformTopic.prefix) else {
@@ -267,6 +273,9 @@ internal import Log
                 plan = try context.connectors.plan(of: schema)
             } catch {
                 throw CoordinationError(.refused, error.description)
+            }
+            if schema.logRetention != nil, plan.origin.isStored {
+                try await context.checkOwnership(of: schema.topic)
             }
             if let topic = state.topics[schema.topic], !dropped.isSuperset(of: topic.tables.map(\.schema.id)) {
                 deploy.partitions[schema.topic] = topic.partitionCount

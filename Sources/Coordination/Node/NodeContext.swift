@@ -72,6 +72,14 @@ struct NodeContext: Sendable {
         }
     }
 
+    /// Refuses a topic whose records may be another system's. Call it before any are deleted.
+    func checkOwnership(of topic: String) async throws(CoordinationError) {
+        let reason: String? = try await once { () async throws(LogError) in
+            try await stored?.reasonToKeep(topic: topic)
+        }
+        if let reason { throw CoordinationError(.refused, reason) }
+    }
+
     /// Creates a topic of one partition if it is missing.
     func createTopic(_ name: String) async throws(CoordinationError) {
         try await retrying { () async throws(LogError) in

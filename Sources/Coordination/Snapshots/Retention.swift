@@ -202,6 +202,7 @@ internal import Logging
         guard !topic.hasPrefix(PlatformTopic.prefix) else {
             throw CoordinationError(.refused, "topic \"\(topic)\" belongs to Dataprism itself")
         }
+        try await context.checkOwnership(of: topic)
         if state.topics[topic] == nil, let index: ArchiveIndex = context.archived?.index,
             try await context.once({ () async throws(LogError) in try await index.read() })[topic] != nil
         {

@@ -1,13 +1,24 @@
 /// Finds and deletes topics that nobody needs any more. Others may have topics on the same brokers.
 extension KafkaLog {
     /// A topic is this log's if it has the prefix and the settings that the log gives, and if no other log can have made it.
-    package func tableTopics() async throws(LogError) -> [TopicDescription] {
+    package func tableTopics() async throws(LogError) -> [TopicDescription] { try await tableTopics(named: nil) }
+
+    package func reasonToKeep(topic name: String) async throws(LogError) -> String? {
+        guard !name.hasPrefix(Self.ownPrefix), try await tableTopics(named: name).isEmpty,
+            try await asker.partitionCounts()[prefix + name] != nil
+        else { return nil }
+        let settings: [String] = Self.created.map { "\($0.key)=\($0.value)" }.sorted()
+        return "another system may have made the Kafka topic \(prefix + name), so Dataprism deletes none of its records. "
+            + "Choose another one with topic = '…', or hand it over by giving it \(settings.joined(separator: ", "))"
+    }
+
+    private func tableTopics(named wanted: String?) async throws(LogError) -> [TopicDescription] {
         let counts: [String: Int] = try await asker.partitionCounts()
         let others: [String] = counts.keys.filter { $0.hasSuffix(Self.identityTopic) }
             .map { String($0.dropLast(Self.identityTopic.count)) }.filter { $0 != prefix }
         let names: [String] = counts.keys.filter { name in
             name.hasPrefix(prefix) && !name.hasPrefix(prefix + Self.ownPrefix)
-                && !others.contains(where: name.hasPrefix)
+                && !others.contains(where: name.hasPrefix) && wanted.map { prefix + $0 == name } != false
         }.sorted()
         let settings: [String: [String: String]] = try await asker.configurations(of: names)
         return names.filter { name in Self.created.allSatisfy { settings[name]?[$0.key] == $0.value } }.map {

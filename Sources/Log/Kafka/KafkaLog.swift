@@ -436,7 +436,9 @@ package final class KafkaLog: EventLog {
         guard offset <= bounds.end else {
             throw LogError(.offsetOutOfRange, "\(partition) ends at offset \(bounds.end), before \(offset)")
         }
-        if offset > bounds.earliest { try await asker.deleteRecords([kafka(partition): offset]) }
+        guard offset > bounds.earliest else { return }
+        if let reason: String = try await reasonToKeep(topic: partition.topic) { throw LogError(.topicExists, reason) }
+        try await asker.deleteRecords([kafka(partition): offset])
     }
 
     /// Deletes records that appends no longer need, once there are enough of them. If this fails, the next append tries

@@ -14,17 +14,22 @@ struct ReleaseClient: Sendable {
     private static let path: String = "/admin/v1/releases"
     /// It has ``PipelineName/folder``. Nodes of earlier releases would refuse a parameter.
     static let folderHeader: String = "Dataprism-Folder"
+    /// It has ``ProjectGrants/digest``.
+    static let grantsHeader: String = "Dataprism-Grants"
 
     /// A blocked release is an answer, and no error. Returns the JSON too.
     func post<Value: Decodable>(
-        _ step: String, _ options: [String: String?], text: PipelineText? = nil
+        _ step: String, _ options: [String: String?], text: PipelineText? = nil, grants: ProjectGrants? = nil
     ) async throws -> (value: Value, json: String) {
         let query: [String] = options.merging(["file": text?.name.name]) { $1 }.compactMap { name, value in
             value.map { "\(name)=\(NodeClient.escaped($0))" }
         }
+        let headers: [String: String?] = [
+            Self.folderHeader: text?.name.folder, Self.grantsHeader: (grants ?? text?.grants)?.digest,
+        ]
         let answer: NodeClient.Answer = try await node.exchange(
             "POST", "\(Self.path)/\(step)?\(query.joined(separator: "&"))",
-            headers: text?.name.folder.map { [Self.folderHeader: $0] } ?? [:],
+            headers: headers.compactMapValues { $0 },
             body: text.map { .bytes(ByteBuffer(string: $0.text)) }, timeout: .hours(24)
         ) { try await NodeClient.Answer($0) }
         guard answer.status == 200 || answer.body.hasPrefix("{\"code\":\"blocked\"") else {

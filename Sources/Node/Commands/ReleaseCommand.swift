@@ -89,12 +89,12 @@ struct ReleaseCommand: AsyncParsableCommand {
 
         @OptionGroup var flags: ClientFlags
 
-        func post<Value: Decodable>(_ step: String, _ options: [String: String?] = [:]) async throws -> (
-            value: Value, json: String
-        ) {
+        func post<Value: Decodable>(
+            _ step: String, _ options: [String: String?] = [:], grants: ProjectGrants? = nil
+        ) async throws -> (value: Value, json: String) {
             let client: ReleaseClient = ReleaseClient(try flags.client)
             let all: [String: String?] = options.merging(["release": release.map { String($0) }]) { $1 }
-            return try await client.showingProgress { try await client.post(step, all) }
+            return try await client.showingProgress { try await client.post(step, all, grants: grants) }
         }
     }
 
@@ -187,13 +187,29 @@ struct ReleaseCommand: AsyncParsableCommand {
         static let configuration: CommandConfiguration = describe(
             "Asks the gate, and moves all views, sinks and subscribers to the new version.", "switch")
         @OptionGroup var target: Target
+        @OptionGroup var variables: VariableFlags
         @Flag(help: "Switch even if a rule is broken, or if history is missing.") var force: Bool = false
 
         func run() async throws {
-            let answer: (value: ReleaseOutcome, json: String) = try await target.post("switch", ["force": "\(force)"])
+            let text: PipelineText? = try await project()
+            let answer: (value: ReleaseOutcome, json: String) = try await target.post(
+                "switch", ["force": "\(force)"], grants: text?.grants)
             try show(answer, target.flags)
+            if let text, let digest: String = answer.value.release?.grants, digest == text.grants.digest {
+                return try await Request(client: ReleaseClient(try target.flags.client), text: text).grant(target.flags)
+            }
             guard let name: String = answer.value.release?.source, PipelineName(name).isProject else { return }
             complain("note: if \(name) has new grants, run dataprism release apply in its folder")
+        }
+
+        /// This folder's, if a release waits for the grants of a project.
+        private func project() async throws -> PipelineText? {
+            guard let folder: String = Project.folder(around: "."),
+                try await ReleaseClient(try target.flags.client).list().contains(where: {
+                    $0.grants != nil && $0.switchedAt == nil && ["building", "staged", "blocked"].contains($0.state)
+                })
+            else { return nil }
+            return try PipelineText(PipelineSource(folder, target.flags.environment, variables))
         }
     }
 

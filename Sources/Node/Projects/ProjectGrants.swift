@@ -12,6 +12,14 @@ struct ProjectGrants: Sendable {
 
     var statements: [PipelineText.Statement] { steps.map(\.statement) }
 
+    /// Tells them from others. nil if they take no right away, so that a release is safe without them.
+    var digest: String? {
+        guard steps.contains(where: { $0.step != .role && $0.statement.parsed.words(1) != ["grant"] }) else {
+            return nil
+        }
+        return String(Ingest.hash(Array(statements.map(\.parsed.text).joined(separator: ";").utf8)), radix: 16)
+    }
+
     /// Returns false if the statement is not about rights.
     mutating func add(_ statement: PipelineText.Statement) throws(CommandFailure) -> Bool {
         guard

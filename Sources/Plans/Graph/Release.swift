@@ -138,6 +138,8 @@ package struct Release: Hashable, Sendable, Codable {
     package var rules: [Rule] = []
     /// Statements for comments and indexes that the file gives to relations which stay. They run with the switch.
     package var additions: [String] = []
+    /// If its project takes rights away: a digest of the project's grants. Only a client that has these may switch it.
+    package var grants: String?
     /// The pipeline file that it is, and the one that this replaces.
     package var file: File?
     package var formerFile: File?

@@ -16,15 +16,17 @@ extension ExpressionBinder {
         let answers: Plan = .selecting(try queries.rows(of: table, at: location).plan, Array(table.columns.indices))
         let version: Expression = .literal(.integer(Int32(table.recorded?.version ?? 0)), type: .integer)
         let isOwn: Expression = Unnested.equal(answers.columns[table.columns.count - 1], version, isStrict: true)
+        let hides: Bool = queries.mode == .adHoc && queries.catalog.refusal?(.read, table.id) != nil
+        let value: Expression = try Self.result(of: table, hidesFailures: hides)
         return add(
             SubqueryUse(
-                kind: .answer(try converted(operands, to: types), value: try Self.result(of: table)),
+                kind: .answer(try converted(operands, to: types), value: value),
                 plan: .filter(answers, isOwn), correlations: [], type: table.resultType, isNullable: true,
                 location: location))
     }
 
     /// Over the arguments, and then the columns of their answer.
-    private static func result(of table: Relation) throws(Failure) -> Expression {
+    private static func result(of table: Relation, hidesFailures: Bool) throws(Failure) -> Expression {
         let names: [String] = table.parameters.indices.map { "a\($0)" }
         let columns: [Scope.Column] = zip(
             names + names.map { $0 + "_" } + RecordedFunction.ownColumns, table.parameters + table.columns
@@ -44,12 +46,13 @@ extension ExpressionBinder {
         }
         let question: String =
             "\(SQLText.literal(table.questionPrefix)) || ARRAY[\(names.map { $0 + "::text" }.joined(separator: ", "))]::text"
+        let failure: String = hidesFailures ? SQLText.literal(RecordedFunction.hiddenFailure) : "error"
         let isGood: Expression = .and([
             try bound(names.map { $0 + " IS NOT NULL" }.joined(separator: " AND ")),
             try check("version IS NOT NULL", RecordedFunction.waiting, question),
             try check(
                 "error IS NULL", .externalRoutineException,
-                "coalesce(\(SQLText.literal(table.id.label + ": ")) || error, '')"),
+                "coalesce(\(SQLText.literal(table.id.label + ": ")) || \(failure), '')"),
         ])
         return .branches(
             [Expression.Branch(condition: isGood, value: try bound("result"))],

@@ -4,6 +4,9 @@ extension RecordedFunction {
     /// The connector of the connections that it can use.
     package static let connector: String = "api"
 
+    /// A failure often quotes the arguments. So this takes its place for those who may not read the answers.
+    package static let hiddenFailure: String = "a call has failed; those who may read the function can see why"
+
     package static let commonOptions: [ConnectorOption] = [
         ConnectorOption("batch", .integer(1...4096), "The most arguments in one call.", standard: "1"),
         ConnectorOption("concurrency", .integer(1...1000), "Calls at once. By default 8, or 1 for code."),

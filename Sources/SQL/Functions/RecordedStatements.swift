@@ -77,6 +77,6 @@ extension Relation {
 
     /// What stands before the arguments in the error of a row that waits. It is a stored format.
     package var questionPrefix: String {
-        "\(schema?.topic ?? name) version \(recorded?.version ?? 0) has no answer yet for "
+        "\(schema?.topic ?? name) version \(recorded?.version ?? 0)\(RecordedFunction.unanswered)"
     }
 }

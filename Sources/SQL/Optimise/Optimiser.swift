@@ -51,6 +51,23 @@ extension Plan {
         }
     }
 
+    /// The same operation with other ``expressions``.
+    func mappingExpressions(_ change: (Expression) -> Expression) -> Plan {
+        switch self {
+        case .filter(let input, let condition): return .filter(input, change(condition))
+        case .project(let input, let expressions): return .project(input, expressions.map(change))
+        case .join(let left, let right, var join):
+            join.condition = join.condition.map(change)
+            return .join(left, right, join)
+        case .analytic(let input, .expand(var expand)):
+            for index in expand.functions.indices {
+                expand.functions[index].arguments = expand.functions[index].arguments.map(change)
+            }
+            return .analytic(input, .expand(expand))
+        default: return self
+        }
+    }
+
     /// The same operation over other inputs.
     func with(inputs: [Plan]) -> Plan {
         switch self {

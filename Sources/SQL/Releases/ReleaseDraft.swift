@@ -52,6 +52,8 @@ package struct ReleaseDraft: StatementAction {
     package var keep: Int64 = 60_000_000
     /// Whether new versions may lack rows of deleted records that the old ones have.
     package var acceptsLoss: Bool = false
+    /// See ``Release/grants``.
+    package var grants: String?
     /// Whether it needs no staging if it only adds relations.
     package var addsAtOnce: Bool = true
 

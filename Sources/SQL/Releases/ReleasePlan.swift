@@ -43,6 +43,7 @@ package struct ReleasePlan: Sendable {
         (self.draft, self.connectors, before, after) = (draft, connectors, catalog, catalog)
         release = Release(number: draft.number ?? catalog.releases.nextNumber, source: draft.source, staged: act)
         (release.digest, release.keep, release.rules) = (draft.digest, draft.keep, draft.rules)
+        release.grants = draft.grants
         for statement in draft.schemas { try addPrelude(statement) }
         for operation in draft.operations { after.apply(operation) }
         before = after

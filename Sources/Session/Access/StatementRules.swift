@@ -191,6 +191,7 @@ extension Caller {
         if let name: String = deployment.relation.recorded?.options[Connection.option] {
             demands.append(.useConnection(name))
         }
+        if let key: String = deployment.relation.recorded?.code { demands.append(.useCode(key)) }
         for node in deployment.graph.nodes {
             if case .sink(let sink) = node.kind { demands += reach(sink.connector, sink.options) }
         }

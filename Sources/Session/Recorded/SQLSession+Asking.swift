@@ -18,15 +18,17 @@ extension SQLSession {
             Recording($0, catalog, platform.coordinator)
         }
         guard settings.asOf == nil, transaction?.pin == nil, asked.count < Self.callsMax,
-            asked.insert(Array(error.message.utf8)).inserted,
-            let own: Recording = all.first(where: { $0.question(in: error.message) != nil }),
-            let question: Question = own.question(in: error.message)
+            let message: String = error.question, asked.insert(Array(message.utf8)).inserted,
+            let own: Recording = all.first(where: { $0.question(in: message) != nil }),
+            let question: Question = own.question(in: message)
         else { throw error }
         do {
-            try await answer(question, error.message, own, catalog)
+            try await answer(question, message, own, catalog)
             seen = seen.merging(try await platform.coordinator.end(of: own.schema))
         } catch let failure as CallFailure {
-            throw SessionError(.execution, .externalRoutineException, "\(own.table.name): \(failure.message)")
+            let isShown: Bool = rights?.allows(.read(own.table.id)) != false
+            let reason: String = isShown ? failure.message : RecordedFunction.hiddenFailure
+            throw SessionError(.execution, .externalRoutineException, "\(own.table.name): \(reason)")
         } catch {
             throw SessionError(any: error)
         }

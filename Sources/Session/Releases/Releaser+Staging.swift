@@ -21,7 +21,7 @@ extension Releaser {
             // Its client has lost the connection, and asks again.
             if let same: Release = catalog.releases.open.last(where: {
                 $0.digest == draft.digest && $0.staged.user == user && $0.isAutomatic == isAutomatic
-                    && $0.isOf(draft)
+                    && $0.isOf(draft) && $0.grants == draft.grants
             }), !draft.statements.isEmpty, draft.rebuilt.isEmpty, draft.operations.isEmpty, !replacing {
                 return (same, [])
             }

@@ -22,9 +22,12 @@ package struct ReleaseLine: Sendable, Codable {
     /// In records, while it is building.
     package var progress: Progress?
     package var note: String?
+    /// See ``Release/grants``.
+    package var grants: String?
 
     init(_ release: Release, progress: Progress? = nil) {
         (number, source, note, self.progress) = (release.number, release.source, release.note, progress)
+        grants = release.grants
         state = progress == nil ? release.state.rawValue : "building"
         changes = release.members.map { member in
             let former: String? = member.old.flatMap { $0.name == member.name ? nil : " (was \($0.name))" }
@@ -144,7 +147,7 @@ extension Releaser {
             asksGate ? try await begin(draft, isAutomatic: false, replacing: replacing) : try await runWithNotes(draft)
         guard let release else { return Self.nothingChanges }
         guard asksGate else { return try await outcome(release.number, notes: notes) }
-        var outcome: ReleaseOutcome = try await switchOver(release.number, force: draft.acceptsLoss)
+        var outcome: ReleaseOutcome = try await switchOver(release.number, force: draft.acceptsLoss, grants: draft.grants)
         outcome.notes = notes + outcome.notes
         return outcome
     }
@@ -162,8 +165,18 @@ extension Releaser {
     }
 
     /// With `force`, neither the gate nor missing history stops it.
-    package func switchOver(_ number: Int?, force: Bool) async throws(SessionError) -> ReleaseOutcome {
+    ///
+    /// - Parameter grants: the digest of those that the client will run afterwards.
+    package func switchOver(_ number: Int?, force: Bool, grants: String? = nil) async throws(SessionError)
+        -> ReleaseOutcome
+    {
         let release: Release = try await kept(number, lack: "no release is staged") { $0.state != .switched }.0
+        guard release.grants == nil || release.grants == grants || release.switched != nil else {
+            throw Self.refusal(
+                "release \(release.number) takes rights away, so it is switched together with the grants of \(release.source)",
+                hint: "Run dataprism release switch in the project's folder, with the files, --env and --var of the stage."
+            )
+        }
         try await wait(for: release.number, withCopies: !force)
         let diff: ReleaseDiff? =
             force || release.rules.isEmpty

@@ -8,6 +8,8 @@ package struct ReleaseOptions: Sendable {
     package var file: String?
     /// As in ``PipelineName/folder``.
     package var folder: String?
+    /// As in ``Release/grants``.
+    package var grants: String?
     package var keep: Int64 = Releaser.standardKeep
     package var force: Bool = false
     package var replace: Bool = false
@@ -52,6 +54,7 @@ package struct ReleaseOptions: Sendable {
             var draft: ReleaseDraft = try ReleaseDraft(
                 text: text, file: file.map { PipelineName($0, folder: folder) }, own: SQLSession.ownStatements)
             (draft.keep, draft.acceptsLoss) = (keep, force)
+            draft.grants = grants
             return draft
         } catch { throw SessionError(error) }
     }

@@ -278,3 +278,20 @@ def test_a_million_keys_through_many_commits_and_kills(bare: Bare, folder: Path)
             assert table.scan().to_arrow().sort_by("id").to_pydict() == {"id": [*range(len(amounts))], "amount": amounts}
             assert duckdb_rows(table, "list(amount ORDER BY id) AS amounts") == [{"amounts": amounts}]
     print(f"at most {most} files")
+
+
+def test_a_sink_leaves_the_files_of_another_table_in_its_folder(bare: Bare, folder: Path) -> None:
+    lake, create = folder / "lake", f"CREATE SINK lake FROM stock WITH ({options(folder / 'lake')})"
+    bare.start().sql(f"{STOCK}; INSERT INTO stock VALUES (1, 5); {create}")
+    arrives(bare, "stock", lake)
+    bare.sql("DROP SINK lake")
+    kept = opened(lake)
+    # As if a catalog had renamed the table: its files stay, and its name is free.
+    for path in lake.glob("metadata/*"):
+        if path.suffix != ".avro":
+            path.unlink()
+    bare.sql(create)
+    for number in range(2, 5):
+        bare.sql(f"INSERT INTO stock VALUES ({number}, 6)")
+        arrives(bare, "stock", lake)
+    assert pyiceberg_rows(kept) == [{"id": 1, "amount": 5}]

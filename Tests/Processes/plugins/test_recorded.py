@@ -313,3 +313,30 @@ def test_the_example_with_a_real_model(node: Single, folder: Path) -> None:
     assert '"anger" gets 0 calls' in " ".join(node.command("release", "plan", node.pipeline).split())
     node.command("release", "apply", node.pipeline)
     assert ask(node, "TABLE anger ORDER BY 1") == answers and verified(node)
+
+
+def test_errors_show_no_arguments_to_the_reader_of_a_view(bare: Bare, service: Service) -> None:
+    bare.start().sql(service.pipeline(view="SELECT id FROM t") + "CREATE VIEW scores AS SELECT id, f(x) FROM t")
+    bare.sql("INSERT INTO t SELECT n, 'private ' || n FROM generate_series(1, 25) n")
+    bare.sql("CREATE USER ada PASSWORD 'a long password'; GRANT SELECT ON scores TO ada")
+    admin, ada = User.keeper(bare), User.named(bare, "ada", "a long password")
+    said = refusal(ada, "TABLE scores")
+    assert "has no answer yet" in said and "private" not in said
+    admin.sql("DELETE FROM t; INSERT INTO t VALUES (1, '404')")
+    for _ in "the call", "its stored failure":
+        said = refusal(ada, "TABLE scores")
+        assert "a call has failed" in said and "404" not in said
+        assert "404" in refusal(admin, "TABLE scores")
+
+
+def test_the_code_of_a_function_needs_the_right_to_call_it(bare: Bare, folder: Path) -> None:
+    bare.environment["DATAPRISM_PLUGINS"] = written(folder, "@recorded\ndef paid(body: str) -> int:\n    return len(body)\n")
+    bare.start().sql("""CREATE FUNCTION paid(body text) RETURNS bigint RECORDED; CREATE SCHEMA own;
+                        CREATE USER ada PASSWORD 'a long password'; GRANT deployer TO ada; GRANT CREATE ON SCHEMA own TO ada""")
+    admin, ada = User.keeper(bare), User.named(bare, "ada", "a long password")
+    create = "CREATE FUNCTION mine(body text) RETURNS bigint RECORDED WITH (code = 'paid')"
+    for text in create, "CREATE FUNCTION own.paid(body text) RETURNS bigint RECORDED", f"APPLY RELEASE $${create}$$":
+        assert "the same code" in ada.refusal(text)
+    admin.sql("GRANT SELECT ON paid TO ada")
+    ada.sql(create)
+    assert ada.sql("SELECT mine('abc')") == [{"mine": 3}]

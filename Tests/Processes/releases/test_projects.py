@@ -195,3 +195,17 @@ def test_a_mistake_in_a_connection_is_named_before_its_source(bare: Bare, folder
     text = """CREATE CONNECTION db WITH (connector = 'postgres', host = '127.0.0.1', dbname = 'x');
               CREATE SOURCE s WITH (connection = 'db', table = 't')"""
     assert 'unknown option "dbname"' in Shell(folder, bare).write({"p.sql": text}).run("dev", "p.sql", "--check", code=1)
+
+
+def test_a_switch_runs_the_revokes_of_its_project(bare: Bare, folder: Path) -> None:
+    staff = "CREATE TABLE staff (name text, salary int); CREATE ROLE interns; CREATE MATERIALIZED VIEW people AS SELECT name{} FROM staff; {};"
+    (folder / "hr").mkdir()
+    project, elsewhere = Shell(folder / "hr", bare.start()), Shell(folder, bare)
+    project.write({"project.yaml": "name: hr", "a.sql": staff.format("", "GRANT SELECT ON people TO interns")}).ask("release", "apply")
+    revoking = {"a.sql": staff.format(", salary", "REVOKE SELECT ON people FROM interns")}
+    project.write(revoking).ask("release", "stage")
+    assert "takes rights away" in elsewhere.ask("release", "switch", code=1)
+    assert b"takes rights away" in bare.request("POST", "/sql", b"SWITCH RELEASE")[2]
+    assert "takes rights away" in project.write({"a.sql": staff.format(", salary", "REVOKE INSERT ON staff FROM interns")}).ask("release", "switch", code=1)
+    assert "the grants are applied" in project.write(revoking).ask("release", "switch")
+    assert bare.sql("SELECT salary FROM people") == [] == bare.sql("SELECT * FROM dataprism.grants WHERE role = 'interns'")

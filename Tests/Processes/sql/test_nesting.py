@@ -115,3 +115,24 @@ def test_planning_counts_against_the_budget(bare):
                 db.execute(statement)
         assert (2,) in db.execute("TABLE wide").fetchall()
     assert peak_megabytes(bare) < 400
+
+
+OWN = "WITH own AS (SELECT o.x FROM t o WHERE o.x <= a.x)"
+CORRELATED = [
+    f"SELECT a.x, ({OWN} SELECT count(*) FROM own WHERE x > (SELECT avg(x) FROM own)) FROM t a",
+    # The inner query has outer columns of its own, which take the first numbers.
+    f"SELECT a.x, ({OWN} SELECT sum((SELECT b.x + count(*) FROM t c WHERE c.x > b.x AND c.x IN (TABLE own))) FROM t b) FROM t a",
+    f"SELECT a.x, ({OWN} SELECT count(*) FROM t b, LATERAL (SELECT b.x, own.x AS y FROM own WHERE own.x > b.x) l) FROM t a",
+    f"SELECT a.x, l.n FROM t a, LATERAL ({OWN} SELECT (WITH more AS (SELECT x + b.x AS y FROM own) SELECT (SELECT max(y) FROM more)) AS n FROM t b) l",
+    f"SELECT a.x FROM t a WHERE EXISTS ({OWN} SELECT FROM t b WHERE NOT EXISTS (SELECT FROM own WHERE own.x = b.x))",
+]
+
+
+def test_a_correlated_with_is_read_from_deeper_queries(db: psycopg.Connection, postgres: str) -> None:
+    with psycopg.connect(postgres, autocommit=True) as oracle:
+        for side in db, oracle:
+            side.execute(TABLE)
+        for number, query in enumerate(CORRELATED):
+            db.execute(f"CREATE MATERIALIZED VIEW v{number} AS {query}")
+            expected = sorted(oracle.execute(query))
+            assert sorted(db.execute(query)) == expected == sorted(db.execute(f"TABLE v{number}")), query

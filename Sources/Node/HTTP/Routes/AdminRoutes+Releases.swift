@@ -49,7 +49,7 @@ extension AdminRoutes {
             answer: "How each relation differs, and whether each rule holds."
         ) { try Response(encoding: try await $0.diff($1.number, samples: $1.options.samples)) },
         step("switch", "Asks the gate, and lets the new version serve.", ["release", "force"]) {
-            try verdict(try await $0.switchOver($1.number, force: $1.options.force))
+            try verdict(try await $0.switchOver($1.number, force: $1.options.force, grants: $1.options.grants))
         },
         step("rollback", "Lets the old version serve again.", ["release"]) {
             try Response(encoding: try await $0.rollBack($1.number))
@@ -103,9 +103,13 @@ extension AdminRoutes {
                     throw Failure(.badRequest(SQLState.characterNotInRepertoire.text), "the body is not valid UTF-8")
                 }
                 call.text = text
-                call.options.folder = HTTPField.Name(ReleaseClient.folderHeader).flatMap { request.headers[$0] }
+            }
+            func digest(_ header: String) -> String? {
+                HTTPField.Name(header).flatMap { request.headers[$0] }
                     .map { String(decoding: $0.utf8.prefix(64), as: UTF8.self) }
             }
+            call.options.folder = digest(ReleaseClient.folderHeader)
+            call.options.grants = digest(ReleaseClient.grantsHeader)
             let releaser: Releaser = Releaser(routes.sessions, for: context.client)
             return try await context.whileConnected { [call] in try await run(releaser, call) }
         }

@@ -148,7 +148,8 @@ extension QueryBinder {
             Unnested.equal(.column(columns.count + place, type: value.type), value, isStrict: true)
         }
         return BoundQuery(
-            plan: .selecting(.filtered(.leaf(leaf), tests), Array(columns.indices)), columns: columns, recursion: name)
+            plan: .selecting(.filtered(.leaf(leaf), tests), Array(columns.indices)), columns: columns, recursion: name,
+            depth: frames.count)
     }
 }
 

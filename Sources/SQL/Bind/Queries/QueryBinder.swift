@@ -21,6 +21,8 @@ struct BoundQuery {
     var relationCount = 0
     /// For a table of WITH RECURSIVE that uses itself: the name under which its rows are scanned.
     var recursion: String?
+    /// For a table of WITH: how many queries are around it. Its plan may read the columns of the innermost.
+    var depth: Int = 0
     /// For a SELECT: the columns of FROM.
     var scope = Scope()
 
@@ -119,6 +121,7 @@ final class QueryBinder {
             // They count where it is used.
             bound.relationCount = exchange(&relationCount, with: before) - before
             bound.plan = bound.visiblePlan
+            bound.depth = frames.count
             try Self.rename(&bound.columns, table.columns, of: table.name, at: table.location)
             commonTables[commonTables.count - 1][table.name] = bound
         }
@@ -296,7 +299,7 @@ final class QueryBinder {
             try count(max(1, table.relationCount), at: name.location)
             if let recursion = table.recursion { recursionUses[recursion, default: []].append(name.location) }
             return (
-                .shared(table.plan),
+                .shared(frames.dropFirst(table.depth).reduce(table.plan) { $1.movedIn($0) }),
                 table.columns.map {
                     Scope.Column(name: $0.name, type: $0.type, isNullable: $0.isNullable, label: $0.label)
                 }

@@ -122,6 +122,17 @@ final class OuterFrame {
     /// The columns of a table with this name in the outer queries.
     func table(_ name: String) -> TableColumns? { binder.table(name) }
 
+    /// A plan of the query around, as the sub-query sees it: what it reads of outer queries gets this frame's numbers.
+    func movedIn(_ plan: Plan) -> Plan {
+        guard !plan.outerColumns.isEmpty else { return plan }
+        return plan.with(inputs: plan.inputs.map(movedIn)).mappingExpressions { expression in
+            expression.rewriting { part in
+                guard case .slot(.outer, _, _) = part else { return nil }
+                return correlated(Bound(expression: part, location: 0)).expression
+            }
+        }
+    }
+
     private func correlated(_ found: Bound) -> Bound {
         // Only the argument of a function can be a constant.
         if passesOn || found.expression.isConstant { return found }
