@@ -135,24 +135,25 @@ CREATE MATERIALIZED VIEW pages AS SELECT page, count(*) AS n, {COSTLY.format(1)}
 CREATE SINK files FROM pages WITH (connector = 'file', path = 'sinks', interval = '50 milliseconds');
 """
     story.do("execute", relations)
-    story.push("hits", [{"id": n, "page": f"page {n % 4}"} for n in range(60)])
+    story.push("hits", [{"id": n, "page": f"page {n % 4}"} for n in range(200)])
     story.do("delivered", "files", "TABLE pages", ["page"])
     story.do("snapshot")
     with contextlib.closing(http.client.HTTPConnection(player.host, player.port)) as connection:
         connection.request("POST", "/sql", statement)
-        story.do("becomes", state, ['{"state":"building"}'])
+        story.do("becomes", "SELECT count(*) AS n FROM dataprism.releases WHERE state IN ('staged', 'building')", ['{"n":1}'])
         story.queries = []
         story.freeze()
 
     story.watch(relations)
     story.do("becomes", state, ['{"state":"switched"}'])
-    story.push("hits", [{"id": 60, "page": "page 1"}])
+    story.push("hits", [{"id": 200, "page": "page 1"}])
     story.ask()
     story.do("query", "SELECT name, number, kind, voided, admitted FROM dataprism.amendments")
     story.do("delivered", "files", "TABLE pages", ["page"])
 
 
-COSTLY = "max(md5(repeat(repeat(id::text, 1000), 200{}))) AS digest"
+# Its text stays below the 1 MiB that a function may return.
+COSTLY = "max(md5(repeat(repeat(id::text, 1000), 20{}))) AS digest"
 PERSON = "Zaphod Beeblebrox"
 # While the file `hold` exists, no file of a snapshot gets its name.
 HOLD = """
@@ -408,7 +409,6 @@ def positions(story: Story, sides: list[str]) -> None:
                 story.do("snapshot")
         player.kill()
     story.keep()
-    story.stored["sides"] = sides
 
     with player.beside(sides):
         player.begin("dev", "pipeline.sql")
@@ -478,5 +478,5 @@ LATER_STORIES: dict[str, Callable[[Story], None]] = {
     "releasing": functools.partial(interrupted, statement=f"""CREATE OR REPLACE MATERIALIZED VIEW pages AS
         SELECT page, count(*) * 10 AS n, {COSTLY.format(2)} FROM hits GROUP BY page"""),
     "dropped_tables": dropped_tables, "many_partitions": many_partitions,
-    "positions": functools.partial(positions, sides=["Files", "API", "Bucket"]),
+    "positions": functools.partial(positions, sides=["Files", "Document", "API", "Bucket"]),
     **{f"servers/{name.lower()}": functools.partial(positions, sides=[name]) for name in ("Kafka", "NATS", "MQTT", "AMQP", "Postgres", "MySQL")}}

@@ -99,6 +99,11 @@ def words(page):
     return sorted({word.lower() for span in spans for word in re.findall(r"[A-Za-z_0-9]*[A-Za-z_][A-Za-z_0-9]*", span)})
 
 
+def keywords(page: str) -> list[str]:
+    """The keywords in the forms of statements."""
+    return sorted({word.lower() for form in re.findall(r"```(.*?)```", page, re.DOTALL) for word in re.findall(r"\b[A-Z]{2,}\b", form)})
+
+
 def main():
     release = sys.argv[1]
     pages = [f"docs/{name}.md" for name in ("deployment", "operating", "backups", "security", "system")]
@@ -106,7 +111,8 @@ def main():
     told = json.loads(subprocess.run([binary(), "--experimental-dump-help"], capture_output=True, text=True, check=True).stdout)
     promise = {"routes": routes(), "commands": commands(told["command"]), "flags": sorted(set(re.findall(r"`(--[a-z-]+)", guide))),
                "settings": sorted(set(re.findall(r"DATAPRISM_[A-Z_]+", guide))), "options": options(read(release, "docs/connectors.md")),
-               "statements": pipeline(read(release, "docs/sql.md")), "words": [" ".join(words(read(release, "docs/sql.md")))],
+               "statements": pipeline(read(release, "docs/sql.md")),
+               "words": [" ".join(sorted({*words(read(release, "docs/sql.md")), *keywords(manual(release, "docs/statements.md"))}))],
                "functions": functions(read(release, "docs/functions.md"))}
     with open(os.path.join(HERE, f"{release}-interface.json"), "w", encoding="utf-8") as file:
         parts = []

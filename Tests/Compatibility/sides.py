@@ -9,6 +9,7 @@ import urllib.parse
 from collections.abc import Iterator
 
 sys.path += [str(pathlib.Path(__file__).resolve().parents[2] / folder) for folder in ("chaos", "Tests/Processes/library")]
+import stand_ins
 from stand_ins import Answer, Request, Server
 
 # Where the stored sources lead. `DETOUR` in steps.py takes them to the ports of the sides.
@@ -48,6 +49,9 @@ class Side:
     def send(self, ids: list[int]) -> None:
         """Nothing, for a side that answers from `batches`."""
 
+    def keep(self) -> None:
+        """Its folder is about to be copied into an archive."""
+
 
 class Files(Side):
     statements = f"""CREATE SOURCE grown {COLUMNS} WITH (connector = 'file', path = 'sides/Files/grown.ndjson', follow = 'true');
@@ -59,6 +63,16 @@ class Files(Side):
         draft = self.folder / "draft"
         draft.write_text("id,note\n" + "".join(f"{number},note {number}\n" for number in ids))
         draft.rename(self.folder / f"part-{ids[0]}.csv")
+
+
+class Document(Side):
+    statements = """CREATE SOURCE listed (id bigint PRIMARY KEY, note text)
+        WITH (connector = 'file', path = 'sides/Document/list.ndjson', mode = 'document', follow = 'true', settle_time = '50 milliseconds');"""
+
+    def send(self, _ids: list[int]) -> None:
+        draft = self.folder / "draft"
+        draft.write_text("".join(f"{line}\n" for ids in self.batches for line in lines(ids)))
+        draft.rename(self.folder / "list.ndjson")
 
 
 class Served(Side):
@@ -103,6 +117,67 @@ class Bucket(Served):
         entries = [f"<Contents><Key>{name}</Key><LastModified>2024-01-01T{hour:02}:00:00.000Z</LastModified><ETag>&quot;{hour}&quot;</ETag>"
                    f"<Size>{len(body)}</Size></Contents>" for hour, (name, body) in enumerate(objects.items())]
         return 200, f"<ListBucketResult><IsTruncated>false</IsTruncated>{''.join(entries)}</ListBucketResult>"
+
+
+class Service(Served):
+    """What a recorded function calls. It refuses 13, and is out of order for numbers that were not written to it."""
+
+    stored_port = 8003
+
+    def __init__(self, folder: pathlib.Path) -> None:
+        super().__init__(folder)
+        self.answered: list[str] = []
+
+    def answer(self, path: str, query: dict[str, str]) -> Answer:
+        number = int(path[1:])
+        if not any(number in ids for ids in self.batches):
+            return 503, ""
+        self.answered.append(f"{number} {query['unit']}")
+        return (404, "") if number == 13 else (200, json.dumps({"size": {"value": number * number, "unit": query["unit"]}}))
+
+    def keep(self) -> None:
+        self.answered.clear()
+
+    def asked(self) -> list[str]:
+        """The calls since the archive was made."""
+        return sorted(self.answered)
+
+
+class Lake(Side):
+    """A bucket that nodes write to. Unlike a folder, it has the same address wherever the archive is unpacked."""
+
+    stored_port = 8004
+
+    @contextlib.contextmanager
+    def running(self) -> Iterator[None]:
+        objects = self.folder / "objects"
+        with stand_ins.Bucket() as self.bucket:
+            self.bucket.answer, self.refused = self.answer, 0
+            self.bucket.objects = {str(path.relative_to(objects)): path.read_bytes() for path in objects.rglob("*") if path.is_file()}
+            self.port, self.environment = self.bucket.server_port, self.bucket.variables | {"DATAPRISM_SECRET_LAKE": "secret"}
+            try:
+                yield
+            finally:
+                self.bucket.shutdown()
+
+    def answer(self, request: Request) -> Answer:
+        if request.method != "GET" and any(part in request.path for part in self.locked()):
+            self.refused += 1
+            return stand_ins.refusal(403, "AccessDenied")
+        return self.bucket.serve(request)
+
+    def locked(self) -> list[str]:
+        path = self.folder / "locked"
+        return path.read_text().split() if path.exists() else []
+
+    def lock(self, *parts: str) -> None:
+        """From now on, just the objects with one of these parts in their names cannot be changed."""
+        (self.folder / "locked").write_text(" ".join(parts))
+
+    def keep(self) -> None:
+        for name, data in self.bucket.objects.copy().items():
+            (self.folder / "objects" / name).parent.mkdir(parents=True, exist_ok=True)
+            (self.folder / "objects" / name).write_bytes(data)
 
 
 def side(name: str, folder: pathlib.Path) -> Side:

@@ -1,7 +1,7 @@
 """Takes a node through the steps that a release has stored beside a data directory, and compares each answer with that of the release.
 
 An archive has `data`, `pipeline.sql`, the folder `sinks`, and `steps.json`: the steps with their answers, and the requests that the sinks had sent.
-If its sources read something, `sides` has that (`sides.py`).
+If its sources read something, `sides` has that (`sides.py`). It may also have `plugins` in Python, and a `project`.
 """
 
 import collections
@@ -145,6 +145,8 @@ class Player(Node):
         self.folder, self.server, self.tokens = folder, server, list(tokens)
         self.binary = os.path.abspath(binary())
         self.sides: dict[str, Side] = {}
+        self.settings: dict[str, str] = {}
+        self.clock: Clock | None = None
         if (token := folder / "data" / "admin.token").exists():
             self.token = token.read_text().strip()
 
@@ -164,8 +166,8 @@ class Player(Node):
 
     def set_clock(self, seconds: float) -> None:
         """From its next start on, its clock goes on from this time."""
-        clock = Clock(self.folder)
-        clock.shift(int(seconds - time.time()))
+        self.clock = clock = Clock(self.folder)
+        self.move_clock(seconds)
         self.environment |= clock.environment | {"LD_PRELOAD": f"{self.environment['LD_PRELOAD']}:{clock.environment['LD_PRELOAD']}"}
 
     def events(self, view: str, token: str = "") -> Iterator[tuple[str, list[dict]]]:
@@ -184,7 +186,7 @@ class Player(Node):
         with open(self.log_path, "ab") as log:
             self.process = subprocess.Popen(
                 [self.binary, *command, "--data", "data", "--http", f"127.0.0.1:{self.port}", "--workers", str(self.workers)],
-                cwd=self.folder, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=self.environment)
+                cwd=self.folder, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=self.environment | self.settings)
         if wait:
             self.wait_ready(WAIT_SECONDS)
 
@@ -232,6 +234,21 @@ class Player(Node):
         self.rows("SELECT 1")
         self.post("/sql", statements)
 
+    def change(self, statements: str) -> None:
+        """Later queries see the rows that these write."""
+        self.rows("SELECT 1")
+        status, headers, answer = self.request("POST", "/sql", statements.encode(), timeout=WAIT_SECONDS)
+        if status != 200:
+            raise Mismatch(f"{statements[:200]} is answered {status}: {answer.decode()}")
+        self.tokens.append(headers["dataprism-frontier"])
+
+    def refused(self, statement: str) -> list[str]:
+        self.rows("SELECT 1")
+        status, _, answer = self.request("POST", "/sql", statement.encode(), timeout=WAIT_SECONDS)
+        if status == 200:
+            raise Mismatch(f"{statement} is not refused")
+        return [f"code: {json.loads(answer)['code']}"]
+
     def query(self, query: str) -> list[str]:
         return self.rows(query)
 
@@ -257,6 +274,26 @@ class Player(Node):
 
     def write(self, name: str, ids: list[int]) -> None:
         self.sides[name].write(ids)
+
+    def tell(self, name: str, method: str, *arguments: str) -> list[str] | None:
+        return getattr(self.sides[name], method)(*arguments)
+
+    def configure(self, settings: dict[str, str]) -> None:
+        """Its next start has these variables in place of the former ones."""
+        self.settings = settings
+
+    def move_clock(self, seconds: float) -> None:
+        self.clock.shift(int(seconds - time.time()))
+
+    def edit(self, name: str, text: str) -> None:
+        (self.folder / "project" / name).parent.mkdir(parents=True, exist_ok=True)
+        (self.folder / "project" / name).write_text(text)
+
+    def apply(self, *flags: str) -> list[str]:
+        """Releases the project."""
+        ended = subprocess.run([self.binary, "release", "apply", "project", "--url", self.url, *flags], cwd=self.folder, capture_output=True,
+                               timeout=WAIT_SECONDS, env=os.environ | ({"DATAPRISM_TOKEN": self.token} if self.token else {}))
+        return [f"exit code: {ended.returncode}"]
 
     def logged(self, topic: str, text: str) -> list[str]:
         """How many records of a topic with one partition have this text."""
@@ -319,6 +356,7 @@ def play(archive: pathlib.Path, workers: int, corrections: dict) -> int:
         wrong = []
         with Server(story["requests"]) as server:
             player = Player(folder, server, library(folder / "detour.so", DETOUR), workers, story["tokens"])
+            player.configure(story.get("settings", {}))
             if "plugin" in story:
                 player.load(story["plugin"])
             if "time" in story:

@@ -18,6 +18,8 @@ import tempfile
 import uuid
 
 from later_stories import LATER_STORIES
+from newer_stories import NEWER_STORIES
+from state_stories import STATE_STORIES
 from steps import DETOUR, HERE, STORED_SERVER, Mismatch, Player, Server, library, wait_for
 from story import Story
 
@@ -408,7 +410,7 @@ def suspended(story: Story, is_trimmed: bool = False) -> None:
 
 
 STORIES = {"tables": tables, "sinks": sinks, "suspended": suspended, "suspended_trimmed": lambda story: suspended(story, True),
-           **LATER_STORIES}
+           **LATER_STORIES, **NEWER_STORIES, **STATE_STORIES}
 
 
 def neutral(member: tarfile.TarInfo) -> tarfile.TarInfo:

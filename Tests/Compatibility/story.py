@@ -6,6 +6,7 @@ import pathlib
 import random
 import shutil
 import signal
+from collections.abc import Callable
 
 from steps import DETOUR, Mismatch, Player, library
 
@@ -71,11 +72,14 @@ class Story:
     def keep(self) -> None:
         """Copies the files of a node that does not run, or stands still."""
         player = self.player
-        for name in ("data", "sinks", "sides"):
+        for other in player.sides.values():
+            other.keep()
+        for name in ("data", "sinks", "sides", "plugins", "project"):
             if (player.folder / name).exists():
                 shutil.copytree(player.folder / name, self.kept / name, ignore=shutil.ignore_patterns("reserve"))
         shutil.copy(player.folder / "pipeline.sql", self.kept)
-        self.stored = {"tokens": list(player.tokens), "requests": list(player.server.requests), "steps": []}
+        self.stored = {"tokens": list(player.tokens), "requests": list(player.server.requests), "settings": player.settings,
+                       "sides": list(player.sides), "steps": []}
 
     def freeze_alive(self) -> None:
         """For a directory on which the release cannot start. It keeps what a kill would leave, and the same process goes on."""
@@ -84,14 +88,16 @@ class Story:
         self.keep()
         self.player.process.send_signal(signal.SIGCONT)
 
-    def freeze(self) -> None:
+    def freeze(self, meanwhile: Callable[[], None] = lambda: None) -> None:
         """Kills the node, keeps what it has left, and starts it again without faults."""
         player = self.player
         before = {query: player.rows(query) for query in self.queries}
         player.kill()
+        meanwhile()
         self.keep()
         player.server.room.clear()
-        player.environment["LD_PRELOAD"] = library(player.folder / "detour.so", DETOUR)
+        _, *clock = player.environment["LD_PRELOAD"].split(":")
+        player.environment["LD_PRELOAD"] = ":".join([library(player.folder / "detour.so", DETOUR), *clock])
         player.begin("dev", "pipeline.sql")
         for query, rows in before.items():
             if self.do("query", query) != rows:
