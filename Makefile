@@ -1,13 +1,13 @@
 # Dataprism. `make demo` and `make test` do all set-up themselves on Debian 12 with Swift 6.3.
 SHELL := /bin/bash
 PORT ?= 7070
-BIN = .build/release
-QUIET = 2>&1 | { grep -v 'unhandled; explicitly declare\|/CMakeLists.txt$$' || true; }
-OLD_KAFKA = echo "make: the command uses the system's librdkafka, which may be too old for your brokers" >&2
-NO_PARQUET = echo "make: the command cannot read or write Parquet" >&2
+# The targets use the working build, unless they name the optimised one.
+export DATAPRISM_BUILD = .build-working
+OPTIMISED = build package image dist install test-all simulate mutants chaos oracle bench bench-peers
+$(OPTIMISED): DATAPRISM_BUILD = .build
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build debug package image dist install demo demo-connectors quick test test-all oracle check format simulate mutants chaos bench bench-peers clean
+.PHONY: help setup working build package image dist install demo demo-release demo-connectors quick test test-all oracle check format simulate mutants chaos bench bench-peers clean
 
 help: ## lists the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
@@ -15,17 +15,13 @@ help: ## lists the targets
 setup: ## installs the system packages that building and testing need
 	@scripts/setup build test
 
-build: ## builds the command, as .build/release/dataprism, with a current librdkafka and Arrow beside it; LIBRDKAFKA=system, PARQUET=none: without
+working: ## builds .build-working/release/dataprism, in which only the engine is optimised: for the demo, tests and daily work
 	@scripts/setup build
-	@set -o pipefail; scripts/swift build -c release --product dataprism $(QUIET)
-	@scripts/librdkafka $(BIN) || $(OLD_KAFKA)
-	@scripts/parquet $(BIN) || $(NO_PARQUET)
+	@scripts/build
 
-debug: ## builds the command without optimisation, as .build-quick/debug/dataprism
+build: ## builds the optimised .build/release/dataprism. LIBRDKAFKA=system, PARQUET=none: without a current librdkafka, or Arrow, beside it
 	@scripts/setup build
-	@set -o pipefail; scripts/swift build --scratch-path .build-quick --product dataprism $(QUIET)
-	@scripts/librdkafka .build-quick/debug || $(OLD_KAFKA)
-	@scripts/parquet .build-quick/debug || $(NO_PARQUET)
+	@scripts/build
 
 package: build ## makes a Debian package that needs no Swift: apt install ./dataprism_*.deb
 	@scripts/setup package
@@ -46,12 +42,14 @@ install: build ## installs the command, its manual, completions, a systemd unit 
 	  packaging/link "$$folder/dataprism" && packaging/stage "$$folder/dataprism" "$(TARGET)" "$(DESTDIR)"
 	@echo "$(DESTDIR)$(TARGET)/bin/dataprism"
 
-demo: build ## shows a release; then boots three nodes with examples/auctions.sql, adds one, kills one, and shows that the views stay right; LOG=kafka: on a broker
+demo: working ## boots three nodes with examples/auctions.sql, adds one, kills one, and shows that the views stay right; LOG=kafka: on a broker
 	@scripts/setup demo
-	@scripts/demo-release
 	@exec $(if $(filter kafka,$(LOG)),chaos/kafka.py --data data/demo-kafka) scripts/demo --data data/demo$(if $(LOG),-$(LOG)) --http $(PORT)
 
-demo-connectors: build ## starts PostgreSQL, RabbitMQ, Mosquitto, Redis and an API, and runs examples/connectors.sql between them
+demo-release: working ## shows a release that is blocked, mended, switched and rolled back, while queries run
+	@exec scripts/demo-release
+
+demo-connectors: working ## starts PostgreSQL, RabbitMQ, Mosquitto, Redis and an API, and runs examples/connectors.sql between them
 	@scripts/setup servers
 	@exec scripts/demo-connectors
 
@@ -66,20 +64,20 @@ format: ## formats all Swift files
 quick: ## builds and runs only the Swift tests that FILTER names, without optimisation: make quick FILTER=RowStoreTests
 	@scripts/quick "$$FILTER"
 
-test: setup check ## runs the linters, the Swift tests, and each capability with real processes
-	@scripts/test
+test: ## runs the linters, the Swift tests, and each capability with real processes
+	@scripts/test --lint
 
-test-all: setup check ## as test, and also the long and repeated runs
-	@scripts/test --all
+test-all: ## as test, with the optimised build and the long runs. If it is cut off or fails, the next call runs only what has not passed
+	@scripts/test --lint --all --resume
 
 SEEDS ?= 2000
 simulate: setup ## simulates SEEDS clusters from seeds 0 on, and prints what occurred
-	@set -o pipefail; scripts/swift build -c release --product Simulate $(QUIET)
-	@SWIFT_BACKTRACE=enable=no $(BIN)/Simulate $(SEEDS)
+	@scripts/build Simulate
+	@SWIFT_BACKTRACE=enable=no .build/release/Simulate $(SEEDS)
 
 mutants: setup ## plants each mistake of Mutant.swift in the simulated clusters, and prints which of SEEDS seeds catches it
-	@set -o pipefail; scripts/swift build -c release --product Simulate $(QUIET)
-	@SWIFT_BACKTRACE=enable=no $(BIN)/Simulate --mutants $(SEEDS)
+	@scripts/build Simulate
+	@SWIFT_BACKTRACE=enable=no .build/release/Simulate --mutants $(SEEDS)
 
 chaos: build ## kills, stops, loads, restarts and ages clusters of real processes for some hours, and prints what it took; with OPTIONS, runs only chaos/run
 ifdef OPTIONS
@@ -98,11 +96,11 @@ else
 endif
 
 oracle: setup ## compares everything with PostgreSQL at length: 100 000 expressions, 5 000 queries, TPC-H at scale 0.1
-	@set -o pipefail; scripts/swift build -c release --product dataprismPackageTests $(QUIET)
-	@ORACLE=full SWIFT_BACKTRACE=enable=no $(BIN)/dataprismPackageTests.xctest --testing-library swift-testing --filter OracleTests
+	@scripts/build dataprismPackageTests
+	@ORACLE=full SWIFT_BACKTRACE=enable=no .build/release/dataprismPackageTests.xctest --testing-library swift-testing --filter OracleTests
 
 bench: build ## runs the benchmarks and prints them beside the peers' figures
-	@set -o pipefail; scripts/swift build -c release --product LogStress $(QUIET)
+	@scripts/build LogStress
 	@scripts/setup bench
 	@bench/run
 
@@ -112,4 +110,4 @@ bench-peers: build ## runs the same jobs on Dataprism, Flink (needs Java 17), Du
 	@bench/run peers nexmark
 
 clean: ## removes what was built, and the demo's data
-	@rm -rf .build .build-quick data bench/data dist dataprism_*.deb dataprism_*.oci.tar
+	@rm -rf .build .build-working .build-quick data bench/data dist dataprism_*.deb dataprism_*.oci.tar

@@ -21,6 +21,9 @@ let unchecked: [SwiftSetting] = [.unsafeFlags(["-enforce-exclusivity=unchecked"]
 /// Of Values: the loops of other modules inline and specialise its functions as if they were their own.
 let inlined: [SwiftSetting] = [.unsafeFlags(["-enable-cmo-everything"], .when(configuration: .release))]
 
+/// Of the command's own modules: NodeTests sees their parts, which no other module needs.
+let testable: [SwiftSetting] = [.unsafeFlags(["-enable-testing"])]
+
 /// Of tests that leave the work to the modules: without optimisation they compile in half the time.
 let plain: [SwiftSetting] = [.unsafeFlags(["-Onone"])]
 
@@ -156,11 +159,28 @@ let package = Package(
             ],
             swiftSettings: strict + unchecked
         ),
+        .target(
+            name: "SystemTables", dependencies: ["Session", "SQL", "Actors", "Coordination", "Dataflow", "Log"],
+            swiftSettings: strict),
+        .target(
+            name: "Commands",
+            dependencies: [
+                "Log", "Dataflow", "Reading", "Cluster", "SQL", "Actors", "Connectors", "Coordination", "CCrypto",
+                "CEdit",
+                .product(name: "ArgumentParser", package: "swift-argument-parser"),
+                .product(name: "AsyncHTTPClient", package: "async-http-client"),
+                .product(name: "NIOCore", package: "swift-nio"),
+                .product(name: "NIOHTTP1", package: "swift-nio"),
+                .product(name: "NIOSSL", package: "swift-nio-ssl"),
+                .product(name: "Yams", package: "Yams"),
+            ],
+            swiftSettings: strict + testable
+        ),
         .executableTarget(
             name: "Node",
             dependencies: [
                 "Log", "Dataflow", "Reading", "Cluster", "SQL", "Actors", "Connectors", "Coordination", "Session",
-                "Postgres", "Plugins", "CConsole", "CCrypto", "CEdit",
+                "Postgres", "Plugins", "SystemTables", "Commands", "CConsole", "CCrypto",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
                 .product(name: "AsyncHTTPClient", package: "async-http-client"),
                 .product(name: "Configuration", package: "swift-configuration"),
@@ -174,10 +194,8 @@ let package = Package(
                 .product(name: "NIOTLS", package: "swift-nio"),
                 .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
                 .product(name: "UnixSignals", package: "swift-service-lifecycle"),
-                .product(name: "Yams", package: "Yams"),
             ],
-            // NodeTests sees its parts, which nothing else can import: it is the executable.
-            swiftSettings: strict + [.unsafeFlags(["-enable-testing"])]
+            swiftSettings: strict + testable
         ),
         .target(name: "PostgresOracle", dependencies: ["CPQ"], path: "Tests/PostgresOracle", swiftSettings: strict),
         .target(name: "Simulation", dependencies: ["Log"], path: "Tests/Simulation", swiftSettings: strict),
@@ -227,7 +245,7 @@ let package = Package(
             name: "NodeTests",
             dependencies: [
                 "Node", "Connectors", "Coordination", "Dataflow", "Reading", "Log", "Session", "Simulation", "CZlib",
-                "CZstd",
+                "CZstd", "Commands", "SystemTables",
                 .product(name: "Hummingbird", package: "hummingbird"),
                 .product(name: "Logging", package: "swift-log"),
             ],
@@ -236,7 +254,7 @@ let package = Package(
         .testTarget(
             name: "SessionTests",
             dependencies: [
-                "Connectors", "Session", "Coordination", "Dataflow", "Log", "Simulation",
+                "Connectors", "Session", "SystemTables", "Coordination", "Dataflow", "Log", "Simulation",
                 .product(name: "Logging", package: "swift-log"),
             ], swiftSettings: strict + plain),
         .target(name: "SQLiteTiming", dependencies: ["CSQLite"], path: "Tests/SQLiteTiming"),

@@ -106,8 +106,8 @@ def build():
         shutil.copy2(path, root)
     shutil.copytree(Path(ROOT, "scripts"), root / "scripts", dirs_exist_ok=True)
     plant(root)
-    subprocess.run(["scripts/swift", "build", "-c", "release", "--product", "dataprism"], cwd=root, check=True)
-    return root / ".build/release/dataprism"
+    subprocess.run(["scripts/swift", "build", "-c", "release", "--scratch-path", ".build-working", "--product", "dataprism"], cwd=root, check=True)
+    return root / ".build-working/release/dataprism"
 
 
 def faults(nodes: int, nemesis: str, seed: int = 1) -> list[str]:

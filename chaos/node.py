@@ -14,9 +14,16 @@ import time
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 
 
+def product(name: str) -> str:
+    """A program of the build in $DATAPRISM_BUILD. Without that, it is the newer one of the working and the optimised build."""
+    folders = [os.environ["DATAPRISM_BUILD"]] if os.environ.get("DATAPRISM_BUILD") else [".build-working", ".build"]
+    paths = [os.path.join(ROOT, folder, "release", name) for folder in folders]
+    return max(paths, key=lambda path: os.path.getmtime(path) if os.path.exists(path) else 0)
+
+
 def binary():
-    """The release build's dataprism; $DATAPRISM names another."""
-    return os.environ.get("DATAPRISM") or os.path.join(ROOT, ".build", "release", "dataprism")
+    """The command under test; $DATAPRISM names another."""
+    return os.environ.get("DATAPRISM") or product("dataprism")
 
 
 # Below those of outgoing connections: one of these would take a port before the node listens there.

@@ -6,17 +6,18 @@ import subprocess
 import sys
 import threading
 
-ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
+from node import ROOT, product
+
 WAIT_SECONDS = 60
 
 
 def binary():
-    """The release build's LogStress; $LOGSTRESS names another."""
+    """The build's LogStress; $LOGSTRESS names another."""
     if os.environ.get("LOGSTRESS"):
         return os.environ["LOGSTRESS"]
-    path = os.path.join(ROOT, ".build", "release", "LogStress")
+    path = product("LogStress")
     if not os.path.exists(path):
-        subprocess.run(["scripts/swift", "build", "-c", "release", "--product", "LogStress"], cwd=ROOT, check=True)
+        subprocess.run(["scripts/build", "LogStress"], cwd=ROOT, check=True)
     return path
 
 

@@ -1,3 +1,4 @@
+internal import Commands
 internal import Coordination
 internal import Dataflow
 internal import Session

@@ -1,4 +1,5 @@
 internal import ArgumentParser
+internal import Commands
 internal import Foundation
 internal import Plugins
 internal import Session
@@ -22,28 +23,32 @@ struct Dataprism: AsyncParsableCommand {
             CommandGroup(
                 name: "Daily",
                 subcommands: [
-                    NewCommand.self, DevCommand.self, TestCommand.self, PushCommand.self, TailCommand.self,
-                    SQLCommand.self, StatusCommand.self,
-                    TraceCommand.self, ReleaseCommand.self,
+                    Subcommand.new, DevCommand.self, TestCommand.self, Subcommand.push, Subcommand.tail,
+                    SQLCommand.self, Subcommand.status,
+                    Subcommand.trace, ReleaseCommand.self,
                 ]),
             CommandGroup(
                 name: "Data",
                 subcommands: [
-                    DescribeCommand.self, RunCommand.self, ConnectorCommand.self, SinkCommand.self, LettersCommand.self,
-                    BackfillCommand.self, ReplayCommand.self, EraseCommand.self,
+                    Subcommand.describe, RunCommand.self, Subcommand.connector, Subcommand.sink, Subcommand.letters,
+                    Subcommand.backfill, Subcommand.replay, Subcommand.erase,
                 ]),
-            CommandGroup(name: "Diagnosis", subcommands: [WhyCommand.self, PlanCommand.self, VerifyCommand.self]),
+            CommandGroup(name: "Diagnosis", subcommands: [Subcommand.why, Subcommand.plan, VerifyCommand.self]),
             CommandGroup(
                 name: "Operations",
                 subcommands: [
-                    NodeCommand.self, ClusterCommand.self, InitCommand.self, AdminCommand.self, BackupCommand.self,
+                    NodeCommand.self, ClusterCommand.self, Subcommand.initialise, Subcommand.admin, BackupCommand.self,
                     SnapshotCommand.self, LogCommand.self,
                 ]),
-            CommandGroup(name: "Access", subcommands: [LoginCommand.self, LogoutCommand.self, TokenCommand.self]),
+            CommandGroup(name: "Access", subcommands: [Subcommand.login, Subcommand.logout, Subcommand.token]),
         ])
 
     /// The text of `--version`.
-    static let build = "dataprism \(SessionSettings.release)"
+    #if DEBUG || WORKING_BUILD
+    static let build: String = "dataprism \(SessionSettings.release) (working build, not for production)"
+    #else
+    static let build: String = "dataprism \(SessionSettings.release)"
+    #endif
 
     /// Parses the arguments and runs the command. A failure prints one clear line and exits with a code other than
     /// zero.
@@ -110,25 +115,5 @@ struct Dataprism: AsyncParsableCommand {
             ? json ?? (["message": JSON(message)] as JSON).text : "dataprism: \(message)"
         complain(line)
         end(code)
-    }
-}
-
-/// A command failed: one line, exit code 1.
-struct CommandFailure: Error, CustomStringConvertible {
-    var description: String
-    /// The node's answer, for users who asked for JSON.
-    var json: String?
-    /// The node has asked for a log-in.
-    var isUnauthenticated: Bool = false
-    /// The node is away or busy, so another attempt may succeed.
-    var mayPass: Bool = false
-
-    init(_ description: String) { self.description = description }
-
-    /// An error answer of a node. `text` is what was sent.
-    init(answer body: String, about text: String? = nil) {
-        description = NodeClient.message(body, about: text)
-        let line = body.trimmingCharacters(in: .whitespacesAndNewlines)
-        if OrderedRow(line[...])?["message"] != nil { json = line }
     }
 }

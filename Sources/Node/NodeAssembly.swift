@@ -1,5 +1,6 @@
 internal import Actors
 internal import Cluster
+internal import Commands
 internal import Connectors
 internal import Coordination
 internal import Dataflow
@@ -10,6 +11,7 @@ internal import Logging
 internal import NIOCore
 internal import ServiceLifecycle
 internal import Session
+internal import SystemTables
 internal import UnixSignals
 
 /// Puts a node together. This is the one place where the concrete types meet.
@@ -83,7 +85,7 @@ struct NodeAssembly {
         isHeld = opening.home.held != nil
         configuration.trap = TrapFile.watch(path: settings.data + "/trap")
         coordinator = Coordinator(log: log, configuration: configuration, logger: logger, cluster: seat)
-        sessions = Sessions(coordinator) { [queries] in queries.record($0) }
+        sessions = Sessions(coordinator, system: AllSystemSchemas()) { [queries] in queries.record($0) }
     }
 
     /// Runs the coordinator, the HTTP server and `body`, until one of them ends or a signal asks to stop.

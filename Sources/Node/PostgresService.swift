@@ -1,4 +1,5 @@
 internal import Cluster
+internal import Commands
 internal import Coordination
 internal import Logging
 internal import NIOCore

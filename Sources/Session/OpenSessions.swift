@@ -41,7 +41,7 @@ package final class OpenSession: Sendable {
     package let address: String
     package let port: Int
     /// Where the client has reached the node.
-    let server: (address: String?, port: Int?)
+    package let server: (address: String?, port: Int?)
     package let isEncrypted: Bool
     package let start: Int64 = WallClock.microseconds
     /// Any thread may call it. It does not wait.
@@ -82,7 +82,7 @@ package final class OpenSession: Sendable {
 package final class OpenSessions: Sendable {
     private let sessions: Mutex<[Int32: OpenSession]> = Mutex([:])
     /// When the node began, in microseconds since 1970.
-    let start: Int64 = WallClock.microseconds
+    package let start: Int64 = WallClock.microseconds
 
     /// In the order of their pids.
     package var all: [OpenSession] { sessions.withLock { Array($0.values) }.sorted { $0.pid < $1.pid } }

@@ -34,7 +34,7 @@ package final class PreparedStatement: Sendable {
 
 extension BoundStatement {
     /// The columns of its rows. nil if it gives none, or if only running it shows them.
-    var columns: [ColumnSchema]? {
+    package var columns: [ColumnSchema]? {
         switch self {
         case .query(let plan, _): plan.columns
         case .explain, .analyze: SQLSession.explanation([]).rows?.columns

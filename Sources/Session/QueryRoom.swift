@@ -1,5 +1,6 @@
 internal import Actors
-internal import Dataflow
+package import Coordination
+package import Dataflow
 internal import Glibc
 internal import Synchronization
 
@@ -7,7 +8,7 @@ internal import Synchronization
 ///
 /// Once it has its rows, each query starts as a short one. After `shortTime` it becomes a long one. Long queries have
 /// their own places and a lower priority, so they never keep short ones waiting.
-final class QueryRoom: Sendable {
+package final class QueryRoom: Sendable {
     struct Limits {
         /// How many short queries may run at once. Further ones wait.
         var shortMax = 16
@@ -148,7 +149,7 @@ final class QueryRoom: Sendable {
     }
 
     /// The running queries, the oldest first.
-    var lines: [QueryLine] {
+    package var lines: [QueryLine] {
         state.withLock { $0.running }.sorted { $0.key < $1.key }.map { $0.value.line }
     }
 
@@ -174,15 +175,6 @@ package struct QueryMeasure: Sendable {
     package var time: Duration
     /// The bytes that its operators held at the end. 0 if the query failed.
     package var stateBytes: Int
-}
-
-/// A query that runs on a node.
-package struct QueryLine: Hashable, Sendable, Codable {
-    package var id: Int
-    package var statement: String
-    package var seconds: Double
-    /// The bytes that it holds.
-    package var bytes: Int
 }
 
 /// A query, from the wait for its rows to its answer.
@@ -320,7 +312,7 @@ extension SessionError {
     static let cancelled = SessionError(.execution, .queryCanceled, "canceling statement due to user request")
     static let late = SessionError(.execution, .queryCanceled, "canceling statement due to statement timeout")
 
-    init(_ error: QueryError) {
+    package init(_ error: QueryError) {
         let origin: Origin = error.code == .tooManyConnections ? .overload : .execution
         let hint: String? = error.code == RecordedFunction.waiting ? SQLSession.callsHint : nil
         self = error == .cancelled ? .cancelled : SessionError(origin, error.code, error.message, hint: hint)

@@ -51,7 +51,7 @@ extension SQLSession {
         styled.style = settings.style.forPlans
         let statement: ParsedStatement = connection == nil ? styled : styled.withCosts
         let connectors = platform.coordinator.connectors.descriptions
-        let catalog: Catalog = settings.applied(to: catalog).with(SystemTable.objects)
+        let catalog: Catalog = settings.applied(to: catalog).with(platform.sessions.system.objects)
         let bytes: Int? = statement.isPlain ? nil : statement.text.utf8.count
         let bound: BoundStatement = try await compile(bytes: bytes) { () throws(SQLError) in
             try SQLCompiler.bind(statement, catalog: catalog, connectors: connectors)

@@ -84,7 +84,7 @@ extension AsOf {
     package static let forms: String = "It is an epoch, a time such as '2026-01-31 12:00:00+00', or '-5 minutes'."
 
     /// What SHOW answers.
-    var text: String {
+    package var text: String {
         switch self {
         case .epoch(let epoch): epoch.description
         case .time(let time): TextFormat.string(.timestamptz(time))
@@ -94,7 +94,7 @@ extension AsOf {
 
 extension SessionError {
     /// An error of a read of the past, or of a subscription.
-    init(ofThePast error: CoordinationError) {
+    package init(ofThePast error: CoordinationError) {
         switch error.code {
         case .refused: self.init(.execution, .snapshotTooOld, error.message)
         case .conflict: self.init(.statement, .invalidParameterValue, error.message)

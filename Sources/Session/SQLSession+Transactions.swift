@@ -137,3 +137,8 @@ extension Catalog {
         return cut ?? deployment.notice ?? deployment.relation.sinkNotice
     }
 }
+
+extension SQLSession {
+    /// Transactions have no numbers, so this stands for one. It is in microseconds since 1970.
+    package var transactionStart: Int64 { transaction?.clock ?? WallClock.microseconds }
+}

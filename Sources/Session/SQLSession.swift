@@ -7,13 +7,18 @@ package import SQL
 /// What all sessions of a node share.
 package struct Sessions: Sendable {
     let coordinator: Coordinator
+    let system: any SystemSchemas
     let queries: QueryRoom
     package let use: RoleUse = RoleUse()
     package let connected: OpenSessions = OpenSessions()
 
     /// Calls `measured` for each query that has ended.
-    package init(_ coordinator: Coordinator, measured: @escaping @Sendable (QueryMeasure) -> Void = { _ in }) {
+    package init(
+        _ coordinator: Coordinator, system: any SystemSchemas,
+        measured: @escaping @Sendable (QueryMeasure) -> Void = { _ in }
+    ) {
         self.coordinator = coordinator
+        self.system = system
         queries = QueryRoom(memory: coordinator.memory, measured: measured)
     }
 

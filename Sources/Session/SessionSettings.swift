@@ -64,7 +64,7 @@ package struct SessionSettings: Sendable {
     }
 
     /// The value as SHOW gives it. nil if there is no such setting.
-    func text(of name: String) -> String? { Setting.named(name)?.text(self) ?? texts[name.lowercased()] }
+    package func text(of name: String) -> String? { Setting.named(name)?.text(self) ?? texts[name.lowercased()] }
 }
 
 extension TextStyle {
@@ -73,7 +73,7 @@ extension TextStyle {
         zone == nil && !readsDayFirst ? .standard : TextStyle(zone: zone, readsDayFirst: readsDayFirst)
     }
 
-    func with(
+    package func with(
         zone: TimeZone?? = nil, extraFloatDigits: Int? = nil, escapesBytes: Bool? = nil, hasISOIntervals: Bool? = nil,
         readsDayFirst: Bool? = nil
     ) -> TextStyle {

@@ -86,24 +86,24 @@ extension TableScan {
 
 /// Hands one result from a task to a thread.
 // SAFETY: the semaphore is made for several threads, and the mutex guards the rest.
-final class ResultSlot<Value: Sendable>: @unchecked Sendable {
+package final class ResultSlot<Value: Sendable>: @unchecked Sendable {
     private let result: Mutex<Value?> = Mutex(nil)
     private let isThere: UnsafeMutablePointer<sem_t> = .allocate(capacity: 1)
 
-    init() { sem_init(isThere, 0, 0) }
+    package init() { sem_init(isThere, 0, 0) }
 
     deinit {
         sem_destroy(isThere)
         isThere.deallocate()
     }
 
-    func put(_ made: Value) {
+    package func put(_ made: Value) {
         result.withLock { $0 = made }
         sem_post(isThere)
     }
 
     /// nil if it has not come within 20 ms.
-    func wait() -> Value? {
+    package func wait() -> Value? {
         var end: timespec = timespec()
         clock_gettime(CLOCK_REALTIME, &end)
         let nanoseconds: Int = end.tv_nsec + 20_000_000

@@ -2,6 +2,7 @@ import Coordination
 import Foundation
 import Testing
 
+@testable import Commands
 @testable import Node
 
 /// The interface for operators by HTTP, and what its commands make of answers.

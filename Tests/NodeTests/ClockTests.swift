@@ -6,6 +6,7 @@ import Log
 import Logging
 import Session
 import Simulation
+import SystemTables
 import Testing
 
 @testable import Node
@@ -130,7 +131,7 @@ import Testing
         try await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask { try await coordinator.run() }
             guard await coordinator.waitUntilReady(atMost: .seconds(30)) else { return try await group.next() ?? () }
-            try await body(Sessions(coordinator).open())
+            try await body(Sessions(coordinator, system: AllSystemSchemas()).open())
             group.cancelAll()
         }
     }

@@ -2,6 +2,7 @@ import Dataflow
 import Foundation
 import Testing
 
+@testable import Commands
 @testable import Node
 
 /// What people see: tables, the place of an error, and how a console knows that a statement is whole.

@@ -1,6 +1,7 @@
 import Foundation
 import Testing
 
+@testable import Commands
 @testable import Node
 
 /// `dataprism describe`: its output is a pipeline file, and says how the file is read.

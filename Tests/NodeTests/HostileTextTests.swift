@@ -1,6 +1,7 @@
 import Foundation
 import Testing
 
+@testable import Commands
 @testable import Node
 
 /// Text that others choose stays text: in a statement, on a terminal, in a log line and in a metric.

@@ -4,6 +4,7 @@ import Foundation
 import Reading
 import Testing
 
+@testable import Commands
 @testable import Node
 
 /// Nasty records (RELIABILITY's list for ingest): each becomes a row or a dead letter, never both, never neither, and the stream goes on.

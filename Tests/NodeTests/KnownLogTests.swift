@@ -2,6 +2,7 @@ import Foundation
 import Log
 import Testing
 
+@testable import Commands
 @testable import Node
 
 /// A data directory and the log that it belongs to: an empty or another log in its place is refused, not taken for a new one.

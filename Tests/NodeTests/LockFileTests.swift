@@ -1,6 +1,7 @@
 import Foundation
 import Testing
 
+@testable import Commands
 @testable import Node
 
 /// Who a file belongs to, and that what was left behind in it is nobody's.

@@ -7,6 +7,7 @@ import Log
 import Logging
 import Session
 import Simulation
+import SystemTables
 import Testing
 
 @testable import Node
@@ -18,7 +19,8 @@ import Testing
             log: MemoryLog(), configuration: CoordinatorConfiguration(workers: 1, connectors: .standard()),
             logger: Logger(label: "test"))
         let api = HTTPAPI(
-            sessions: Sessions(coordinator), coordinator: coordinator, settings: TestNode.settings("/nowhere"))
+            sessions: Sessions(coordinator, system: AllSystemSchemas()), coordinator: coordinator,
+            settings: TestNode.settings("/nowhere"))
         return Set(api.router().routes.map { "\($0.method.rawValue) \($0.path.description)" })
     }
 

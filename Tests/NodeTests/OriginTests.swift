@@ -1,6 +1,7 @@
 import Foundation
 import Testing
 
+@testable import Commands
 @testable import Node
 
 /// Web pages that a person visits cannot use the node; ordinary clients, which say nothing of pages, can.

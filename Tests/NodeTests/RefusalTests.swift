@@ -5,6 +5,7 @@ import Reading
 import Session
 import Testing
 
+@testable import Commands
 @testable import Node
 
 /// Records that a table refuses are told to whoever sends them: the bug was an answer that looked well.

@@ -3,6 +3,7 @@ import Foundation
 import Log
 import Testing
 
+@testable import Commands
 @testable import Node
 
 /// Where settings come from, and how wrong ones are refused: one line that names the place, the key, and what to do.

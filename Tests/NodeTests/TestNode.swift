@@ -8,6 +8,7 @@ import Hummingbird
 import Log
 import Logging
 import Session
+import SystemTables
 import Testing
 
 @testable import Node
@@ -45,7 +46,7 @@ struct TestNode: Sendable {
         let coordinator = Coordinator(log: log, configuration: configuration, logger: logger)
         var settings = settings(directory)
         settings.allowedOrigins = allowedOrigins
-        let sessions = Sessions(coordinator)
+        let sessions = Sessions(coordinator, system: AllSystemSchemas())
         var api = HTTPAPI(sessions: sessions, coordinator: coordinator, settings: settings)
         api.bodies = BodyReader(bytesMax: bodyBytesMax, time: bodyTime)
         api.connections.headerTime = headerTime

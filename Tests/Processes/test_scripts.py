@@ -26,12 +26,13 @@ SCRIPTS = [
     script("demo", 45, "scripts/demo --once --data {folder}/demo --http 0", UP),
     script("package-in-a-fresh-system", 120, "Tests/Package/run", BUILT, ALONE, LONG),
     # Earlier releases
-    script("compatibility-of-stored-data", 110, "Tests/Compatibility/run"),
-    script("compatibility-of-the-interface", 60, "Tests/Compatibility/interface"),
+    *(script(f"stored-data-of-{release.strip('/')}", 90, f"Tests/Compatibility/run {release}") for release in ("early/", "d059294", "e899b76", "8cac008")),
+    *(script(f"interface-of-{release}", 60, f"Tests/Compatibility/interface {release}") for release in ("e9ccacb", "d059294", "e899b76", "8cac008")),
     script("two-wire-versions", 40, "chaos/rolling.py --mixed --nodes 2"),
     # Each builds the earlier release first, once in a clone.
     script("upgrade-of-a-cluster", 1400, "Tests/Compatibility/upgrade --release d059294", ALONE, LONG),
     script("upgrade-of-a-cluster-of-e899b76", 2400, "Tests/Compatibility/upgrade --release e899b76", ALONE, LONG),
+    script("upgrade-of-a-cluster-of-8cac008", 3600, "Tests/Compatibility/upgrade --release 8cac008", ALONE, LONG),
     # Views and their state
     script("nexmark", 15, "bench/oracle/check.py --events 5000"),
     script("nexmark-long", 40, "bench/oracle/check.py --events 20000", LONG),

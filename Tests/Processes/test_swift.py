@@ -2,14 +2,12 @@
 
 import re
 import subprocess
-from pathlib import Path
 
 import pytest
-from node import ROOT
+from node import product
 from side_by_side import BUILD_SECONDS_MAX, build
 from support import succeed
 
-PRODUCTS = Path(ROOT, ".build", "release")
 # Modules by group. All that are not named here are the group "others".
 GROUPS = {
     "oracles": "OracleTests",
@@ -29,7 +27,7 @@ def swift_tests(*options, nice=0, environment=None):
     """The test binary itself: `swift test` keeps its output back, so a test that hangs would not be seen."""
     # If hundreds of tests began at once, each one's time limit would count the work of all others.
     width = {"SWT_EXPERIMENTAL_MAXIMUM_PARALLELIZATION_WIDTH": "4"}
-    text = succeed("nice", f"-n{nice}", PRODUCTS / "dataprismPackageTests.xctest", "--testing-library", "swift-testing",
+    text = succeed("nice", f"-n{nice}", product("dataprismPackageTests.xctest"), "--testing-library", "swift-testing",
                    *options, environment=width | (environment or {}))
     assert re.search(r"Test run with [1-9]", text), "no test ran"
 
@@ -73,6 +71,6 @@ def test_on_kafka(suite, broker):
 
 @pytest.mark.built
 def test_seeds_have_the_same_traces_in_two_processes():
-    first, second = (subprocess.check_output([PRODUCTS / "Simulate", "--hashes", "12"], text=True) for _ in range(2))
+    first, second = (subprocess.check_output([product("Simulate"), "--hashes", "12"], text=True) for _ in range(2))
     assert len(first.splitlines()) == 12
     assert first == second

@@ -6,6 +6,7 @@ import Log
 import Logging
 import Session
 import Simulation
+import SystemTables
 import Testing
 
 /// What a session answers to statements, whatever protocol stands above it.
@@ -26,7 +27,7 @@ import Testing
         try await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask { try await coordinator.run() }
             #expect(await coordinator.waitUntilReady(atMost: .seconds(30)))
-            let sessions = Sessions(coordinator)
+            let sessions = Sessions(coordinator, system: AllSystemSchemas())
             group.addTask { await sessions.runWorkflows() }
             try await sessions.open().execute(Self.tables)
             try await body(sessions)

@@ -11,6 +11,7 @@ Tests/Processes/installing/test_manual.py runs the blocks of each page in order,
   text output background the last block in the background must print them, sooner or later
   LANGUAGE file=PATH     is saved there
   LANGUAGE shows=PATH    must be a part of that file
+  sh clone               is for a clone of the repository. .ci/run and test_scripts.py run these commands
   text diagram           is only a picture
 
 Blocks inside <!-- and --> prepare or check what readers need not see. <!-- needs: postgres kafka --> names the servers and tools of
@@ -90,8 +91,8 @@ def idle_blocks(page: Page) -> Iterator[str]:
         if block.is_output:
             is_used = before and before.is_command
         else:
-            is_picture = (block.language, *block.marks) == ("text", "diagram")
-            is_used = block.is_command or is_picture or set(block.marks) in ({"file"}, {"shows"}, {"output", "background"})
+            is_only_shown = (block.language, *block.marks) in (("text", "diagram"), ("sh", "clone"))
+            is_used = block.is_command or is_only_shown or set(block.marks) in ({"file"}, {"shows"}, {"output", "background"})
         if not is_used:
             yield f"{block.place}: nothing runs this block; Tests/Tidy/manual.py lists the marks"
 

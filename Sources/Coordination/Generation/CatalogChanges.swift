@@ -98,6 +98,12 @@ internal import Log
             await awaitEpochs { generation.isSwitching }
         }
         try await request.operations.checkArchives(in: state, context)
+        for case .setOptions(let id, let options, _) in request.operations where options["retention"] != nil {
+            guard let table: TableSchema = state.catalog[id]?.schema, table.options["retention"] == nil,
+                state.reads(stored: table.topic)
+            else { continue }
+            try await context.checkOwnership(of: table.topic)
+        }
         try checkVersion(request.after)
         try await keepHistory(through: request.operations)
         var change: ControlRecord.Change = record(of: request)
@@ -251,12 +257,6 @@ internal import Log
         // Read once: a statement may create many tables.
         var existing: [String: Int]?
         let dropped: Set<RelationID> = Set(deploy.operations.dropped)
-        for case .setOptions(let id, let options, _) in deploy.operations where options["retention"] != nil {
-            guard let table: TableSchema = state.catalog[id]?.schema, table.options["retention"] == nil,
-                state.reads(stored: table.topic)
-            else { continue }
-            try await context.checkOwnership(of: table.topic)
-        }
         for deployment in deploy.operations.deployments {
             guard case .table(let schema) = deployment.relation.kind else { continue }
             guard !schema.topic.hasPrefix(PlatformTopic.prefix) else {

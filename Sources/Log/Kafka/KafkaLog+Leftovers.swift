@@ -8,7 +8,8 @@ extension KafkaLog {
             try await asker.partitionCounts()[prefix + name] != nil
         else { return nil }
         let settings: [String] = Self.created.map { "\($0.key)=\($0.value)" }.sorted()
-        return "another system may have made the Kafka topic \(prefix + name), so Dataprism deletes none of its records. "
+        return "another system may have made the Kafka topic \(prefix + name), "
+            + "so Dataprism deletes none of its records. "
             + "Choose another one with topic = '…', or hand it over by giving it \(settings.joined(separator: ", "))"
     }
 

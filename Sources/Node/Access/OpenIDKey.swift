@@ -1,4 +1,5 @@
 internal import CCrypto
+internal import Commands
 internal import Foundation
 
 /// A public key of an identity provider (RFC 7517), which checks the signatures of its tokens.

@@ -1,4 +1,5 @@
 internal import AsyncHTTPClient
+internal import Commands
 internal import Connectors
 internal import Foundation
 internal import Logging

@@ -1,4 +1,5 @@
 internal import Actors
+internal import Commands
 internal import Foundation
 internal import Log
 

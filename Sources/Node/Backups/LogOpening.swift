@@ -1,4 +1,5 @@
 internal import Actors
+internal import Commands
 internal import Connectors
 internal import Coordination
 internal import Foundation

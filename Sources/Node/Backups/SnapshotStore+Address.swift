@@ -1,4 +1,5 @@
 internal import Actors
+internal import Commands
 internal import Connectors
 internal import Foundation
 
@@ -15,23 +16,5 @@ extension SnapshotStore {
     /// A place as every process of this machine finds it.
     static func absolute(_ address: String) -> String {
         address.contains("://") ? address : URL(fileURLWithPath: address).standardizedFileURL.path
-    }
-}
-
-/// The name of a folder for a command's own files. Whoever needs it makes it. It goes with the last reference.
-final class ScratchFolder: Sendable {
-    let path: String
-
-    init(in parent: String = FileManager.default.temporaryDirectory.path) {
-        path = "\(parent)/dataprism-\(String(UInt64.random(in: .min ... .max), radix: 36))"
-    }
-
-    deinit {
-        guard FileManager.default.fileExists(atPath: path) else { return }
-        do {
-            try FileManager.default.removeItem(atPath: path)
-        } catch {
-            complain("warning: \(path) was not deleted: \(error.localizedDescription)")
-        }
     }
 }

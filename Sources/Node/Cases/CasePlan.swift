@@ -1,4 +1,5 @@
 internal import Actors
+internal import Commands
 internal import Connectors
 internal import Dataflow
 internal import Foundation
@@ -6,6 +7,7 @@ internal import Log
 internal import Reading
 internal import SQL
 internal import Session
+internal import SystemTables
 
 /// A case whose names and values were checked against its pipeline.
 struct CasePlan: Sendable {

@@ -1,3 +1,4 @@
+internal import Commands
 internal import Foundation
 
 /// The directory of `dataprism cluster`. It shows which `cluster up` runs there, and which nodes that has started.

@@ -1,5 +1,6 @@
 internal import Actors
 internal import Cluster
+internal import Commands
 internal import Coordination
 internal import Logging
 internal import NIOPosix

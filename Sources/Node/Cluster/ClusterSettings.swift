@@ -1,4 +1,5 @@
 internal import Cluster
+internal import Commands
 internal import Dataflow
 internal import Foundation
 
@@ -128,11 +129,6 @@ struct ClusterSettings: Sendable {
             .replacing("failedToLoadPrivateKey", with: "it holds no PEM private key, or the key has a passphrase")
             .replacing("failedToLoadCertificate", with: "it holds no PEM certificate")
     }
-}
-
-extension Endpoint {
-    /// An address that only makes sense for listening: it stands for all addresses of the machine.
-    var isEveryAddress: Bool { host == "0.0.0.0" || host == "::" }
 }
 
 /// Finds a port that nobody listens on.

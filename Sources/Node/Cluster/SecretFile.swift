@@ -1,4 +1,5 @@
 internal import Cluster
+internal import Commands
 internal import Foundation
 internal import Glibc
 internal import Logging

@@ -1,5 +1,6 @@
 internal import ArgumentParser
 internal import Cluster
+internal import Commands
 internal import Foundation
 internal import Log
 

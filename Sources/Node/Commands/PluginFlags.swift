@@ -1,4 +1,5 @@
 internal import ArgumentParser
+internal import Commands
 internal import Dataflow
 internal import Foundation
 internal import Plugins

@@ -1,5 +1,6 @@
 internal import ArgumentParser
 internal import Actors
+internal import Commands
 internal import Dataflow
 internal import Foundation
 internal import SQL

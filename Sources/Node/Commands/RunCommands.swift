@@ -1,5 +1,6 @@
 internal import Actors
 internal import ArgumentParser
+internal import Commands
 internal import Coordination
 internal import Dataflow
 internal import Foundation
@@ -45,7 +46,7 @@ struct DevCommand: AsyncParsableCommand {
         let (json, replace, force) = (node.json, change.replace || watch, change.force)
         await assembly.coordinator.awaitPipeline(true)
         try await assembly.run(serving: true) { assembly in
-            var display = Display(json: json, settings: assembly.settings)
+            var display = NodeDisplay(json: json, settings: assembly.settings)
             display.isWatching = changes != nil
             try await display.waitUntilReady(assembly.coordinator)
             let edited: Set<String> = replace ? assembly.edited.keys : []
@@ -114,7 +115,7 @@ struct NodeCommand: AsyncParsableCommand {
         let assembly = try await NodeAssembly(settings, logger: Logger.node(json: node.json, level: level))
         let json = node.json
         try await assembly.run(serving: true) { assembly in
-            var display = Display(json: json, settings: assembly.settings)
+            var display = NodeDisplay(json: json, settings: assembly.settings)
             if !assembly.settings.isSafe { try await display.waitUntilReady(assembly.coordinator) }
             assembly.edited.warn()
             try await display.run(assembly)

@@ -1,4 +1,6 @@
 internal import ArgumentParser
+internal import Commands
+internal import Session
 
 /// `dataprism sql`.
 struct SQLCommand: AsyncParsableCommand {
@@ -44,9 +46,10 @@ struct SQLCommand: AsyncParsableCommand {
         if let text {
             let client = SQLClient(try flags.client, json: flags.json, isInteractive: false)
             client.style = style
+            client.ownStatements = SQLSession.ownStatements
             isRight = try await client.executeAll(text)
         } else {
-            isRight = try await SQLConsole(flags, style: style).run()
+            isRight = try await SQLConsole(flags, style: style, own: SQLSession.ownStatements).run()
         }
         guard isRight else { throw ExitCode(1) }
     }

@@ -1,5 +1,6 @@
 internal import ArgumentParser
 internal import AsyncHTTPClient
+internal import Commands
 internal import Connectors
 internal import Coordination
 internal import Foundation

@@ -1,5 +1,6 @@
 internal import Actors
 internal import ArgumentParser
+internal import Commands
 internal import Dataflow
 internal import Foundation
 

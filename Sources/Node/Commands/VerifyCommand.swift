@@ -1,5 +1,6 @@
 internal import ArgumentParser
 internal import AsyncHTTPClient
+internal import Commands
 internal import Coordination
 internal import Foundation
 internal import Log
@@ -125,22 +126,5 @@ struct VerifyCommand: AsyncParsableCommand {
             default: print("\(view): not compared\(note)")
             }
         }
-    }
-}
-
-extension NodeClient {
-    /// Runs a statement that may take hours.
-    func long(_ statement: String) async throws -> Answer {
-        let answer: Answer = try await exchange(
-            "POST", "/sql", body: .bytes(ByteBuffer(string: statement)), timeout: .hours(24 * 7)
-        ) { try await Answer($0) }
-        return try answer.checked(hidingPosition: true)
-    }
-}
-
-extension SQLText {
-    /// A relation's name as `dataprism status` shows it, for a statement. A dot parts it from its schema.
-    static func relation(_ name: String) -> String {
-        name.split(separator: ".", maxSplits: 1).map { identifier(String($0)) }.joined(separator: ".")
     }
 }

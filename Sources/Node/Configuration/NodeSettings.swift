@@ -1,5 +1,6 @@
 internal import Actors
 internal import ArgumentParser
+internal import Commands
 internal import Configuration
 internal import Connectors
 internal import Coordination
@@ -324,17 +325,6 @@ extension HTTPSFiles.Paths {
     }
 }
 
-extension LogLocation {
-    /// Reads the log's location from a flag or a setting.
-    static func given(_ text: String, properties: [String: String] = [:]) throws(ConfigurationFailure) -> LogLocation {
-        do throws(LogError) {
-            return try LogLocation(text, properties: properties)
-        } catch {
-            throw ConfigurationFailure("log: \(error.message)")
-        }
-    }
-}
-
 /// The flags of commands that serve. How they become settings stands in this file, too.
 struct ServeFlags: ParsableArguments {
     @Option(help: ArgumentHelp("Where to serve (default: 127.0.0.1:7070).", valueName: "host:port"))
@@ -389,22 +379,6 @@ struct ServeFlags: ParsableArguments {
         flags.proxy = proxy
         (flags.httpCert, flags.httpKey, flags.httpClientCA) = (httpCert, httpKey, httpClientCA)
         flags.allowOrigin = allowOrigin
-    }
-}
-
-/// Something given wrongly at the start: one line, exit code 78.
-struct ConfigurationFailure: Error, Equatable, CustomStringConvertible {
-    var description: String
-
-    init(_ description: String) { self.description = description }
-
-    /// The value of a connector's setting. What the connector refuses is given wrongly.
-    static func of<Value>(_ key: String = "", _ make: () throws -> Value) throws(ConfigurationFailure) -> Value {
-        do {
-            return try make()
-        } catch {
-            throw ConfigurationFailure("\(key)\(error)")
-        }
     }
 }
 

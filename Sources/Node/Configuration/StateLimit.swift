@@ -1,4 +1,5 @@
 internal import Actors
+internal import Commands
 internal import Dataflow
 internal import Foundation
 internal import Glibc

@@ -1,4 +1,5 @@
 internal import Actors
+internal import Commands
 internal import Connectors
 internal import Dataflow
 internal import Hummingbird
@@ -6,8 +7,7 @@ internal import NIOCore
 
 /// Reads and decompresses a request's body. It stops at a size limit and at a time limit.
 struct BodyReader: Sendable {
-    /// The most bytes of a pushed body, both as sent and decompressed.
-    var bytesMax = 64 << 20
+    var bytesMax: Int = PushTarget.bodyBytesMax
     /// How long a client may take to send a body.
     var time = Duration.seconds(60)
     /// The memory that a body may take if nothing else needs any.

@@ -1,4 +1,5 @@
 internal import CConsole
+internal import Commands
 internal import HTTPTypes
 internal import Hummingbird
 internal import NIOCore

@@ -1,3 +1,4 @@
+internal import Commands
 internal import Connectors
 internal import Coordination
 internal import Dataflow

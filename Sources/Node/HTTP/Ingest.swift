@@ -1,4 +1,5 @@
 internal import Actors
+internal import Commands
 internal import Coordination
 internal import Dataflow
 internal import Glibc

@@ -1,3 +1,5 @@
+internal import Commands
+
 /// Metrics in Prometheus's text format 0.0.4.
 struct MetricsText {
     private(set) var text = ""

@@ -1,4 +1,5 @@
 // tidy: long lines, because this is a JSON document.
+internal import Commands
 internal import Foundation
 
 /// The OpenAPI 3.1 document of the HTTP interface. A test compares it with the registered routes, in both directions.

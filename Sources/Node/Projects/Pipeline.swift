@@ -1,11 +1,13 @@
 internal import Actors
 internal import ArgumentParser
+internal import Commands
 internal import Connectors
 internal import Coordination
 internal import Dataflow
 internal import Foundation
 internal import SQL
 internal import Session
+internal import SystemTables
 
 /// What a command may do to the deployed pipeline.
 struct ReplaceFlags: ParsableArguments {

@@ -1,11 +1,7 @@
 internal import ArgumentParser
+internal import Commands
 internal import Foundation
 internal import SQL
-
-struct EnvironmentFlag: ParsableArguments {
-    @Option(name: .customLong("env"), help: ArgumentHelp("An environment of the project.", valueName: "name"))
-    var name: String?
-}
 
 struct VariableFlags: ParsableArguments {
     @Option(

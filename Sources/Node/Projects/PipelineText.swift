@@ -1,3 +1,4 @@
+internal import Commands
 internal import Coordination
 internal import Dataflow
 internal import Foundation
@@ -75,7 +76,7 @@ struct PipelineText: Sendable {
         let place: URL = (source.isProject ? url : url.deletingLastPathComponent()).resolvingSymlinksInPath()
         let folder: String = String(Ingest.hash(Array(place.path.utf8)), radix: 16)
         guard let project: Project = try source.project else {
-            (name, text) = (PipelineName(url.lastPathComponent, folder: folder), try Self.read(path))
+            (name, text) = (PipelineName(url.lastPathComponent, folder: folder), try TextFile.read(path))
             return
         }
         name = PipelineName(project: project.name, folder: folder)
@@ -99,12 +100,6 @@ struct PipelineText: Sendable {
                 + "The largest part is \(largest.statement.place). Load large data into a table with dataprism push")
     }
 
-    static func read(_ path: String) throws(CommandFailure) -> String {
-        do { return String(try String(contentsOfFile: path, encoding: .utf8).trimmingPrefix("\u{FEFF}")) } catch {
-            throw CommandFailure("\(path): cannot be read: \(error.localizedDescription)")
-        }
-    }
-
     private static func statements(of project: Project, _ source: PipelineSource, forTests: Bool) throws -> [Statement]
     {
         let (files, declared): (Project.Files, [String: String]) = (
@@ -117,7 +112,7 @@ struct PipelineText: Sendable {
                 .map { Statement(file: file, parsed: $0) }
         }
         func load(_ path: String) throws -> [Statement] {
-            let written: String = try read(path)
+            let written: String = try TextFile.read(path)
             unused = unused.filter { !written.contains("${\($0)}") }
             let text: String = try File(path: path, text: written).reading { () throws(SQLError) in
                 try SQLText.filling(written, with: variables)

@@ -1,4 +1,5 @@
 internal import Actors
+internal import Commands
 internal import Coordination
 internal import Dataflow
 internal import Foundation
@@ -16,7 +17,7 @@ struct PipelineWatch: Sendable {
     /// They differ after each change. nil while a single file is missing, as when an editor saves it.
     private static func stamps(of source: PipelineSource) -> [String]? {
         do {
-            guard let project: Project = try source.project else { return [try PipelineText.read(source.path)] }
+            guard let project: Project = try source.project else { return [try TextFile.read(source.path)] }
             let files: Project.Files = try project.files()
             return try ([project.path(Project.fileName)] + files.sql + files.seeds + files.plugins).map { path in
                 let file: URL = URL(fileURLWithPath: path).resolvingSymlinksInPath()
@@ -29,7 +30,7 @@ struct PipelineWatch: Sendable {
     }
 
     /// Runs until the task is cancelled. If a release fails, the last version goes on.
-    func run(_ node: NodeAssembly, force: Bool, _ display: Display) async {
+    func run(_ node: NodeAssembly, force: Bool, _ display: NodeDisplay) async {
         var code: [String] = PluginLibrary.pythonTexts(node.settings.plugins)
         var (released, seen): ([String]?, [String]?) = (first.map { $0 + code }, nil)
         var (edited, gone): (Set<String>, Set<String>) = ([], [])

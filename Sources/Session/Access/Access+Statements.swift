@@ -28,8 +28,8 @@ extension Access {
 }
 
 extension RowPolicy {
-    var kindText: String { isRestrictive ? "RESTRICTIVE" : "PERMISSIVE" }
-    var commandText: String { command?.rawValue.uppercased() ?? "ALL" }
+    package var kindText: String { isRestrictive ? "RESTRICTIVE" : "PERMISSIVE" }
+    package var commandText: String { command?.rawValue.uppercased() ?? "ALL" }
 
     fileprivate func statement(on relation: String) -> String {
         let head: String = "CREATE POLICY \(SQLText.identifier(name)) ON \(relation) AS \(kindText) FOR \(commandText)"

@@ -1,7 +1,7 @@
-internal import Coordination
+package import Coordination
 internal import Dataflow
 internal import Log
-internal import SQL
+package import SQL
 internal import Synchronization
 
 /// What the statements about roles and rights share.
@@ -65,12 +65,12 @@ extension BoundStatement {
 }
 
 extension SessionError {
-    init(_ error: AccessError) { self.init(.statement, error.code, error.message, hint: error.hint) }
+    package init(_ error: AccessError) { self.init(.statement, error.code, error.message, hint: error.hint) }
 }
 
 extension StatementParser {
     /// Names of roles, with commas between them.
-    mutating func roles() throws(Failure) -> [String] {
+    package mutating func roles() throws(Failure) -> [String] {
         var names: [String] = []
         repeat { names.append(try identifier()) } while take(",")
         return names
@@ -87,7 +87,7 @@ extension StatementParser {
 
 extension [OptionSyntax] {
     /// The values by name. Refuses other names than these.
-    func values(among names: [String]) throws(Failure) -> [String: OptionSyntax] {
+    package func values(among names: [String]) throws(Failure) -> [String: OptionSyntax] {
         if let other: OptionSyntax = first(where: { !names.contains($0.name) }) {
             throw Failure(
                 .invalidParameterValue, "unknown option \"\(other.name)\"", at: other.location,
@@ -98,7 +98,7 @@ extension [OptionSyntax] {
 }
 
 extension OptionSyntax {
-    func refusal(_ wanted: String) -> Failure {
+    package func refusal(_ wanted: String) -> Failure {
         Failure(.invalidParameterValue, "option \"\(name)\" is \"\(value)\", but must be \(wanted)", at: location)
     }
 }

@@ -1,4 +1,4 @@
-internal import Coordination
+package import Coordination
 internal import Dataflow
 internal import Log
 internal import SQL
@@ -101,13 +101,13 @@ struct ShowAccess: OwnStatement {
 }
 
 extension Policy {
-    func roles(shownTo rights: Rights?) -> [(name: String, role: Role)] {
+    package func roles(shownTo rights: Rights?) -> [(name: String, role: Role)] {
         access.roleNames.filter { rights?.allows(.right(.admin)) != false || rights?.roles.contains($0) == true }
             .compactMap { name in access[role: name].map { (name, $0) } }
     }
 
     /// Pairs of a role and a right: what the client's roles have, and who has what on the client's relations and schemas.
-    func grants(shownTo rights: Rights?) -> [[String]] {
+    package func grants(shownTo rights: Rights?) -> [[String]] {
         let catalog: Catalog = catalog.limited(to: rights)
         let own: Set<String> = Set(roles(shownTo: rights).map(\.name))
         var rows: [[String]] = catalog.shown.map { [$0.owner ?? Access.admin, "OWNER OF \($0.name)"] }

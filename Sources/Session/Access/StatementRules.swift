@@ -1,6 +1,6 @@
 internal import Actors
 internal import Coordination
-internal import Dataflow
+package import Dataflow
 internal import SQL
 
 /// What each kind of statement needs. The binder has asked for the relations that it reads or inserts into.
@@ -249,7 +249,7 @@ extension [CatalogOperation] {
         return Set(ids.compactMap { $0 })
     }
 
-    func text(_ catalog: Catalog) -> String { map { $0.text(catalog) }.joined(separator: ", ") }
+    package func text(_ catalog: Catalog) -> String { map { $0.text(catalog) }.joined(separator: ", ") }
 }
 
 extension CatalogOperation {

@@ -1,5 +1,5 @@
 internal import Coordination
-internal import Dataflow
+package import Dataflow
 internal import Log
 internal import Reading
 
@@ -298,7 +298,7 @@ extension OffsetSet {
         OffsetSet(Dictionary(uniqueKeysWithValues: ranges.filter { $0.key < 0 }.map { (-1 - $0.key, $0.value) }))
     }
 
-    func subtracting(_ other: OffsetSet) -> OffsetSet {
+    package func subtracting(_ other: OffsetSet) -> OffsetSet {
         OffsetSet(
             offsets: ranges.reduce(into: [:]) { rest, own in
                 rest[own.key] = own.value.joined().filter { !other.contains($0, in: own.key) }
@@ -308,7 +308,7 @@ extension OffsetSet {
 
 extension TableSchema {
     /// The primary key of a row, as text.
-    func key(of rows: Delta, _ row: Int) -> [UInt8] {
+    package func key(of rows: Delta, _ row: Int) -> [UInt8] {
         var text: [UInt8] = []
         RowText.append(primaryKey.map { rows.columns[$0] }, row: row, to: &text)
         return text
@@ -317,7 +317,7 @@ extension TableSchema {
 
 extension Delta {
     /// The texts in its rows, in lower case. Shorter ones would be found everywhere.
-    var texts: [String] {
+    package var texts: [String] {
         columns.filter { $0.type == .text }.flatMap { column in
             (0..<count).compactMap { row -> String? in
                 if case .text(let text) = column.datum(at: row), text.utf8.count >= 3 { text.lowercased() } else { nil }

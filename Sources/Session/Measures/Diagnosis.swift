@@ -1,11 +1,11 @@
 internal import Actors
 internal import Coordination
-internal import Dataflow
+package import Dataflow
 internal import Log
 internal import SQL
 
 /// One thing that makes a view or a sink late or large.
-struct Cause {
+package struct Cause {
     enum Problem: String { case late, large, none }
 
     enum Kind: String {
@@ -29,7 +29,7 @@ struct Cause {
 /// Finds what makes views and sinks late or large.
 ///
 /// All views wait for the same epochs. So whatever holds these up is found once, in whichever view it lies.
-struct Diagnosis {
+package struct Diagnosis {
     let survey: Survey
     private var text: OperatorText
     private let waits: [RelationID: [(calls: Measures.Calls, wait: Measures.Calls.Wait)]]
@@ -42,7 +42,7 @@ struct Diagnosis {
 
     private var measures: Measures { survey.measures }
 
-    init(_ survey: Survey) {
+    package init(_ survey: Survey) {
         (self.survey, text) = (survey, OperatorText(survey.catalog, nodes: survey.wiring.nodes))
         waits = survey.measures.waits(survey.catalog)
         for sink in survey.catalog.ordered where sink.kind == .sink {
@@ -55,7 +55,7 @@ struct Diagnosis {
     private static func limit(of relation: Relation) -> Int64 { min(relation.freshness ?? .max, lateMin) }
 
     /// The worst is the first.
-    mutating func causes(of relation: Relation) -> [Cause] {
+    package mutating func causes(of relation: Relation) -> [Cause] {
         let (flow, limit): (Measures.Flow, Int64) = (survey.flow(relation.id), Self.limit(of: relation))
         var found: [Cause] = standstill(of: relation)
         if let id: RelationID = flow.heldBy {

@@ -14,7 +14,7 @@ struct ExplainWhy: OwnStatement {
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         let relation: Relation = try binder.relation(name, "materialized view or sink", where: \.hasFreshness)
         let catalog: Catalog = binder.catalog
-        return .rows("EXPLAIN WHY", needs: .see(relation.id), OwnState.causeFields) { context in
+        return .rows("EXPLAIN WHY", needs: .see(relation.id), Cause.fields) { context in
             var diagnosis: Diagnosis = Diagnosis(await Survey(context.coordinator, catalog, context.rights))
             let causes: [Cause] = diagnosis.causes(of: relation)
             let head: [Cause] = causes.contains { $0.problem == .late } ? [] : [diagnosis.summary(of: relation)]
@@ -39,7 +39,7 @@ struct ExplainStop: OwnStatement {
     /// For so many seconds the nodes doubt one that is silent, and decide who takes its work.
     private static let noticeTime: Double = 2
 
-    private static let fields: [OwnState.Field<Outage.Effect>] = [
+    private static let fields: [Field<Outage.Effect>] = [
         .text("aspect") { $0.aspect }, .text("subject") { $0.subject }, .text("outcome") { $0.outcome },
         .span("after") { $0.after.flatMap { $0 < 1e11 ? Int64(($0 * 1e3).rounded()) * 1_000 : nil } },
         .text("detail") { $0.detail },
@@ -148,7 +148,7 @@ struct ExplainStop: OwnStatement {
 extension BoundStatement {
     /// An action that changes nothing, and answers with a row for each item.
     fileprivate static func rows<Item>(
-        _ name: String, needs: Demand, _ fields: [OwnState.Field<Item>],
+        _ name: String, needs: Demand, _ fields: [Field<Item>],
         items: @escaping @Sendable (Action.Context) async throws -> [Item]
     ) -> BoundStatement {
         var action: Action = Action(name: name, needs: [needs], isReadOnly: true) { context in
@@ -158,4 +158,13 @@ extension BoundStatement {
         action.columns = fields.map(\.column)
         return .action(action)
     }
+}
+
+extension Cause {
+    package static let fields: [Field<(rank: Int, cause: Cause)>] = [
+        .count("rank") { $0.rank }, .text("problem") { $0.cause.problem.rawValue },
+        .text("cause") { $0.cause.kind?.rawValue }, .text("subject") { $0.cause.subject },
+        .real("share") { $0.cause.share.map { ($0 * 1e3).rounded() / 1e3 } }, .text("finding") { $0.cause.finding },
+        .text("helps") { $0.cause.kind == nil ? nil : $0.cause.helps.rawValue }, .text("advice") { $0.cause.advice },
+    ]
 }

@@ -1,17 +1,17 @@
 internal import Actors
-internal import Coordination
-internal import Dataflow
+package import Coordination
+package import Dataflow
 internal import SQL
 
 /// The measures and the catalog, as one client may be told of them.
-struct Survey {
+package struct Survey {
     let measures: Measures
     let catalog: Catalog
     let wiring: Wiring
     let connectors: ConnectorRegistry
     private let rights: Rights?
 
-    init(_ coordinator: Coordinator, _ catalog: Catalog, _ rights: Rights?) async {
+    package init(_ coordinator: Coordinator, _ catalog: Catalog, _ rights: Rights?) async {
         measures = await coordinator.measures(Measures.Wanted(operators: true))
         (self.catalog, self.rights, wiring, connectors) = (catalog, rights, Wiring(catalog), coordinator.connectors)
     }
@@ -76,4 +76,8 @@ struct Survey {
 extension String {
     /// For the beginning of a sentence.
     var capitalised: String { prefix(1).uppercased() + dropFirst() }
+}
+
+extension Relation {
+    package var hasFreshness: Bool { isQueryable || kind == .sink }
 }

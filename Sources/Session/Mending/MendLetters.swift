@@ -268,15 +268,3 @@ struct UndoAmendment: OwnStatement {
         return .action(action)
     }
 }
-
-extension OwnState {
-    static let amendments: SystemTable = table(
-        "amendments", of: Of<Amendment>.self,
-        Of.names + [
-            .count("number") { $0.part.number }, .text("kind") { $0.part.isMerged ? "merged" : $0.part.kind.rawValue },
-            .time("time") { $0.part.time },
-            .text("user_name") { $0.part.user }, .number("voided") { $0.part.void.count },
-            .number("admitted") { $0.part.admitted.count }, .count("amendments") { $0.part.count ?? 1 },
-        ]
-    ) { each($0) { $0.standby == nil ? $0.schema?.amendments?.filter { $0.kind != .undo } ?? [] : [] } }
-}

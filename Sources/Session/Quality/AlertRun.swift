@@ -5,16 +5,16 @@ internal import SQL
 
 /// One run of an alert. All that it knows is in the alert's table, and it changes that in the table's turn. So a firing is
 /// written once, whichever node runs it and whenever one ends.
-struct AlertRun {
+package struct AlertRun {
     let table: Relation
     let alert: Alert
     let catalog: Catalog
     let sessions: Sessions
 
     /// The id of the row that says that the query fails. The ids of pending rows end with `pendingMark`.
-    static let (failedID, pendingMark): (String, String) = ("failed", " pending")
+    package static let (failedID, pendingMark): (String, String) = ("failed", " pending")
     /// The id of a pending row that keeps the alert from firing while it is dropped, for so many microseconds at most.
-    static let (endingID, endingTime): (String, Int64) = ("ending", 60_000_000)
+    package static let (endingID, endingTime): (String, Int64) = ("ending", 60_000_000)
     /// Microseconds for which a resolved row stays.
     private static let keptTime: Int64 = 86_400_000_000
 
@@ -85,7 +85,7 @@ struct AlertRun {
         var settings: SessionSettings = SessionSettings()
         (settings.style, settings.searchPath) = (table.style, [Namespace.standard])
         let client: Client = table.owner.map { Client(.owner($0), address: "") } ?? .node
-        let query: String = AlertStep.query(of: alert, named: table.name, in: catalog.with(SystemTable.objects))
+        let query: String = AlertStep.query(of: alert, named: table.name, in: catalog.with(sessions.system.objects))
         do throws(SessionError) {
             let rows: [[Datum]] = try await sessions.open(settings, for: client).rows(of: query)
             guard rows.count <= AlertStep.firingsMax else {

@@ -48,8 +48,3 @@ extension SQLSession {
         return rows
     }
 }
-
-extension Catalog {
-    /// A catalog without a node, in which pipeline files are checked. They may name the schema `dataprism`.
-    package static var forFiles: Catalog { Catalog().with(SystemTable.objects) }
-}

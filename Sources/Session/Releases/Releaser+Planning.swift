@@ -32,7 +32,7 @@ extension Releaser {
         if await !coordinator.takesWorkflows { draft.file = draft.file.map { PipelineName(stored: $0).name } }
         let (rights, act): (Rights?, Release.Act) = (try await platform.caller.rights(), try await act())
         let connectors: [ConnectorDescription] = coordinator.connectors.descriptions
-        var whole: Catalog = catalog.with(SystemTable.objects)
+        var whole: Catalog = catalog.with(platform.sessions.system.objects)
         whole.refusal = nil
         let bytes: Int = draft.statements.reduce(0) { $0 + $1.text.utf8.count }
         // A node must start, and finish what it has accepted, whatever queries hold.

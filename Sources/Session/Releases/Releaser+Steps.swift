@@ -147,7 +147,8 @@ extension Releaser {
             asksGate ? try await begin(draft, isAutomatic: false, replacing: replacing) : try await runWithNotes(draft)
         guard let release else { return Self.nothingChanges }
         guard asksGate else { return try await outcome(release.number, notes: notes) }
-        var outcome: ReleaseOutcome = try await switchOver(release.number, force: draft.acceptsLoss, grants: draft.grants)
+        var outcome: ReleaseOutcome = try await switchOver(
+            release.number, force: draft.acceptsLoss, grants: draft.grants)
         outcome.notes = notes + outcome.notes
         return outcome
     }
@@ -174,7 +175,8 @@ extension Releaser {
         guard release.grants == nil || release.grants == grants || release.switched != nil else {
             throw Self.refusal(
                 "release \(release.number) takes rights away, so it is switched together with the grants of \(release.source)",
-                hint: "Run dataprism release switch in the project's folder, with the files, --env and --var of the stage."
+                hint:
+                    "Run dataprism release switch in the project's folder, with the files, --env and --var of the stage."
             )
         }
         try await wait(for: release.number, withCopies: !force)
@@ -225,15 +227,8 @@ extension Releaser {
     }
 }
 
-extension OwnState {
-    static let releases: SystemTable = SystemTable(
-        relation: SystemRelation(schema: "dataprism", name: "releases", columns: releaseFields.map(\.column))
-    ) { (context, _) async throws(SessionError) -> [[Datum]] in
-        try await Releaser(context.session.platform).list().map { line in releaseFields.map { $0.value(line) ?? .null }
-        }
-    }
-
-    static let releaseFields: [Field<ReleaseLine>] = [
+extension ReleaseLine {
+    package static let fields: [Field<ReleaseLine>] = [
         .count("number") { $0.number }, .text("state") { $0.state }, .text("source") { $0.source },
         .texts("changes") { $0.changes }, .text("staged_by") { $0.stagedBy }, .time("staged_at") { $0.stagedAt },
         .text("switched_by") { $0.switchedBy }, .time("switched_at") { $0.switchedAt },

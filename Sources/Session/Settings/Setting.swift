@@ -2,19 +2,19 @@ internal import Dataflow
 internal import SQL
 
 /// A setting that SET, RESET and SHOW know. Each is a line of ``all``.
-struct Setting: Sendable {
+package struct Setting: Sendable {
     /// As in `pg_settings.vartype`.
-    enum Kind: String { case bool, integer, string, `enum` }
+    package enum Kind: String { case bool, integer, string, `enum` }
 
     /// As PostgreSQL writes it. Case does not matter.
-    let name: String
-    let summary: String
-    var kind: Kind = .string
+    package let name: String
+    package let summary: String
+    package var kind: Kind = .string
     /// The values that it takes, if they are few.
-    var choices: [String] = []
-    let text: @Sendable (SessionSettings) -> String
+    package var choices: [String] = []
+    package let text: @Sendable (SessionSettings) -> String
     /// Sets the value, and returns false if it is invalid. nil if the setting cannot be changed.
-    let change: (@Sendable (inout SessionSettings, String) -> Bool)?
+    package let change: (@Sendable (inout SessionSettings, String) -> Bool)?
 
     private static let byName: [String: Setting] = Dictionary(
         uniqueKeysWithValues: all.map { ($0.name.lowercased(), $0) })
@@ -47,7 +47,7 @@ struct Setting: Sendable {
         }
     }
 
-    static func flag(
+    package static func flag(
         _ name: String, _ summary: String, _ get: @escaping @Sendable (SessionSettings) -> Bool,
         set: @escaping @Sendable (inout SessionSettings, Bool) -> Void
     ) -> Setting {

@@ -85,7 +85,7 @@ private struct ReleaseCall: Sendable {
 
     /// The step asks for the rights on what it touches, and writes its changes to the audit log.
     func action<Item>(
-        _ name: String, isReadOnly: Bool = false, _ fields: [OwnState.Field<Item>],
+        _ name: String, isReadOnly: Bool = false, _ fields: [Field<Item>],
         _ step: @escaping @Sendable (Releaser) async throws -> (items: [Item], notes: [String])
     ) -> BoundStatement {
         var action: Action = Action(name: name, needs: [.logIn], isReadOnly: isReadOnly) { [text] context in
@@ -109,7 +109,7 @@ private struct ReleaseCall: Sendable {
     }
 
     func step(_ name: String, _ step: @escaping @Sendable (Releaser) async throws -> ReleaseOutcome) -> BoundStatement {
-        let fields: [OwnState.Field<ReleaseOutcome>] = [
+        let fields: [Field<ReleaseOutcome>] = [
             .count("release") { $0.release?.number }, .text("result") { $0.result },
             .texts("changes") { $0.release?.changes ?? [] },
         ]
@@ -132,7 +132,7 @@ struct PlanRelease: OwnStatement {
     init(_ parser: inout StatementParser) throws(Failure) { call = try ReleaseCall(&parser, takesText: true, ["file"]) }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
-        let fields: [OwnState.Field<ReleaseForecast.Line>] = [
+        let fields: [Field<ReleaseForecast.Line>] = [
             .text("name") { $0.name }, .text("kind") { $0.kind }, .text("change") { $0.change },
             .text("former_name") { $0.formerName }, .texts("reads") { $0.reads },
             .count("operators_kept") { $0.operatorsKept }, .count("operators_built") { $0.operatorsBuilt },
@@ -195,7 +195,7 @@ struct DiffRelease: OwnStatement {
     }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
-        let fields: [OwnState.Field<Line>] = [
+        let fields: [Field<Line>] = [
             .text("relation") { $0.relation }, .text("finding") { $0.finding }, .number("rows") { $0.count },
             .text("detail") { $0.detail },
         ]
@@ -285,7 +285,7 @@ struct ShowReleases: OwnStatement {
     init(_ parser: inout StatementParser) throws(Failure) { call = try ReleaseCall(&parser, takesText: false) }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
-        call.action("SHOW RELEASES", isReadOnly: true, OwnState.releaseFields) { releaser in
+        call.action("SHOW RELEASES", isReadOnly: true, ReleaseLine.fields) { releaser in
             (try await releaser.list().filter { call.number == nil || $0.number == call.number }, [])
         }
     }

@@ -76,20 +76,3 @@ struct Verify: OwnStatement {
         }
     }
 }
-
-extension OwnState {
-    static let verifications: SystemTable = table(
-        "verifications", of: Of<Verification>.self,
-        Of.names + [
-            .text("result") { $0.part.result.rawValue }, .time("time") { $0.part.time },
-            .number("epoch") { $0.part.epoch?.rawValue }, .count("vnodes") { $0.part.vnodes },
-            .number("rows") { $0.part.rows }, .number("differing_rows") { $0.part.differingRows },
-            .texts("keys") { $0.context.allows(.read($0.relation.id)) ? $0.part.differences.map(\.key) : [] },
-            .number("records_read") { $0.part.progress?.done }, .number("records") { $0.part.progress?.total },
-            .text("note") { item in item.inner(item.part.note) },
-        ]
-    ) { context in
-        let found: [RelationID: Verification] = await context.coordinator.lastVerifications()
-        return each(context) { found[$0.id].map { [$0] } ?? [] }
-    }
-}

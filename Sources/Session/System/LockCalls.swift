@@ -1,4 +1,4 @@
-internal import Dataflow
+package import Dataflow
 internal import SQL
 internal import Synchronization
 
@@ -6,8 +6,8 @@ internal import Synchronization
 ///
 /// A wait for a lock may be long, and must not hold up a thread for queries. So the query only notes the first call that
 /// has no answer yet. The session answers that one, and runs the query again.
-final class LockCalls: Sendable {
-    typealias Call = @Sendable (isolated SQLSession) async throws(SessionError) -> Datum
+package final class LockCalls: Sendable {
+    package typealias Call = @Sendable (isolated SQLSession) async throws(SessionError) -> Datum
 
     private struct State {
         var answers: [Datum] = []
@@ -23,10 +23,10 @@ final class LockCalls: Sendable {
 
     init(hadLocks: Bool) { self.hadLocks = hadLocks }
 
-    var mayHaveLocks: Bool { hadLocks || state.withLock { !$0.answers.isEmpty || $0.waiting != nil } }
+    package var mayHaveLocks: Bool { hadLocks || state.withLock { !$0.answers.isEmpty || $0.waiting != nil } }
 
     /// NULL in a run that will be repeated.
-    func answer(to call: @escaping Call) throws(RowFailure) -> Datum {
+    package func answer(to call: @escaping Call) throws(RowFailure) -> Datum {
         let answer: Datum? = state.withLock { state in
             guard let place: Int = state.made, place < Self.countMax else { return nil }
             state.made = place + 1

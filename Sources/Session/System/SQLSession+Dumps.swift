@@ -38,5 +38,5 @@ extension Catalog {
 }
 
 extension SessionSettings {
-    var isDump: Bool { applicationName == "pg_dump" }
+    package var isDump: Bool { applicationName == "pg_dump" }
 }

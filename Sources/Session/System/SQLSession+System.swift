@@ -1,5 +1,5 @@
 internal import Coordination
-internal import Dataflow
+package import Dataflow
 internal import SQL
 internal import Synchronization
 
@@ -13,7 +13,7 @@ extension SQLSession {
         guard plan.readsSystem == true else { return (plan, nil) }
         let committed: Catalog = await platform.catalogForQueries()
         var catalog: Catalog = withTemporary(transaction?.work.catalog ?? committed).limited(to: rights).with(
-            SystemTable.objects)
+            platform.sessions.system.objects)
         if settings.isDump { catalog = catalog.dumped }
         // The node's own schema has the name of the usual user, but is not that user's.
         catalog.searchPath = settings.searchPath.compactMap { name in
@@ -26,7 +26,7 @@ extension SQLSession {
             began: clock.map { statementClock ?? $0 }, heirs: transaction?.work.heirs ?? [:])
         configured = context.changes
         let loan: FunctionLoan = FunctionLoan()
-        return (try await context.fill(plan, loan), loan)
+        return (try await platform.sessions.system.fill(plan, in: context, loan), loan)
     }
 
     /// Does what `set_config` was asked to do in the query that has just run.
@@ -37,8 +37,8 @@ extension SQLSession {
 }
 
 /// The calls of `set_config` in one query, which runs apart from its session.
-final class SettingChanges: Sendable {
-    typealias Change = (name: String, value: String?, isLocal: Bool)
+package final class SettingChanges: Sendable {
+    package typealias Change = (name: String, value: String?, isLocal: Bool)
 
     private static let countMax: Int = 1_000
     private let state: Mutex<(settings: SessionSettings, changes: [Change])>
@@ -46,10 +46,10 @@ final class SettingChanges: Sendable {
     init(_ settings: SessionSettings) { state = Mutex((settings, [])) }
 
     var all: [Change] { state.withLock { $0.changes } }
-    var settings: SessionSettings { state.withLock { $0.settings } }
+    package var settings: SessionSettings { state.withLock { $0.settings } }
 
     /// Returns the new value as SHOW gives it.
-    func add(_ change: Change) throws(RowFailure) -> String {
+    package func add(_ change: Change) throws(RowFailure) -> String {
         let before: SessionSettings = settings
         let after: SessionSettings
         do {
@@ -65,84 +65,5 @@ final class SettingChanges: Sendable {
             throw RowFailure(.programLimitExceeded, "a query can change \(Self.countMax) settings at most")
         }
         return after.text(of: change.name) ?? ""
-    }
-}
-
-extension SystemContext {
-    fileprivate func fill(_ given: QueryPlan, _ loan: FunctionLoan) async throws(SessionError) -> QueryPlan {
-        var plan: QueryPlan = try await lend(given, loan)
-        for (place, node) in given.graph.nodes.enumerated() {
-            guard case .scan(let id) = node.kind, let table: SystemTable = SystemTable.byID[id] else { continue }
-            var context: SystemContext = self
-            context.onlyName = given.name(wantedOf: node)
-            plan.graph.nodes[place].kind = .values(try await table.rows(context, given.columnsRead(of: node)))
-        }
-        for (place, recursion) in (given.recursions ?? []).enumerated() {
-            plan.recursions?[place].base = try await fill(recursion.base, loan)
-            plan.recursions?[place].step = try await fill(recursion.step, loan)
-        }
-        plan.readsSystem = nil
-        return plan
-    }
-
-    /// Calls with constant arguments become their values, so that look-ups and indexes can use them.
-    private func lend(_ given: QueryPlan, _ loan: FunctionLoan) async throws(SessionError) -> QueryPlan {
-        var found: [String: (function: SystemFunction, body: SystemFunction.Body)] = [:]
-        for name in Set(given.graph.nodes.flatMap { $0.kind.expressions.flatMap(\.systemNames) }) {
-            if let function: SystemFunction = SystemFunction.byName[name] {
-                found[name] = (function, try await function.prepare(self))
-            }
-        }
-        let isSteady: Bool = !found.values.contains { $0.function.isVolatile }
-        var unknown: RowFailure?
-        func replace(_ name: String, _ operands: [Expression], _ type: DataType) -> Expression {
-            if name == SystemSignature.statementTime {
-                return began.map { .literal(.timestamptz($0), type: type) } ?? .now
-            }
-            guard let (function, body) = found[name] else { return .system(name, operands, type: type) }
-            let values: [Datum] = operands.compactMap { if case .literal(let value, _) = $0 { value } else { nil } }
-            if isSteady, values.count == operands.count {
-                do throws(RowFailure) {
-                    return .literal(try function.value(of: values, as: type, body), type: type)
-                } catch {
-                    // As in PostgreSQL, a constant must name something even if no row needs it.
-                    if name == SystemSignature.toOID { unknown = unknown ?? error }
-                }
-            }
-            return .call(loan.lend(function.scalar(operands.map(\.type), type, body)), operands, type: type)
-        }
-        var plan: QueryPlan = given
-        for (place, node) in given.graph.nodes.enumerated() {
-            plan.graph.nodes[place].kind = node.kind.mapping { expression in
-                let lent: Expression = expression.replacingSystemCalls(replace)
-                guard !isSteady else { return lent }
-                var room: Int = 8
-                let guarded: Expression = lent.guardingEffects(room: &room)
-                if room < 0 {
-                    unknown = RowFailure(
-                        .programLimitExceeded, "an expression has too many calls with effects that depend on each other"
-                    )
-                }
-                return guarded
-            }
-        }
-        if let unknown { throw SessionError(.statement, unknown.code, unknown.message) }
-        return plan
-    }
-}
-
-extension QueryPlan {
-    /// The columns of a node that matter to the answer, as far as filters and projections show it.
-    fileprivate func columnsRead(of node: GraphNode) -> Set<Int> {
-        if node.id == output { return Set(node.types.indices) }
-        var needed: Set<Int> = []
-        for reader in graph.nodes where reader.inputs.contains(node.id) {
-            switch reader.kind {
-            case .filter(let condition): needed.formUnion(condition.columns.union(columnsRead(of: reader)))
-            case .project(let expressions): for expression in expressions { needed.formUnion(expression.columns) }
-            default: return Set(node.types.indices)
-            }
-        }
-        return needed
     }
 }

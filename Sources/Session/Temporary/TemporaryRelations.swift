@@ -111,7 +111,7 @@ struct TemporaryRelations: Sendable {
 
 extension Catalog {
     /// Temporary relations are found first, unless the search path says otherwise.
-    func withTemporarySchema(_ path: [String]) -> [String] {
+    package func withTemporarySchema(_ path: [String]) -> [String] {
         namespaces[Temporary.schema] == nil || path.contains(Temporary.schema) ? path : [Temporary.schema] + path
     }
 }

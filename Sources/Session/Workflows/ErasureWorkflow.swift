@@ -114,7 +114,7 @@ extension Catalog {
     func servingTable(of topic: String) -> Relation? { relations(with: .topic(topic)).first { $0.standby == nil } }
 
     /// The releases that are not over, and have a version of one of them.
-    func releases(over topic: String) -> [Release] {
+    package func releases(over topic: String) -> [Release] {
         let ids: Set<RelationID> = Set(readers(of: topic).map(\.id))
         return releases.all.filter { ($0.isKept || $0.isRunning) && !ids.isDisjoint(with: $0.ids) }
     }

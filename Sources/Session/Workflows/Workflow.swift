@@ -1,5 +1,5 @@
 internal import Coordination
-internal import Dataflow
+package import Dataflow
 
 /// Long work that takes several durable steps. Its state is a record in the list of releases, which the control log has.
 ///
@@ -87,14 +87,14 @@ extension Sessions {
 
 extension News {
     /// As ``next(within:)``, for a client that may cancel.
-    func wait(within limit: Duration = News.silenceMax) async throws(SessionError) {
+    package func wait(within limit: Duration = News.silenceMax) async throws(SessionError) {
         guard await next(within: limit) else { throw .cancelled }
     }
 }
 
 extension SessionError {
     /// Whether trying again would not help.
-    var isFinal: Bool {
+    package var isFinal: Bool {
         guard case .node(let code) = origin else { return code != .queryCanceled }
         return [.refused, .notWritable, .sourceFailed, .tooLarge].contains(code)
     }
@@ -105,12 +105,12 @@ extension SessionError {
         return Release.Failure(state: code.text, code: own.rawValue, hint: hint)
     }
 
-    init(_ failure: Release.Failure, _ message: String) {
+    package init(_ failure: Release.Failure, _ message: String) {
         let origin: Origin = failure.code.flatMap(CoordinationError.Code.init).map(Origin.node) ?? .statement
         self.init(origin, SQLState(failure.state), message, hint: failure.hint)
     }
 
-    init(any error: any Error) {
+    package init(any error: any Error) {
         self =
             error as? SessionError ?? (error as? CoordinationError).map { SessionError($0) }
             ?? (error is CancellationError ? .cancelled : SessionError(.execution, .internalError, "\(error)"))

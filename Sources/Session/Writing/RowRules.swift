@@ -1,4 +1,4 @@
-internal import Dataflow
+package import Dataflow
 internal import SQL
 
 /// Makes rows of a table from the rows of a source, and checks them against the table's constraints.
@@ -117,7 +117,7 @@ extension TableKey {
         return error
     }
 
-    func text(_ values: [Column], _ row: Int) -> String {
+    package func text(_ values: [Column], _ row: Int) -> String {
         "Key (\(parts.joined(separator: ", ")))=(\(WriteTarget.text(values, row)))"
     }
 }
@@ -130,7 +130,7 @@ extension WriteTarget {
     }
 
     /// As in PostgreSQL, long values are cut.
-    static func text(_ columns: [Column], _ row: Int) -> String {
+    package static func text(_ columns: [Column], _ row: Int) -> String {
         columns.map { column in
             let text: String = column.isNull(row) ? "null" : TextFormat.string(column.datum(at: row))
             return text.count > 64 ? text.prefix(64) + "..." : text

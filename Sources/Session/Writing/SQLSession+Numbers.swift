@@ -1,5 +1,5 @@
 internal import Coordination
-internal import Dataflow
+package import Dataflow
 internal import SQL
 
 /// The numbers that a session has drawn last.
@@ -107,13 +107,14 @@ extension SQLSession {
 
 /// What `nextval`, `setval`, `currval` and `lastval` do.
 extension SQLSession {
-    func nextNumber(of index: Int, in table: Relation) async throws(SessionError) -> Int64 {
+    package func nextNumber(of index: Int, in table: Relation) async throws(SessionError) -> Int64 {
         let open: Transaction = transaction ?? Transaction(settings.transactionModes, isImplicit: true)
         try refuseIfReadOnly("nextval()", in: open)
         return try await draw(1, of: index, in: WriteTarget(numbering: table), open)
     }
 
-    func setNumber(of index: Int, in table: Relation, to value: Int64, isUsed: Bool) async throws(SessionError) {
+    package func setNumber(of index: Int, in table: Relation, to value: Int64, isUsed: Bool) async throws(SessionError)
+    {
         let open: Transaction = transaction ?? Transaction(settings.transactionModes, isImplicit: true)
         try refuseIfReadOnly("setval()", in: open)
         let sequence: ColumnSequence = ColumnSequence(index, of: table)
@@ -139,7 +140,7 @@ extension SQLSession {
     }
 
     /// The number that comes next. It is not drawn.
-    func peekNumber(of index: Int, in table: Relation) async throws(SessionError) -> Int64 {
+    package func peekNumber(of index: Int, in table: Relation) async throws(SessionError) -> Int64 {
         let column: ColumnSchema = table.columns[index]
         let start: Int64 = column.identity?.start ?? 1
         if let own: [String: Int64] = transaction?.work.numbers[table.id] ?? temporaryStore.tables[table.id]?.numbers {
@@ -149,14 +150,14 @@ extension SQLSession {
             ?? start
     }
 
-    func currentNumber(of index: Int, in table: Relation) throws(SessionError) -> Int64 {
+    package func currentNumber(of index: Int, in table: Relation) throws(SessionError) -> Int64 {
         if let number: Int64 = drawn.current[table.id]?[index] { return number }
         throw SessionError(
             .statement, .objectNotInPrerequisiteState,
             "currval of sequence \"\(ColumnSequence(index, of: table).name)\" is not yet defined in this session")
     }
 
-    func lastNumber() throws(SessionError) -> Int64 {
+    package func lastNumber() throws(SessionError) -> Int64 {
         if let (table, index) = drawn.last, let number: Int64 = drawn.current[table]?[index] { return number }
         throw SessionError(.statement, .objectNotInPrerequisiteState, "lastval is not yet defined in this session")
     }
@@ -175,4 +176,9 @@ private struct ColumnSequence {
         )
         most = column.type == .smallint ? Int64(Int16.max) : column.type == .integer ? Int64(Int32.max) : Int64.max - 1
     }
+}
+
+extension DataType {
+    /// The greatest value of a type of whole numbers.
+    package var wholeMax: Int { self == .smallint ? Int(Int16.max) : self == .integer ? Int(Int32.max) : Int.max }
 }

@@ -25,7 +25,7 @@ from stand_ins import Server
 
 def archive(reader: Reader, stack: ExitStack) -> None:
     """It has the name and the layout of the real archive, and a link to the command under test."""
-    name = "dataprism-" + subprocess.check_output([binary(), "--version"], text=True).split()[-1]
+    name = "dataprism-" + subprocess.check_output([binary(), "--version"], text=True).split()[1]
     with tarfile.open(reader.folder / f"home/{name}-linux-x86_64.tar.gz", "w:gz") as made:
         made.add(reader.folder / "bin", f"{name}/bin")
     (reader.folder / "bin/dataprism").unlink()

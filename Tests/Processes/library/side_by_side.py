@@ -111,15 +111,13 @@ def time_limit(what: str, limit: int) -> Iterator[None]:
 
 
 def build(config: pytest.Config) -> None:
-    """Builds the Swift tests and their programs, once in a run. It takes the time that other tests leave."""
+    """Builds the Swift tests and their programs, once in a run."""
     outcome = config.stash[SHARED] / "build"
     with locked(config, "build"):
         if not outcome.exists():
             outcome.write_text("failed")
             with locked(config, "machine", fcntl.LOCK_SH), time_limit("the build", BUILD_SECONDS_MAX):
-                for product in PRODUCTS:
-                    subprocess.run(["nice", "-n", "19", "scripts/swift", "build", "-c", "release", "--product", product],
-                                   cwd=node.ROOT, env=BUILD_ENVIRONMENT, stdin=subprocess.DEVNULL, check=True)
+                subprocess.run(["scripts/build", *PRODUCTS], cwd=node.ROOT, env=BUILD_ENVIRONMENT, stdin=subprocess.DEVNULL, check=True)
             outcome.write_text("done")
         if outcome.read_text() != "done":
             pytest.fail("the build of the Swift tests has failed", pytrace=False)

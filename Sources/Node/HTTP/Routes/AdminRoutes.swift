@@ -1,4 +1,5 @@
 internal import Cluster
+internal import Commands
 internal import Coordination
 internal import Dataflow
 internal import Foundation

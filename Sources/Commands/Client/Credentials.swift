@@ -1,0 +1,56 @@
+internal import Foundation
+internal import NIOSSL
+
+/// How a command knows its node, and how it proves who its user is.
+package struct Credentials: Sendable, Codable, Equatable {
+    var token: String?
+    /// The certificates, in PEM, of the authorities that may have signed the node's. nil for those of the system.
+    var authority: String?
+    /// The paths of the user's certificate and its key. They are read each time, because they are renewed.
+    var certificateFile: String?
+    var keyFile: String?
+
+    package init(token: String? = nil, authority: String? = nil, certificateFile: String? = nil, keyFile: String? = nil)
+    {
+        self.token = token
+        self.authority = authority
+        self.certificateFile = certificateFile
+        self.keyFile = keyFile
+    }
+
+    /// The token that a file, a variable or a person has given.
+    package static func token(_ text: String, from place: String) throws(ConfigurationFailure) -> String {
+        let token: String = text.trimmingCharacters(in: .whitespacesAndNewlines)
+        guard !token.isEmpty, token.utf8.allSatisfy({ (0x21...0x7E).contains($0) }) else {
+            throw ConfigurationFailure("\(place) holds no token; it must be one word, such as dp_…")
+        }
+        return token
+    }
+
+    package static func token(in path: String) throws(ConfigurationFailure) -> String {
+        try token(String(decoding: PrivateFile.read(path, "token-file"), as: UTF8.self), from: "token-file: \(path)")
+    }
+
+    /// These, and of `others` what these lack. A token and a certificate are never mixed, as they may be of two users.
+    func completed(by others: Credentials) -> Credentials {
+        var all: Credentials = token == nil && certificateFile == nil ? others : self
+        all.authority = authority ?? others.authority
+        return all
+    }
+
+    func tls() throws(ConfigurationFailure) -> TLSConfiguration {
+        var configuration: TLSConfiguration = .ofClients
+        if let authority {
+            configuration.trustRoots = .certificates(
+                try PEMFile("ca-file", "the log-in", bytes: Array(authority.utf8)).certificates())
+        }
+        guard let certificateFile, let keyFile else { return configuration }
+        let certificate: PEMFile = try PEMFile("cert-file", certificateFile)
+        if let problem: String = try CertificateLife(certificate, isAuthority: false).problem(now: time(nil)) {
+            throw ConfigurationFailure(problem)
+        }
+        configuration.certificateChain = try certificate.certificates().map { .certificate($0) }
+        configuration.privateKey = .privateKey(try PEMFile("key-file", keyFile, isPrivate: true).key())
+        return configuration
+    }
+}

@@ -1,0 +1,81 @@
+internal import Foundation
+
+/// A table that is no wider than the terminal. It leaves out columns that say little, and breaks long texts into
+/// several lines.
+package struct FittedTable {
+    let names: [String]
+    let rows: [[String]]
+    let isNumber: [Bool]
+    /// Columns that may be left out, the least useful first. Empty columns are left out before them.
+    var expendable: [String] = []
+
+    /// A column of text is never narrower than this, nor than its name.
+    private static let textWidthMin = 8
+    private static let gap = TableText.width(" | ")
+
+    func lines(in columns: Int) -> [String] {
+        let cells = rows.map { $0.map(TableText.printable) }
+        var widths = names.indices.map { index in
+            max(TableText.width(names[index]), cells.map { TableText.width($0[index]) }.max() ?? 0)
+        }
+        var shown = Array(names.indices)
+        func isTooWide() -> Bool { shown.reduce(-Self.gap) { $0 + widths[$1] + Self.gap } > columns }
+        let empty = shown.filter { index in cells.allSatisfy { $0[index].isEmpty } }
+        for index in empty + expendable.compactMap({ names.firstIndex(of: $0) }) where isTooWide() {
+            shown.removeAll { $0 == index }
+        }
+        while isTooWide() {
+            let texts = shown.filter { index in
+                !isNumber[index] && widths[index] > max(Self.textWidthMin, TableText.width(names[index]))
+            }
+            guard let widest = texts.max(by: { widths[$0] < widths[$1] }) else { break }
+            widths[widest] -= 1
+        }
+        return TableText.lines(
+            shown.map { names[$0] }, cells.flatMap { row in Self.broken(shown.map { (row[$0], widths[$0]) }) },
+            isNumber: shown.map { isNumber[$0] })
+    }
+
+    /// A row as the several lines that its longest text needs.
+    private static func broken(_ row: [(text: String, width: Int)]) -> [[String]] {
+        let cells = row.map { pieces($0.text, $0.width) }
+        let count = cells.map(\.count).max() ?? 0
+        return (0..<count).map { line in cells.map { line < $0.count ? $0[line] : "" } }
+    }
+
+    /// The text in pieces of at most this width, broken at blanks if possible.
+    package static func pieces(_ text: String, _ width: Int) -> [String] {
+        var pieces: [String] = []
+        var start = text.startIndex
+        var index = start
+        /// The last blank of the piece, and how wide the piece is up to there.
+        var blank: String.Index?
+        var used = 0
+        while index < text.endIndex {
+            let own = TableText.width(String(text[index]))
+            guard used + own > width, index > start else {
+                if text[index] == " ", index > start { blank = index }
+                used += own
+                index = text.index(after: index)
+                continue
+            }
+            let end = text[index] == " " ? index : blank ?? index
+            var piece = text[start..<end]
+            while piece.last == " ", piece.count > 1 { piece.removeLast() }
+            pieces.append(String(piece))
+            start = text[end...].firstIndex { $0 != " " } ?? text.endIndex
+            (index, blank, used) = (start, nil, 0)
+        }
+        return pieces + [String(text[start...])]
+    }
+}
+
+extension TableText {
+    /// Prints a table. A terminal gets one that fits, anything else gets all columns.
+    package static func show(_ names: [String], _ rows: [[String]], numbers: Set<Int>, expendable: [String] = []) {
+        let table = FittedTable(
+            names: names, rows: rows, isNumber: names.indices.map { numbers.contains($0) }, expendable: expendable)
+        let columns = isatty(STDOUT_FILENO) == 1 ? Screen.current.columns : .max
+        for line in table.lines(in: columns) { print(line) }
+    }
+}

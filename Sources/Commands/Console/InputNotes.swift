@@ -1,0 +1,43 @@
+internal import Actors
+internal import Coordination
+
+/// What was found in a table's records that may surprise their sender, such as fields without a column.
+package struct InputNotes: Sendable {
+    package let table: String
+    package let lines: [String]
+    /// Changes when something else is found, but not with the numbers of records.
+    package let key: String
+
+    /// More fields are only counted.
+    private static let fieldsMax = 5
+
+    /// nil if there is nothing to say.
+    ///
+    /// - Parameter fields: fields that match no column, with the number of records that have them.
+    init?(table: String, notes: [String], fields: [String: Int64]) {
+        guard !notes.isEmpty || !fields.isEmpty else { return nil }
+        self.table = table
+        key = (notes + fields.keys.sorted()).joined(separator: "\n")
+        var found = notes
+        if !fields.isEmpty {
+            let sorted = fields.sorted { ($1.value, $0.key) < ($0.value, $1.key) }
+            let shown = sorted.prefix(Self.fieldsMax).map { name, records in
+                "\"\(name)\" (\(Display.count(records)) \(records == 1 ? "record" : "records"))"
+            }
+            let more = fields.count - shown.count
+            found.append(
+                "no column for " + shown.joined(separator: ", ")
+                    + (more > 0 ? " and \(more) other \(more == 1 ? "field" : "fields")" : ""))
+        }
+        lines = found.map { TableText.printable("\(table): \($0)") }
+    }
+}
+
+extension PipelineStatus {
+    /// The notes of all tables and sinks, in order of their names.
+    package var inputNotes: [InputNotes] {
+        Set(sources.keys).union(connectors.keys).sorted().compactMap { name in
+            InputNotes(table: name, notes: connectors[name]?.notes ?? [], fields: sources[name]?.unknownFields ?? [:])
+        }
+    }
+}

@@ -1,0 +1,68 @@
+internal import Actors
+internal import Connectors
+package import Dataflow
+internal import Foundation
+internal import Reading
+
+/// How a table reads pushes, as a node tells it to those who may push.
+package struct PushTarget: Codable {
+    /// The most bytes of a pushed body, both as sent and decompressed.
+    package static let bodyBytesMax: Int = 64 << 20
+
+    let topic: String
+    let format: String
+    private let columns: [ColumnSchema]
+    private let key: [Int]
+    /// Only those about reading text. The others may name secrets.
+    private let options: [String: String]
+
+    package init(_ table: TableSchema) {
+        (topic, format, key) = (table.topic, table.formatName, table.primaryKey)
+        columns = table.columns.map {
+            ColumnSchema(name: $0.name, type: $0.type, isNullable: $0.isNullable || $0.defaultValue != nil)
+        }
+        let known: [String] = (ConnectorOption.reading + CSVRecordFormat().description.options).map(\.name)
+        options = table.options.filter { known.contains($0.key) }
+    }
+
+    private func schema(_ format: String, _ given: [String: String]) -> TableSchema {
+        var table: TableSchema = TableSchema(
+            name: topic, topic: topic, columns: columns, format: format == "csv" ? .csv : .json, connector: "file",
+            options: options.merging(given) { $1 }, rules: ReadingRules.newest)
+        (table.primaryKey, table.options["format"]) = (key, format)
+        return table
+    }
+
+    /// nil if only the node can read the table's format, so that the input must go in one piece.
+    ///
+    /// - Parameter given: the user's options, with the format.
+    func cutter(for input: PushInput, _ given: [String: String]) throws -> BatchCutter? {
+        let found: String = try given["format"] ?? format(of: input, given)
+        guard found == format || format == "json" && found != "raw" && options["decimal"] == nil else {
+            throw CommandFailure(
+                "\(input.name) is \(found), but the table reads only \(format); if it is that, add --format \(format)")
+        }
+        let converts: Bool = found == "csv" && format == "json"
+        if !converts, let name: String = given.keys.filter({ $0 != "format" && $0 != "encoding" }).min() {
+            throw CommandFailure("option \(name): the table reads \(format) by its own options; set it there")
+        }
+        guard let own: any RecordFormat = ConnectorRegistry.shared.formats[format], own.description.isText,
+            !(own is any PackedFormat)
+        else { return nil }
+        return BatchCutter(input, as: schema(found, given), converts: converts)
+    }
+
+    private func format(of input: PushInput, _ given: [String: String]) throws -> String {
+        guard format == "json" || format == "csv" else { return format }
+        if input.start.starts(with: "PAR1".utf8) { return "parquet" }
+        if input.start.starts(with: "Obj\u{1}".utf8) { return "avro" }
+        let text: [UInt8] = try input.beginning(for: schema("json", given))
+        guard !text.prefix(1_024).contains(0) else {
+            throw CommandFailure("\(input.name) is neither text, Parquet nor Avro; save it as CSV or JSON")
+        }
+        let ending: Substring? = input.name.lowercased().split(separator: ".").last { $0 != "gz" && $0 != "zst" }
+        if ["csv", "tsv"].contains(ending) { return "csv" }
+        if ["json", "ndjson", "jsonl"].contains(ending) { return "json" }
+        return text.first { $0 > 0x20 }.map { "{[".utf8.contains($0) ? "json" : "csv" } ?? format
+    }
+}

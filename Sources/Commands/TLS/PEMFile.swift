@@ -1,0 +1,75 @@
+internal import Foundation
+package import NIOSSL
+
+/// What a file of certificates, or of a key, held when it was read.
+package struct PEMFile: Sendable, Equatable {
+    /// The flag that names the file.
+    let option: String
+    package let path: String
+    let bytes: [UInt8]
+
+    package init(_ option: String, _ path: String, bytes: [UInt8]) {
+        (self.option, self.path, self.bytes) = (option, path, bytes)
+    }
+
+    /// - Parameter isPrivate: only its owner may be able to read it.
+    package init(_ option: String, _ path: String, isPrivate: Bool = false) throws(ConfigurationFailure) {
+        self.init(option, path, bytes: try PrivateFile.read(path, option, isPrivate: isPrivate))
+    }
+
+    /// At least one.
+    package func certificates() throws(ConfigurationFailure) -> [NIOSSLCertificate] {
+        do {
+            return try NIOSSLCertificate.fromPEMBytes(bytes)
+        } catch {
+            throw ConfigurationFailure("\(option): \(path) holds no PEM certificate, or a damaged one")
+        }
+    }
+
+    package func key() throws(ConfigurationFailure) -> NIOSSLPrivateKey {
+        do {
+            return try NIOSSLPrivateKey(bytes: bytes, format: .pem)
+        } catch {
+            throw ConfigurationFailure("\(option): \(path) holds no PEM private key, or the key has a passphrase")
+        }
+    }
+}
+
+/// The time in which the certificates of a file are valid, in seconds since 1970.
+package struct CertificateLife: Sendable {
+    /// The flag that names the file.
+    package let option: String
+    let path: String
+    package let valid: ClosedRange<Int>
+
+    private static let day: Int = 86_400
+
+    /// Of a chain, the node's own certificate counts. Of several authorities, the one that lasts longest does.
+    package init(_ file: PEMFile, isAuthority: Bool) throws(ConfigurationFailure) {
+        let all: [NIOSSLCertificate] = try file.certificates()
+        let now: Int = time(nil)
+        let begun: [NIOSSLCertificate] = isAuthority ? all.filter { $0.notValidBefore <= now } : []
+        let counting: NIOSSLCertificate = begun.max { $0.notValidAfter < $1.notValidAfter } ?? all[0]
+        (option, path) = (file.option, file.path)
+        valid = min(counting.notValidBefore, counting.notValidAfter)...counting.notValidAfter
+    }
+
+    package static func text(_ seconds: Int) -> String {
+        Date(timeIntervalSince1970: Double(seconds)).formatted(.iso8601)
+    }
+
+    /// Why it is not valid now.
+    package func problem(now: Int) -> String? {
+        if valid.contains(now) { return nil }
+        return now < valid.lowerBound
+            ? "\(option): the certificate in \(path) is not valid before \(Self.text(valid.lowerBound)); check the clock"
+            : "\(option): the certificate in \(path) has expired at \(Self.text(valid.upperBound)); renew it"
+    }
+
+    /// It begins 30 days before the end. For a certificate that is made to be renewed often, it is its last quarter.
+    package func warning(now: Int) -> String? {
+        guard valid.upperBound - now < min(30 * Self.day, (valid.upperBound - valid.lowerBound) / 4) else { return nil }
+        return problem(now: now)
+            ?? "\(option): the certificate in \(path) expires at \(Self.text(valid.upperBound)); renew it"
+    }
+}

@@ -1,0 +1,63 @@
+internal import Foundation
+internal import Glibc
+
+/// Files of secrets, which only their owner may be able to read.
+package enum PrivateFile {
+    /// All authorities that a system trusts take a fifth of this.
+    private static let bytesMax: Int = 1 << 20
+
+    /// The bytes of a small file that `option` names.
+    static func read(_ path: String, _ option: String, isPrivate: Bool = false) throws(ConfigurationFailure) -> [UInt8]
+    {
+        guard let file = fopen(path, "rbe") else {
+            throw ConfigurationFailure("\(option): \(path) cannot be read: \(reason)")
+        }
+        defer { fclose(file) }
+        var bytes: [UInt8] = []
+        var piece: [UInt8] = Array(repeating: 0, count: 8192)
+        while case let count = fread(&piece, 1, piece.count, file), count > 0 {
+            bytes += piece[..<count]
+            guard bytes.count <= bytesMax else {
+                throw ConfigurationFailure("\(option): \(path) has more than \(bytesMax) bytes; is it the right file?")
+            }
+        }
+        guard ferror(file) == 0 else { throw ConfigurationFailure("\(option): \(path) cannot be read: \(reason)") }
+        if isPrivate { try check(path, option) }
+        return bytes
+    }
+
+    /// Writes or replaces a file, whole or not at all. Missing folders are made for the owner alone.
+    package static func write(_ bytes: [UInt8], to path: String) throws(CommandFailure) {
+        // A folder that cannot be made shows below.
+        for slash in path.indices where path[slash] == "/" { mkdir(String(path[..<slash]), 0o700) }
+        var name: [CChar] = Array((path + ".XXXXXX").utf8CString)
+        let descriptor: Int32 = mkstemp(&name)
+        guard descriptor >= 0 else { throw CommandFailure("\(path) cannot be written: \(reason)") }
+        defer { close(descriptor) }
+        guard Glibc.write(descriptor, bytes, bytes.count) == bytes.count, fsync(descriptor) == 0,
+            rename(name, path) == 0
+        else {
+            defer { unlink(name) }
+            throw CommandFailure("\(path) cannot be written: \(reason)")
+        }
+    }
+
+    private static var reason: String { String(cString: strerror(errno)).lowercased() }
+
+    /// A group may also read files of root, because that is how secrets are mounted for a service.
+    package static func check(_ path: String, _ option: String) throws(ConfigurationFailure) {
+        let attributes: [FileAttributeKey: Any]
+        do {
+            // Mounted secrets are symbolic links.
+            let file = URL(fileURLWithPath: path).resolvingSymlinksInPath().path
+            attributes = try FileManager.default.attributesOfItem(atPath: file)
+        } catch {
+            throw ConfigurationFailure("\(option): \(path) cannot be read: \(error.localizedDescription)")
+        }
+        let mode = (attributes[.posixPermissions] as? NSNumber)?.intValue ?? 0o777
+        let isMounted = (attributes[.ownerAccountID] as? NSNumber)?.intValue == 0 && geteuid() != 0
+        guard mode & (isMounted ? 0o037 : 0o077) == 0 else {
+            throw ConfigurationFailure("\(option): other users can read \(path); run: chmod 600 \(path)")
+        }
+    }
+}

@@ -1,0 +1,65 @@
+package import Coordination
+package import Dataflow
+internal import Log
+internal import SQL
+internal import Synchronization
+
+/// The schemas `pg_catalog`, `information_schema` and `dataprism`, and the functions that look at the catalog or the
+/// session. The module `SystemTables` has them.
+package protocol SystemSchemas: Sendable {
+    /// What the binder must know of them.
+    var objects: SystemObjects { get }
+
+    /// The plan with their rows and values, so that it names none of them any more. It can run as long as the loan is kept.
+    func fill(_ plan: QueryPlan, in context: SystemContext, _ loan: FunctionLoan) async throws(SessionError)
+        -> QueryPlan
+}
+
+/// What one run of a query knows about its session and its node.
+package struct SystemContext: Sendable {
+    package let coordinator: Coordinator
+    package let queries: QueryRoom
+    /// nil if no rule holds for the client.
+    package let rights: Rights?
+    /// With the changes of the session's transaction. Its `shown` relations are those that the client may see.
+    package let catalog: Catalog
+    package let settings: SessionSettings
+    package let sessions: OpenSessions
+    /// nil over HTTP.
+    package let own: OpenSession?
+    package let prepared: [String: PreparedStatement]
+    package let changes: SettingChanges
+    package let session: SQLSession
+    package let locks: LockCalls?
+    /// When the statement began. nil if it reads the clock of the log.
+    package var began: Int64?
+    /// See ``TransactionWork/heirs``.
+    package var heirs: [RelationID: RelationID] = [:]
+    package var memo: QueryMemo = QueryMemo()
+    /// The query needs only the rows with this name. nil if it may need all.
+    package var onlyName: String?
+
+    package func allows(_ demand: Demand) -> Bool { rights?.allows(demand, in: catalog) ?? true }
+
+    /// The releases that the client may see.
+    package func releases() async throws(SessionError) -> [ReleaseLine] { try await Releaser(session.platform).list() }
+
+    /// A session of the node that sees what the client has written.
+    package func reader() async -> SQLSession {
+        var own: SessionSettings = SessionSettings()
+        (own.after, own.waitLimit) = (settings.after.merging(await session.seen), settings.waitLimit)
+        return session.platform.sessions.open(own)
+    }
+}
+
+/// Keeps what all system tables and functions of one query share.
+package final class QueryMemo: Sendable {
+    private let kept: Mutex<(any Sendable)?> = Mutex(nil)
+
+    package init() {}
+
+    package var value: (any Sendable)? {
+        get { kept.withLock { $0 } }
+        set { kept.withLock { $0 = newValue } }
+    }
+}

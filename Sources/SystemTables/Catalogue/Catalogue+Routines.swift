@@ -1,0 +1,77 @@
+internal import Coordination
+internal import Dataflow
+internal import SQL
+internal import Session
+
+/// The rows of `pg_proc` that are not built in.
+extension Catalogue {
+    /// The OIDs of `pg_language`.
+    static let languages: [String: Int] = ["internal": 12, "c": 13, "sql": 14]
+
+    /// The functions in SQL, and the newest versions of those of this node's plug-ins. These count as in `public`.
+    var ownRoutines: [CatalogueRoutine] {
+        func type(_ type: DataType) -> CatalogueType? { CatalogueType.byOID[Int(type.oid)] }
+        var routines: [CatalogueRoutine] = []
+        for function in context.catalog.functions {
+            guard let head: FunctionHead = function.function else { continue }
+            var routine: CatalogueRoutine = CatalogueRoutine(
+                oid: function.numberedOID.map(Int.init) ?? CatalogueObjects.hashed(function.id.rawValue),
+                name: head.name,
+                volatility: String(head.volatility.prefix(1)), isStrict: head.isStrict, returnsSet: head.returnsSet,
+                arguments: head.parameters.map { type($0.type) },
+                result: function.columns.count == 1 ? type(function.columns[0].type) : nil, comment: function.comment)
+            (routine.schema, routine.language, routine.function) = (function.schemaName, "sql", function)
+            routines.append(routine)
+        }
+        for own in PluginRegistry.all.map(\.signature) where [.scalar, .table, .aggregate].contains(own.kind) {
+            guard PluginRegistry.candidates(named: own.name).contains(where: { $0.signature.key == own.key }) else {
+                continue
+            }
+            var routine: CatalogueRoutine = CatalogueRoutine(
+                oid: CatalogueObjects.hashed(own.key), name: own.name, kind: own.kind == .aggregate ? "a" : "f",
+                isStrict: !own.arguments.contains(where: \.takesNull), returnsSet: own.kind == .table,
+                arguments: own.arguments.map { type($0.type) },
+                result: own.results.count == 1 ? type(own.results[0].type) : nil,
+                comment: own.help.isEmpty ? nil : own.help)
+            (routine.schema, routine.language) = (Namespace.standard, "c")
+            routines.append(routine)
+        }
+        return routines
+    }
+
+    func routine(_ oid: Int) -> CatalogueRoutine? { CatalogueRoutine[oid: oid] ?? ownRoutines.first { $0.oid == oid } }
+
+    /// Its row of `information_schema.routines`.
+    func standardRow(_ routine: CatalogueRoutine) -> [any Cell] {
+        let source: String? = routine.function.flatMap { context.allows(.steer($0.id)) ? $0.function?.source : nil }
+        return [
+            Self.database, routine.schema, "\(routine.name)_\(routine.oid)", Self.database, routine.schema,
+            routine.name,
+            "FUNCTION", routine.result?.title ?? "record", Self.database, "pg_catalog",
+            routine.result?.name ?? "record",
+            routine.function == nil ? "EXTERNAL" : "SQL", source, Datum.null, routine.language.uppercased(),
+            routine.volatility == "i" ? "YES" : "NO", "INVOKER", Datum.null, Datum.null,
+        ]
+    }
+
+    /// Its rows of `information_schema.parameters`.
+    func standardParameters(_ routine: CatalogueRoutine) -> [[any Cell]] {
+        routine.arguments.enumerated().map { place, type in
+            let own: FunctionHead.Parameter? = routine.function?.function?.parameters[place]
+            return [
+                Self.database, routine.schema, "\(routine.name)_\(routine.oid)", place + 1, "IN", own?.name,
+                type?.title,
+                Self.database, "pg_catalog", type?.name, own?.standard,
+            ]
+        }
+    }
+
+    /// It needs what SHOW CREATE needs. nil for a function that is not in SQL.
+    func definition(of routine: CatalogueRoutine) -> String? {
+        guard let function: Relation = routine.function, context.allows(.steer(function.id)) else { return nil }
+        return "CREATE OR REPLACE"
+            + SQLText.definition(function.statement, named: function.localName, in: function.schemaName).drop {
+                !$0.isWhitespace
+            } + "\n"
+    }
+}

@@ -1,0 +1,195 @@
+internal import Actors
+internal import Coordination
+internal import Dataflow
+internal import SQL
+internal import Session
+internal import Synchronization
+
+/// The catalogue as one client sees it, during one query.
+struct Catalogue: Sendable {
+    typealias Class = CatalogueObjects.Class
+
+    static let database: String = "dataprism"
+    static let databaseOID: Int = 5
+    /// That of `admin`.
+    static let firstRole: Int = 10
+
+    let context: SystemContext
+    let objects: CatalogueObjects
+    let policy: Policy
+    /// The relations that the client may not see.
+    private let hidden: Set<RelationID>
+    /// Where names without a schema are looked up.
+    let path: [String]
+    /// The roles that the client may know of: its own and the owners of what it sees, or all for an administrator.
+    let roles: [Int: String]
+    /// By the relation's name. Empty unless they were asked for.
+    var sizes: [String: ViewShard.Size] = [:]
+
+    fileprivate init(_ context: SystemContext, _ policy: Policy) {
+        let (catalog, objects): (Catalog, CatalogueObjects) = (context.catalog, .of(context.catalog))
+        (self.context, self.objects, self.policy) = (context, objects, policy)
+        let named: [String] = context.schemasInPath
+        path = catalog.withTemporarySchema(named.contains("pg_catalog") ? named : ["pg_catalog"] + named)
+        var names: Set<String> = Set(policy.access.roleNames)
+        if let rights: Rights = context.rights, !rights.mayDoAll {
+            let shown: [Relation] = catalog.shown
+            hidden = catalog.ids.subtracting(shown.map(\.id))
+            names = rights.roles.union(shown.compactMap(\.owner)).union(objects.schemas.compactMap(\.owner))
+        } else {
+            hidden = []
+        }
+        names = names.union([Access.admin, context.rights?.user ?? Access.admin]).subtracting([Access.everybody])
+        roles = Dictionary(names.sorted().map { (Self.oid(ofRole: $0), $0) }) { first, _ in first }
+    }
+
+    // MARK: Relations
+
+    func shows(_ found: Class) -> Bool { hidden.isEmpty || found.relation.map { !hidden.contains($0.id) } ?? true }
+
+    /// `pg_dump` would take the node's own schema for a user's.
+    func lists(_ schema: CatalogueObjects.Schema) -> Bool { !context.settings.isDump || schema.name != Self.database }
+
+    var classes: [Class] {
+        hidden.isEmpty && !context.settings.isDump
+            ? objects.classes : objects.classes.filter { shows($0) && lists($0.schema) }
+    }
+
+    /// A foreign key is left out if its target is hidden.
+    var rules: [CatalogueObjects.Rule] { objects.rules.filter(shows) }
+
+    func shows(_ rule: CatalogueObjects.Rule) -> Bool {
+        shows(rule.table) && rule.constraint.target.map(hidden.contains) != true
+    }
+
+    subscript(oid oid: Int) -> Class? { objects.byOID[oid].flatMap { shows($0) ? $0 : nil } }
+
+    subscript(id id: RelationID?) -> Class? { id.flatMap { objects.byID[$0] }.flatMap { shows($0) ? $0 : nil } }
+
+    func find(_ name: String, in schema: String?) -> Class? {
+        for schema in schema.map({ [$0] }) ?? path {
+            if let found: Class = objects.byName[schema]?[name], shows(found) { return found }
+        }
+        return nil
+    }
+
+    func isVisible(_ found: Class) -> Bool { find(found.name, in: nil) === found }
+
+    /// As a statement of this session would name it.
+    func name(of found: Class, isQualified: Bool = false) -> String {
+        let name: String = SQLText.typed(found.name)
+        return !isQualified && isVisible(found) ? name : "\(SQLText.typed(found.schema.name)).\(name)"
+    }
+
+    /// The query of a view, as `pg_get_viewdef` gives it. It may tell what the view hides, so it needs what SHOW CREATE needs.
+    func query(of view: Class) -> LateCell {
+        LateCell { [objects, context] in
+            guard view.isView, let relation: Relation = view.relation, context.allows(.steer(relation.id)) else {
+                return nil
+            }
+            return " \(SQLText.query(of: relation, in: objects.catalog));"
+        }
+    }
+
+    func definition(of index: Class, isQualified: Bool) -> String? {
+        guard let described: CatalogueObjects.Index = index.index, let table: Class = self[oid: index.partner] else {
+            return nil
+        }
+        return "CREATE \(described.isUnique ? "UNIQUE " : "")INDEX \(SQLText.typed(index.name)) "
+            + "ON \(name(of: table, isQualified: isQualified)) \(described.definition)"
+    }
+
+    /// For each foreign key, the key of its target that has the same columns.
+    var referencedKeys: [Int: CatalogueObjects.Rule] {
+        let keys: [RelationID?: [CatalogueObjects.Rule]] = Dictionary(grouping: rules.filter { $0.index != 0 }) {
+            $0.table.relation?.id
+        }
+        var found: [Int: CatalogueObjects.Rule] = [:]
+        for rule in rules where rule.kind == .foreignKey {
+            let wanted: Set<Int> = Set(rule.constraint.targetColumns)
+            found[rule.oid] = keys[rule.constraint.target]?.first { Set($0.constraint.columns) == wanted }
+        }
+        return found
+    }
+
+    func size(of found: Class) -> ViewShard.Size? {
+        found.hasRows ? found.relation.flatMap { sizes[$0.name] } : nil
+    }
+
+    // MARK: Roles
+
+    /// nil stands for `admin`.
+    static func oid(ofRole name: String?) -> Int {
+        guard let name, name != Access.admin else { return firstRole }
+        return name == Access.everybody ? 0 : CatalogueObjects.hashed("role \(name)")
+    }
+
+    /// Where nobody logs in, clients are `dataprism`, and own everything.
+    func title(ofRole name: String?) -> String {
+        let name: String = name ?? Access.admin
+        let isRenamed: Bool = name == Access.admin && !policy.hasUsers && policy.access[role: Self.database] == nil
+        return isRenamed ? Self.database : name
+    }
+
+    var user: String { title(ofRole: context.rights?.user) }
+
+    func role(titled title: String) -> String? { roles.values.first { self.title(ofRole: $0) == title } }
+
+    /// The grants on relations. The client sees its own, and all on its own relations.
+    var shownGrants: [(role: String, grant: Grant)] {
+        policy.access.roleNames.flatMap { name -> [(role: String, grant: Grant)] in
+            let isOwn: Bool = context.rights?.roles.contains(name) ?? true
+            return (policy.access[role: name]?.grants ?? []).filter { Right.ofRelations.contains($0.right) }.compactMap
+            { grant in
+                var present: Grant = grant
+                present.object = grant.object.map { context.heirs[RelationID($0)]?.rawValue ?? $0 }
+                return isOwn || context.allows(.own(RelationID(present.object ?? ""))) ? (name, present) : nil
+            }
+        }
+    }
+
+    func security(of own: Class) -> RowSecurity? {
+        own.hasRows ? own.relation.flatMap { policy.access.rowSecurity?[$0.id.rawValue] } : nil
+    }
+
+    /// For each relation's id, who was granted what on all its columns.
+    var grants: [String: [String: [Right]]] {
+        var grants: [String: [String: [Right]]] = [:]
+        for (name, grant) in shownGrants where grant.column == nil {
+            guard let id: String = grant.object, grants[id]?[name]?.contains(grant.right) != true else { continue }
+            grants[id, default: [:]][name, default: []].append(grant.right)
+        }
+        return grants
+    }
+}
+
+extension SystemContext {
+    func catalogue(withSizes: Bool = false) async throws(SessionError) -> Catalogue {
+        var catalogue: Catalogue
+        if let known: Catalogue = memo.value as? Catalogue {
+            catalogue = known
+        } else if let rights {
+            catalogue = Catalogue(self.apart, rights.policy)
+        } else {
+            do throws(CoordinationError) {
+                catalogue = Catalogue(self.apart, try await coordinator.policy())
+            } catch { throw SessionError(error) }
+        }
+        if withSizes, catalogue.sizes.isEmpty {
+            let status: PipelineStatus = await coordinator.status()
+            catalogue.sizes = status.tables ?? [:]
+            for (name, view) in status.views {
+                catalogue.sizes[name] = ViewShard.Size(rows: view.rows, bytes: view.bytes)
+            }
+        }
+        memo.value = catalogue
+        return catalogue
+    }
+
+    /// A copy that the memo can hold without holding itself.
+    private var apart: SystemContext {
+        var copy: SystemContext = self
+        copy.memo = QueryMemo()
+        return copy
+    }
+}

@@ -1,0 +1,40 @@
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import SQL
+internal import Session
+
+/// Releases, amendments and verifications.
+extension OwnState {
+    static let releases: SystemTable = SystemTable(
+        relation: SystemRelation(schema: "dataprism", name: "releases", columns: ReleaseLine.fields.map(\.column))
+    ) { (context, _) async throws(SessionError) -> [[Datum]] in
+        try await context.releases().map { line in ReleaseLine.fields.map { $0.value(line) ?? .null }
+        }
+    }
+
+    static let amendments: SystemTable = table(
+        "amendments", of: Of<Amendment>.self,
+        Of.names + [
+            .count("number") { $0.part.number }, .text("kind") { $0.part.isMerged ? "merged" : $0.part.kind.rawValue },
+            .time("time") { $0.part.time },
+            .text("user_name") { $0.part.user }, .number("voided") { $0.part.void.count },
+            .number("admitted") { $0.part.admitted.count }, .count("amendments") { $0.part.count ?? 1 },
+        ]
+    ) { each($0) { $0.standby == nil ? $0.schema?.amendments?.filter { $0.kind != .undo } ?? [] : [] } }
+
+    static let verifications: SystemTable = table(
+        "verifications", of: Of<Verification>.self,
+        Of.names + [
+            .text("result") { $0.part.result.rawValue }, .time("time") { $0.part.time },
+            .number("epoch") { $0.part.epoch?.rawValue }, .count("vnodes") { $0.part.vnodes },
+            .number("rows") { $0.part.rows }, .number("differing_rows") { $0.part.differingRows },
+            .texts("keys") { $0.context.allows(.read($0.relation.id)) ? $0.part.differences.map(\.key) : [] },
+            .number("records_read") { $0.part.progress?.done }, .number("records") { $0.part.progress?.total },
+            .text("note") { item in item.inner(item.part.note) },
+        ]
+    ) { context in
+        let found: [RelationID: Verification] = await context.coordinator.lastVerifications()
+        return each(context) { found[$0.id].map { [$0] } ?? [] }
+    }
+}
