@@ -26,7 +26,7 @@ struct ColdShape {
                 ([own.groupBy + (own.apart ?? [])], own.expiry ?? own.resultExpiry)
             case .topN(let own): ([own.partitionBy], own.expiry)
             case .session(let own): ([own.partitionBy], own.expiry)
-            case .over(let own): ([own.partitionBy], own.expiry)
+            case .over(let own): ([own.partitionBy], own.anyExpiry)
             case .process(let own): ([own.partitionBy], nil)
             default: nil
             }

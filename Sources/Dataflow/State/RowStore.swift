@@ -549,6 +549,17 @@ package final class RowStore {
         columns[index].isNull(number) ? .max : columns[index].word(number)
     }
 
+    /// A value of a column of integers or times. nil for NULL.
+    @inline(__always)
+    func integer(column index: Int, row number: Int32) -> Int64? {
+        guard !columns[index].isNull(number) else { return nil }
+        switch columns[index].type.storage {
+        case .int16: return Int64(load(columns[index], number, Int16.self))
+        case .int32: return Int64(load(columns[index], number, Int32.self))
+        default: return columns[index].word(number)
+        }
+    }
+
     /// Compares two rows' values in a column by SQL's order; NULL comes last.
     package func compare(column index: Int, _ a: Int32, _ b: Int32) -> Int {
         let storage = columns[index]

@@ -88,7 +88,12 @@ extension OperatorKind {
         /// nil if all columns decide; empty if no call depends on the order of peers.
         package var tieBy: [SortKey]?
         package var calls: [OverCall]
+        /// Of a column of the partition's key. Whole partitions go.
         package var expiry: Expiry?
+        /// Of the first sort key, if the calls have a ``reach``. Rows go that no change can need.
+        package var rowExpiry: Expiry?
+
+        package var anyExpiry: Expiry? { expiry ?? rowExpiry }
 
         package init(
             partitionBy: [Int], orderBy: [SortKey], tieBy: [SortKey]? = nil, calls: [OverCall], expiry: Expiry? = nil

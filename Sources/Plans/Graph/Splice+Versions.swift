@@ -49,6 +49,7 @@ extension OperatorKind {
             return .topN(top)
         case .over(var over):
             over.expiry?.sources = []
+            over.rowExpiry?.sources = []
             return .over(over)
         case .session(var session):
             session.expiry?.sources = []

@@ -110,7 +110,7 @@ package struct Supply: Sendable {
     /// Whether the node's state has all rows of an input that count.
     private func keepsInput(_ port: Int, of node: GraphNode) -> Bool {
         switch node.kind {
-        case .over(let over): return over.expiry == nil
+        case .over(let over): return over.anyExpiry == nil
         case .session(let session): return session.expiry == nil
         case .join(let join):
             guard join.constant == nil, (port == 0 ? join.leftExpiry : join.rightExpiry) == nil else { return false }

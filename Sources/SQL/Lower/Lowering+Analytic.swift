@@ -100,6 +100,7 @@ extension Lowering {
         let input = placed(unplaced, by: over.partitionBy)
         var over = over
         over.expiry = input.expiry(of: over.partitionBy)
+        if over.expiry == nil, over.reach != nil { over.rowExpiry = input.expiry(of: [over.orderBy[0].column]) }
         let partition = Set(over.partitionBy)
         var result = input
         (_, _, result.eventTimes, result.windowBounds) = input.moved { partition.contains($0) ? $0 : nil }
@@ -122,7 +123,7 @@ extension Lowering {
         let order = over.orderBy.map { sortText($0, input.names) }.joined(separator: ", ")
         result.id = node(
             .over(over), [input.id], result.types,
-            "Window\(by.isEmpty ? "" : " per (\(by))")\(order.isEmpty ? "" : " by \(order)"): \(calls.joined(separator: ", ")); \(expiryText(over.expiry, input.names))"
+            "Window\(by.isEmpty ? "" : " per (\(by))")\(order.isEmpty ? "" : " by \(order)"): \(calls.joined(separator: ", ")); \(expiryText(over.anyExpiry, input.names))\(over.rowExpiry == nil ? "" : " and its frames")"
         )
         return result
     }

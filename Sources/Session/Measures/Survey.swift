@@ -54,7 +54,7 @@ package struct Survey {
             case .asOf(let join): [join.leftExpiry, join.rightExpiry]
             case .aggregate(let aggregate): [aggregate.expiry, aggregate.resultExpiry]
             case .topN(let top): [top.expiry]
-            case .over(let over): [over.expiry]
+            case .over(let over): [over.anyExpiry]
             case .session(let session): [session.expiry]
             default: []
             }

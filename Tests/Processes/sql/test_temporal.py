@@ -464,3 +464,41 @@ def test_what_cannot_be_done_is_refused_and_asof_stays_a_name(bare: Bare) -> Non
         ("a JOIN b FOR SYSTEM_TIME AS OF a.at - INTERVAL '1' SECOND ON a.k = b.k", 1),
     ]:
         assert bare.sql(f"SELECT count(*) FROM {query}", after) == [{"count": count}], query
+
+
+NEAR = "b.k = a.k AND b.at BETWEEN a.at - INTERVAL '4 seconds' AND a.at + INTERVAL '9 seconds'"
+FORGETTING = [
+    *(f"SELECT a.id, b.id AS other FROM a {kind} JOIN b ON {NEAR}" for kind in ("", "LEFT", "FULL")),
+    *(f"SELECT id FROM a WHERE {word} EXISTS (SELECT FROM b WHERE {NEAR})" for word in ("", "NOT")),
+    "SELECT a.id, b.id AS other FROM a JOIN b ON b.at > a.at AND b.at - INTERVAL '2 seconds' < a.at",
+    "SELECT id, sum(id) OVER (PARTITION BY k ORDER BY at RANGE INTERVAL '20 seconds' PRECEDING) FROM a",
+    """SELECT id, lag(id) OVER w, lead(id) OVER w, array_agg(id) OVER (w ROWS BETWEEN 3 PRECEDING AND 2 FOLLOWING)
+       FROM a WINDOW w AS (PARTITION BY k ORDER BY at, id)""",
+]
+
+
+@pytest.mark.parametrize("memory", ["1GB", "1kB"])
+def test_frames_and_joins_within_an_interval_drop_only_rows_that_nothing_needs(bare: Bare, postgres: str, memory: str) -> None:
+    bare.environment["DATAPRISM_STATE_MEMORY"] = memory
+    bare.start()
+    dice = random.Random(1)
+    with psycopg.connect(postgres, autocommit=True, row_factory=psycopg.rows.dict_row) as oracle:
+        for table in "ab":
+            oracle.execute(f"CREATE TABLE {table} (id int, k int, at timestamp)")
+            bare.sql(f"CREATE TABLE {table} (id int, k int, at timestamp) WITH (event_time = 'at', lateness = '10 seconds', partitions = 1)")
+        for number, query in enumerate(FORGETTING):
+            plan = str(bare.sql(f"EXPLAIN CREATE MATERIALIZED VIEW v{number} AS {query}"))
+            assert "state until" in plan and "state kept" not in plan, plan
+            bare.sql(f"CREATE MATERIALIZED VIEW v{number} AS {query}")
+        for step in range(30):
+            for table in "ab":
+                rows = ", ".join(f"({12 * step + n}, {dice.randrange(3)}, '{time(6 * step + dice.randrange(11))}')" for n in range(12))
+                for execute in oracle.execute, bare.sql:
+                    execute(f"INSERT INTO {table} VALUES {rows}")
+            if step == 15:
+                until("a snapshot", lambda: bare.request("POST", "/admin/v1/snapshots/create")[0] == 200)
+            if step == 20:
+                bare.kill()
+                bare.start()
+        for number, query in enumerate(FORGETTING):
+            assert sorted(map(str, bare.sql(f"TABLE v{number}"))) == sorted(map(str, oracle.execute(query))), query

@@ -80,6 +80,7 @@ struct ViewTwins {
             return .session(own)
         case .over(var own):
             own.expiry?.sources = []
+            own.rowExpiry?.sources = []
             return .over(own)
         default: return kind
         }

@@ -1,0 +1,183 @@
+/// The frame of a window function: which rows it has for a row, and whose frames have a row.
+struct Frame {
+    private let spec: WindowFrame
+    private let start: Edge
+    private let end: Edge
+
+    /// One end of it.
+    private struct Edge {
+        let bound: WindowFrame.Bound
+        let isStart: Bool
+        /// The rows or groups from the current one to it. For RANGE, only the sign counts.
+        let distance: Int
+        /// For RANGE with an offset.
+        var offset: RangeEdge?
+    }
+
+    /// More rows than any partition has.
+    static let unbounded: Int = 1 << 40
+
+    init(_ spec: WindowFrame, orderBy: [SortKey], types: [DataType]) {
+        func edge(_ bound: WindowFrame.Bound, isStart: Bool) -> Edge {
+            switch bound {
+            case .unboundedPreceding: return Edge(bound: bound, isStart: isStart, distance: -Self.unbounded)
+            case .unboundedFollowing: return Edge(bound: bound, isStart: isStart, distance: Self.unbounded)
+            case .currentRow: return Edge(bound: bound, isStart: isStart, distance: 0)
+            case .preceding(let offset), .following(let offset):
+                let sign: Int = if case .preceding = bound { -1 } else { 1 }
+                guard spec.unit == .range else {
+                    return Edge(bound: bound, isStart: isStart, distance: sign * Self.count(offset))
+                }
+                let key: SortKey = orderBy[0]
+                let own = RangeEdge(offset, isPreceding: sign < 0, isStart: isStart, key: key, type: types[key.column])
+                return Edge(bound: bound, isStart: isStart, distance: sign, offset: own)
+            }
+        }
+        self.spec = spec
+        start = edge(spec.start, isStart: true)
+        end = edge(spec.end, isStart: false)
+    }
+
+    private static func count(_ offset: Datum) -> Int {
+        switch offset {
+        case .smallint(let value): Int(value)
+        case .integer(let value): Int(value)
+        case .bigint(let value): min(Int(value), unbounded)
+        default: preconditionFailure("a frame's offset is an integer")
+        }
+    }
+
+    var excludes: Bool { spec.exclusion != .none }
+    /// Whether each row is in its own frame.
+    var hasCurrentRow: Bool { !excludes && start.distance <= 0 && end.distance >= 0 }
+
+    // MARK: The rows of a frame
+
+    /// The edges of the last frame that was found. The end may be before the start.
+    struct Place {
+        fileprivate var start: Int
+        fileprivate var end: Int
+
+        /// To find the frames of the rows from this position on.
+        init(_ position: Int) {
+            start = position
+            end = position
+        }
+    }
+
+    /// The positions in a row's frame, with those that it excludes.
+    @inline(__always)
+    func rows(of position: Int, in partition: WindowPartition, after place: inout Place) -> Range<Int> {
+        place.start = find(start, of: position, partition, near: place.start)
+        place.end = find(end, of: position, partition, near: place.end)
+        return place.start..<max(place.start, place.end)
+    }
+
+    private func find(_ edge: Edge, of position: Int, _ partition: WindowPartition, near guess: Int) -> Int {
+        if abs(edge.distance) == Self.unbounded { return edge.distance < 0 ? 0 : partition.count }
+        let distance: Int = edge.distance + (edge.isStart ? 0 : 1)
+        if spec.unit == .rows { return min(max(position + distance, 0), partition.count) }
+        let row: Int32 = partition.rows.row(at: position)
+        if spec.unit == .groups { return partition.start(ofGroup: partition.group(of: row) + distance, near: guess) }
+        guard edge.offset?.hasMonths == true else {
+            return partition.rows.search(near: guess) { isBefore($0, edge, of: row, partition) }
+        }
+        // A month before a later time may be an earlier time. As in PostgreSQL, the edge never moves back.
+        var found: Int = guess
+        while found < partition.count, isBefore(partition.rows.row(at: found), edge, of: row, partition) { found += 1 }
+        return found
+    }
+
+    /// For RANGE: whether `other` comes before this edge of a row's frame.
+    @inline(__always)
+    private func isBefore(_ other: Int32, _ edge: Edge, of row: Int32, _ partition: WindowPartition) -> Bool {
+        if let isBefore: Bool = edge.offset?.isBefore(other, edgeOf: row, partition.store) { return isBefore }
+        if edge.distance != 0 { return edge.distance > 0 }
+        return partition.compareKeys(other, row) < (edge.isStart ? 0 : 1)
+    }
+
+    /// The parts of a row's frame that are not excluded, in order.
+    func parts(of frame: Range<Int>, for position: Int, in partition: WindowPartition) -> [Range<Int>] {
+        let own: Range<Int> = position..<position + 1
+        let gap: Range<Int> = spec.exclusion == .currentRow ? own : partition.peers(of: position)
+        let kept: [Range<Int>] = spec.exclusion == .ties ? [own] : []
+        return ([0..<gap.lowerBound] + kept + [gap.upperBound..<partition.count]).map { $0.clamped(to: frame) }
+    }
+
+    // MARK: The frames of a row
+
+    /// The positions of the rows whose frames may differ after a change.
+    func reach(of change: WindowPartition.Change, in partition: WindowPartition) -> Range<Int> {
+        let before: Int = max(0, -start.distance, -end.distance)
+        let after: Int = max(0, start.distance, end.distance)
+        switch spec.unit {
+        case .rows: return change.position - after..<change.removed.upperBound + before
+        case .groups:
+            let group: Int = partition.group(of: change.row)
+            let exists: Bool = !partition.peers(ofRow: change.row, near: change.position).isEmpty
+            let first: Int = partition.start(ofGroup: group - after, near: change.position)
+            return first..<partition.start(ofGroup: group + (exists ? 1 : 0) + before, near: change.position)
+        case .range:
+            if start.offset?.hasMonths == true || end.offset?.hasMonths == true { return 0..<partition.count }
+            let first: Int = partition.rows.search(near: change.position) {
+                !isBefore(change.row, end, of: $0, partition)
+            }
+            let last: Int = partition.rows.search(near: change.position) {
+                !isBefore(change.row, start, of: $0, partition)
+            }
+            return first..<max(first, last)
+        }
+    }
+}
+
+/// One end of RANGE frames with an offset.
+private struct RangeEdge {
+    private let offset: Datum
+    private let key: SortKey
+    private let isStart: Bool
+    /// In descending order, everything is mirrored.
+    private let subtracts: Bool
+    private let isUpper: Bool
+    /// What is added to the key, if both are integers or times and no sum can overflow.
+    private var step: Int64?
+    private(set) var hasMonths: Bool = false
+
+    private static var small: Range<Int64> { -(1 << 55)..<1 << 55 }
+
+    init(_ offset: Datum, isPreceding: Bool, isStart: Bool, key: SortKey, type: DataType) {
+        self.offset = offset
+        self.key = key
+        self.isStart = isStart
+        subtracts = isPreceding != key.descending
+        isUpper = isStart == key.descending
+        switch offset {
+        case .smallint(let value): step = Int64(value)
+        case .integer(let value): step = Int64(value)
+        case .bigint(let value): step = value
+        case .interval(let value) where type == .timestamp || type == .timestamptz:
+            hasMonths = value.months != 0
+            if !hasMonths, Self.small.contains(value.microseconds) { step = Int64(exactly: value.span) }
+        default: break
+        }
+        let isWhole: Bool = [.smallint, .integer, .bigint, .timestamp, .timestamptz].contains(type)
+        step = step.flatMap { isWhole && Self.small.contains($0) ? (subtracts ? -$0 : $0) : nil }
+    }
+
+    /// Whether `other` comes before this edge of a row's frame.
+    @inline(__always)
+    func isBefore(_ other: Int32, edgeOf row: Int32, _ store: RowStore) -> Bool {
+        if let step, let base: Int64 = store.integer(column: key.column, row: row), Self.small.contains(base),
+            let value: Int64 = store.integer(column: key.column, row: other)
+        {
+            return isStart != (isUpper ? value <= base + step : value >= base + step)
+        }
+        return isBefore(in: [other, row].withUnsafeBufferPointer { store.gather(column: key.column, $0) })
+    }
+
+    private func isBefore(in pair: Column) -> Bool {
+        // NULLs are peers only of each other, and come before or after all values.
+        if pair.isNull(0), pair.isNull(1) { return !isStart }
+        if pair.isNull(0) || pair.isNull(1) { return pair.isNull(0) == key.nullsFirst }
+        return isStart != RangeOffset.isInside(pair, 0, pair, 1, offset, subtracts: subtracts, isUpper: isUpper)
+    }
+}

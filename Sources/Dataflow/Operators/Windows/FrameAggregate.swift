@@ -1,0 +1,250 @@
+/// An aggregate over the frame of each row.
+///
+/// An accumulator slides from frame to frame: it takes the rows that enter, and takes back those that leave. Many slide
+/// side by side, in rounds, so that each update has a whole column. One with a large frame is kept until its key changes
+/// again. So a running total costs what its new rows do.
+final class FrameAggregate: WindowCall {
+    private struct Accumulator {
+        let slot: Int32
+        /// The positions of its rows.
+        var rows: Range<Int>
+        /// Of its next steps. Each result ends a round.
+        var round: Int32 = 0
+    }
+
+    /// A row enters or leaves.
+    private struct Step {
+        let round: Int32
+        let slot: Int32
+        let row: Int32
+        let position: Int32
+        let weight: Int32
+    }
+
+    private let aggregate: AggregateCall
+    private let frame: Frame
+    private let state: AggregateState
+    private var current: Accumulator?
+    /// By key.
+    private var kept: [Int32: Accumulator] = [:]
+    private var steps: [Step] = []
+    /// The results that are wanted, and the one of each row that was asked for. Equal frames share one.
+    private var wanted: [(round: Int32, slot: Int32)] = []
+    private var places: [Int32] = []
+    private var roundCount: Int32 = 0
+    private var slotEnd: Int32 = 0
+    private var freeSlots: [Int32] = []
+    /// These are free once their steps have run.
+    private var doneSlots: [Int32] = []
+
+    /// A smaller frame is computed anew when its key changes.
+    private static var keptRowsMin: Int { 32 }
+
+    init(_ spec: OverCall, _ call: AggregateCall, _ frame: Frame, _ partition: WindowPartition) throws(GraphError) {
+        let types: [DataType] = partition.store.types
+        var call: AggregateCall = call
+        // An ordered aggregate sorts by the rows' positions, which are a column after the input's.
+        if call.function.isOrdered {
+            call.orderBy = [SortKey(column: types.count, descending: false, nullsFirst: false)]
+        }
+        aggregate = call
+        self.frame = frame
+        state = try AggregateState.make(call, inputTypes: types + [.bigint], isAppendOnly: false)
+        super.init(spec, partition)
+    }
+
+    override func reach(of changes: [Change], _ ranges: inout [Range<Int>]) {
+        for change in changes { ranges.append(frame.reach(of: change, in: partition)) }
+    }
+
+    // MARK: Noting steps
+
+    override func begin(key: Int32) {
+        if partition.count >= Self.keptRowsMin { current = kept.removeValue(forKey: key) }
+    }
+
+    override func ask(_ positions: Range<Int>) {
+        var place = Frame.Place(positions.lowerBound)
+        for position in positions {
+            let rows: Range<Int> = frame.rows(of: position, in: partition, after: &place)
+            if position == positions.lowerBound || frame.excludes || rows != current?.rows {
+                var own: Accumulator = slide(to: rows)
+                let excluded: [Range<Int>] = frame.excludes ? gaps(in: rows, for: position) : []
+                for gap in excluded { note(gap, -1, own) }
+                wanted.append((own.round, own.slot))
+                own.round += 1
+                for gap in excluded { note(gap, 1, own) }
+                roundCount = max(roundCount, own.round)
+                current = own
+            }
+            places.append(Int32(wanted.count - 1))
+        }
+    }
+
+    private func gaps(in rows: Range<Int>, for position: Int) -> [Range<Int>] {
+        let parts: [Range<Int>] = frame.parts(of: rows, for: position, in: partition)
+        return zip(parts, parts.dropFirst()).map { $0.upperBound..<$1.lowerBound }
+    }
+
+    /// A new accumulator takes over if that is less work, or if it shortens the rounds for little more.
+    private func slide(to rows: Range<Int>) -> Accumulator {
+        if var own: Accumulator = current, own.round < max(8, 2 * rows.count),
+            abs(rows.lowerBound - own.rows.lowerBound) + abs(rows.upperBound - own.rows.upperBound) <= rows.count
+        {
+            let old: Range<Int> = exchange(&own.rows, with: rows)
+            if rows.upperBound > old.upperBound { note(old.upperBound..<rows.upperBound, 1, own) }
+            if rows.lowerBound < old.lowerBound { note(rows.lowerBound..<old.lowerBound, 1, own) }
+            if rows.lowerBound > old.lowerBound { note(old.lowerBound..<rows.lowerBound, -1, own) }
+            if rows.upperBound < old.upperBound { note(rows.upperBound..<old.upperBound, -1, own) }
+            return own
+        }
+        release()
+        if freeSlots.isEmpty {
+            freeSlots.append(slotEnd)
+            slotEnd += 1
+        }
+        let own = Accumulator(slot: freeSlots.removeLast(), rows: rows)
+        note(rows, 1, own)
+        return own
+    }
+
+    private func note(_ positions: Range<Int>, _ weight: Int32, _ own: Accumulator) {
+        for position in positions {
+            let row: Int32 = partition.rows.row(at: position)
+            steps.append(Step(round: own.round, slot: own.slot, row: row, position: Int32(position), weight: weight))
+        }
+    }
+
+    private func release() { if let own: Accumulator = current.take() { doneSlots.append(own.slot) } }
+
+    /// Positions move when rows come and go. So an ordered aggregate begins anew.
+    override func follow(_ changes: [Change]) {
+        guard let own: Accumulator = current, !aggregate.function.isOrdered else { return release() }
+        var start: Int = own.rows.lowerBound
+        var count: Int = own.rows.count
+        for change in changes {
+            if change.weight < 0 {
+                let inside: Range<Int> = change.removed.clamped(to: own.rows)
+                note(inside, -1, own)
+                count -= inside.count
+                start -= change.removed.clamped(to: 0..<own.rows.lowerBound).count
+            } else if change.position <= own.rows.lowerBound {
+                start += change.weight
+            } else if change.position < own.rows.upperBound {
+                let weight = Int32(change.weight)
+                steps.append(Step(round: own.round, slot: own.slot, row: change.row, position: 0, weight: weight))
+                count += change.weight
+            }
+        }
+        current?.rows = start..<start + count
+    }
+
+    override func end(key: Int32) {
+        guard let own: Accumulator = current, own.rows.count >= Self.keptRowsMin, !aggregate.function.isOrdered else {
+            return release()
+        }
+        kept[key] = Accumulator(slot: own.slot, rows: own.rows)
+        current = nil
+    }
+
+    override func forget(key: Int32) {
+        guard !kept.isEmpty, let own: Accumulator = kept.removeValue(forKey: key) else { return }
+        state.clear(own.slot)
+        freeSlots.append(own.slot)
+    }
+
+    override func dropFirst(_ count: Int, key: Int32) {
+        guard !kept.isEmpty, let rows: Range<Int> = kept[key]?.rows else { return }
+        guard rows.lowerBound >= count else { return forget(key: key) }
+        kept[key]?.rows = rows.lowerBound - count..<rows.upperBound - count
+    }
+
+    // MARK: Running them
+
+    override func results(for rows: [Int32], _ failures: inout [RowError]) -> Column {
+        state.grow(to: Int(slotEnd))
+        let (inputs, counted) = arguments()
+        let updates: Rounds = Rounds(counted, count: roundCount + 1) { steps[Int($0)].round }
+        let reads: Rounds = Rounds(Array(0..<Int32(wanted.count)), count: roundCount + 1) { wanted[Int($0)].round }
+        let slots: [Int32] = updates.items.map { steps[Int($0)].slot }
+        let weights: [Int64] = updates.items.map { Int64(steps[Int($0)].weight) }
+        let readSlots: [Int32] = reads.items.map { wanted[Int($0)].slot }
+        var parts: [Column] = []
+        var errors: [Int32: RowError] = [:]
+        for round in 0...Int(roundCount) {
+            let own: Range<Int> = updates.range(of: round)
+            if !own.isEmpty {
+                let columns: [Column] = updates.items[own].withUnsafeBufferPointer { rows in
+                    inputs.map { $0.gather(rows) }
+                }
+                slots[own].withUnsafeBufferPointer { slots in
+                    weights[own].withUnsafeBufferPointer { state.update(slots, columns, $0) }
+                }
+            }
+            let read: Range<Int> = reads.range(of: round)
+            guard !read.isEmpty else { continue }
+            var failed: [RowError] = []
+            parts.append(readSlots[read].withUnsafeBufferPointer { state.results($0, &failed) })
+            for error in failed { errors[reads.items[read.lowerBound + error.row]] = error }
+        }
+        for place in places.indices where !errors.isEmpty {
+            guard let error: RowError = errors[places[place]] else { continue }
+            failures.append(RowError(row: place, code: error.code, message: error.message))
+        }
+        var sorted: [Int32] = reads.items
+        for (place, item) in reads.items.enumerated() { sorted[Int(item)] = Int32(place) }
+        defer { reset() }
+        return places.map { sorted[Int($0)] }.withUnsafeBufferPointer { Column.concatenating(parts).gather($0) }
+    }
+
+    /// The arguments of all steps, and the steps that count: they have no NULL, and pass the filter.
+    private func arguments() -> (columns: [Column], counted: [Int32]) {
+        let rows: [Int32] = steps.map(\.row)
+        func column(_ index: Int) -> Column {
+            rows.withUnsafeBufferPointer { partition.store.gather(column: index, $0) }
+        }
+        var columns: [Column] = aggregate.arguments.map(column)
+        var counted: [Int32] = Array(0..<Int32(rows.count))
+        for checked in columns.prefix(aggregate.function.argumentsChecked) where checked.validity != nil {
+            counted.removeAll { checked.isNull(Int($0)) }
+        }
+        if let filter: Column = aggregate.filter.map(column) {
+            filter.withValues(as: UInt8.self) { isTrue in
+                counted.removeAll { filter.isNull(Int($0)) || isTrue[Int($0)] == 0 }
+            }
+        }
+        if aggregate.function.isOrdered { columns.append(Column.bigints(steps.map { Int64($0.position) })) }
+        return (columns, counted)
+    }
+
+    private func reset() {
+        for slot in doneSlots { state.clear(slot) }
+        freeSlots += doneSlots
+        doneSlots = []
+        steps = []
+        wanted = []
+        places = []
+        roundCount = 0
+    }
+
+    override var byteCount: Int { kept.isEmpty ? 0 : state.byteCount + kept.capacity * 40 }
+}
+
+/// Numbers, sorted by their rounds. Within a round, they keep their order.
+private struct Rounds {
+    private(set) var items: [Int32]
+    private var ends: [Int]
+
+    init(_ unsorted: [Int32], count: Int32, round: (Int32) -> Int32) {
+        items = unsorted
+        ends = Array(repeating: 0, count: Int(count) + 1)
+        for item in unsorted { ends[Int(round(item)) + 1] += 1 }
+        for index in 1..<ends.count { ends[index] += ends[index - 1] }
+        for item in unsorted {
+            items[ends[Int(round(item))]] = item
+            ends[Int(round(item))] += 1
+        }
+    }
+
+    func range(of round: Int) -> Range<Int> { (round == 0 ? 0 : ends[round - 1])..<ends[round] }
+}

@@ -1,0 +1,268 @@
+/// One call of a window function. It is asked for rows of many partitions, and then gives all their results at once.
+/// It notes row numbers, so a partition may change in between. Subclasses override what they need.
+class WindowCall {
+    typealias Change = WindowPartition.Change
+
+    let spec: OverCall
+    let partition: WindowPartition
+
+    init(_ spec: OverCall, _ partition: WindowPartition) {
+        self.spec = spec
+        self.partition = partition
+    }
+
+    static func make(_ call: OverCall, of over: OperatorKind.Over, _ partition: WindowPartition) throws(GraphError)
+        -> WindowCall
+    {
+        var frame: Frame { Frame(call.frame, orderBy: over.orderBy, types: partition.store.types) }
+        return switch call.function {
+        case .rowNumber, .rank, .denseRank: RankCall(call, partition)
+        case .percentRank, .cumeDist, .ntile: ShareCall(call, partition)
+        case .lag, .lead: NeighbourCall(call, partition)
+        case .firstValue, .lastValue, .nthValue: PickCall(call, frame, partition)
+        case .aggregate(let aggregate): try FrameAggregate(call, aggregate, frame, partition)
+        }
+    }
+
+    /// Rows have come into the store.
+    func note(_ rows: UnsafeBufferPointer<Int32>) {}
+
+    /// Adds the positions of the rows whose results the changes may alter. They may lie beyond the partition's ends.
+    func reach(of changes: [Change], _ ranges: inout [Range<Int>]) { ranges.append(0..<partition.count) }
+
+    /// The partition has the rows of this key now.
+    func begin(key: Int32) {}
+
+    /// Wants the results of the rows at these positions.
+    func ask(_ positions: Range<Int>) { preconditionFailure("abstract") }
+
+    /// The partition is about to change.
+    func follow(_ changes: [Change]) {}
+
+    /// Nothing more is asked of this key until ``results(for:_:)``.
+    func end(key: Int32) {}
+
+    /// The rows of a key change, and it is not told how.
+    func forget(key: Int32) {}
+
+    /// The first rows of a key go.
+    func dropFirst(_ count: Int, key: Int32) {}
+
+    /// The results of all that was asked, which are these rows. An error names a place among them.
+    func results(for rows: [Int32], _ failures: inout [RowError]) -> Column { preconditionFailure("abstract") }
+
+    var byteCount: Int { 0 }
+}
+
+/// `row_number`, `rank` and `dense_rank`.
+private final class RankCall: WindowCall {
+    private var ranks: [Int64] = []
+
+    /// A change moves the ranks of all later rows, until another one moves them back.
+    override func reach(of changes: [Change], _ ranges: inout [Range<Int>]) {
+        var moved: Int = 0
+        var last: Int = 0
+        var next: Int = 0
+        while next < changes.count {
+            let change: Change = changes[next]
+            var end: Int = change.removed.upperBound
+            var weight: Int = change.weight
+            next += 1
+            if spec.function != .rowNumber {
+                while next < changes.count, partition.compareKeys(changes[next].row, change.row) == 0 {
+                    weight += changes[next].weight
+                    next += 1
+                }
+                let peers: Range<Int> = partition.peers(ofRow: change.row, near: change.position)
+                end = peers.upperBound
+                if spec.function == .denseRank { weight = min(peers.count + weight, 1) - min(peers.count, 1) }
+            }
+            if moved != 0 { ranges.append(last..<end) }
+            moved += weight
+            last = end
+        }
+        if moved != 0 { ranges.append(last..<partition.count) }
+    }
+
+    override func ask(_ positions: Range<Int>) {
+        for position in positions {
+            switch spec.function {
+            case .rowNumber: ranks.append(Int64(position + 1))
+            case .rank: ranks.append(Int64(partition.peers(of: position).lowerBound + 1))
+            default: ranks.append(Int64(partition.group(of: partition.rows.row(at: position)) + 1))
+            }
+        }
+    }
+
+    override func results(for rows: [Int32], _ failures: inout [RowError]) -> Column {
+        Column.bigints(exchange(&ranks, with: []))
+    }
+}
+
+/// `percent_rank`, `cume_dist` and `ntile`. They depend on the number of all rows.
+private final class ShareCall: WindowCall {
+    private var shares: [Double] = []
+    /// 0 stands for NULL, and −1 for an error.
+    private var buckets: [Int32] = []
+
+    override func ask(_ positions: Range<Int>) {
+        let count: Int = partition.count
+        for position in positions {
+            switch spec.function {
+            case .percentRank:
+                shares.append(Double(partition.peers(of: position).lowerBound) / Double(max(count - 1, 1)))
+            case .cumeDist: shares.append(Double(partition.peers(of: position).upperBound) / Double(count))
+            default: buckets.append(bucket(of: position))
+            }
+        }
+    }
+
+    /// The first row of the partition says how many buckets there are.
+    private func bucket(of position: Int) -> Int32 {
+        let first: Int32 = partition.rows.row(at: 0)
+        guard let number: Int64 = partition.store.integer(column: spec.arguments[0], row: first) else { return 0 }
+        guard number > 0 else { return -1 }
+        let (size, larger) = partition.count.quotientAndRemainder(dividingBy: Int(number))
+        let inLarger: Int = larger * (size + 1)
+        return Int32(position < inLarger ? position / (size + 1) + 1 : (position - inLarger) / size + larger + 1)
+    }
+
+    override func results(for rows: [Int32], _ failures: inout [RowError]) -> Column {
+        defer {
+            shares = []
+            buckets = []
+        }
+        guard spec.function == .ntile else {
+            return Column(type: .double, count: rows.count) { (out: UnsafeMutableBufferPointer<Double>) in
+                _ = out.initialize(fromContentsOf: shares)
+            }
+        }
+        for place in buckets.indices where buckets[place] < 0 {
+            let message: String = "argument of ntile must be greater than zero"
+            failures.append(RowError(row: place, code: .invalidArgumentForNtileFunction, message: message))
+        }
+        let validity: Validity? = buckets.allSatisfy { $0 > 0 } ? nil : Validity(count: rows.count) { buckets[$0] > 0 }
+        return Column(type: .integer, count: rows.count, validity: validity) {
+            (out: UnsafeMutableBufferPointer<Int32>) in
+            _ = out.initialize(fromContentsOf: buckets)
+        }
+    }
+}
+
+/// A function whose result is its first argument, of another row.
+private class ValueCall: WindowCall {
+    /// For each result, that row, or one of the marks below.
+    var picks: [Int32] = []
+
+    static var null: Int32 { -1 }
+    /// The third argument, of the row itself.
+    static var standard: Int32 { -2 }
+    static var failure: Int32 { -3 }
+
+    override func results(for rows: [Int32], _ failures: inout [RowError]) -> Column {
+        let picks: [Int32] = exchange(&self.picks, with: [])
+        let found: [Int32] = picks.filter { $0 >= 0 }
+        var parts: [Column] = [found.withUnsafeBufferPointer { partition.store.gather(column: spec.arguments[0], $0) }]
+        if found.count == picks.count { return parts[0] }
+        parts.append(Column.repeating(.null, type: parts[0].type, count: 1))
+        if spec.arguments.count > 2 {
+            parts.append(rows.withUnsafeBufferPointer { partition.store.gather(column: spec.arguments[2], $0) })
+        }
+        var next: Int32 = -1
+        let places: [Int32] = picks.enumerated().map { place, pick in
+            if pick == Self.failure {
+                let message: String = "argument of nth_value must be greater than zero"
+                failures.append(RowError(row: place, code: .invalidArgumentForNthValueFunction, message: message))
+            }
+            guard pick >= 0 else { return Int32(found.count + (pick == Self.standard ? 1 + place : 0)) }
+            next += 1
+            return next
+        }
+        return places.withUnsafeBufferPointer { Column.concatenating(parts).gather($0) }
+    }
+}
+
+/// `lag` and `lead`.
+private final class NeighbourCall: ValueCall {
+    /// How far any row has looked back, and ahead.
+    private var before: Int = 0
+    private var after: Int = 0
+
+    /// From a row to the one whose value it takes.
+    private func distance(of row: Int32) -> Int? {
+        let given: Int64? = spec.arguments.count > 1 ? partition.store.integer(column: spec.arguments[1], row: row) : 1
+        return given.map { min(max(Int($0), -Frame.unbounded), Frame.unbounded) * (spec.function == .lag ? -1 : 1) }
+    }
+
+    override func note(_ rows: UnsafeBufferPointer<Int32>) {
+        for row in rows.prefix(spec.arguments.count > 1 ? rows.count : 1) {
+            guard let distance: Int = distance(of: row) else { continue }
+            before = max(before, -distance)
+            after = max(after, distance)
+        }
+    }
+
+    override func reach(of changes: [Change], _ ranges: inout [Range<Int>]) {
+        for change in changes { ranges.append(change.position - after..<change.removed.upperBound + before) }
+    }
+
+    override func ask(_ positions: Range<Int>) {
+        let outside: Int32 = spec.arguments.count > 2 ? Self.standard : Self.null
+        for position in positions {
+            let other: Int? = distance(of: partition.rows.row(at: position)).map { position + $0 }
+            picks.append(
+                other.map { $0 >= 0 && $0 < partition.count ? partition.rows.row(at: $0) : outside } ?? Self.null)
+        }
+    }
+}
+
+/// `first_value`, `last_value` and `nth_value`.
+private final class PickCall: ValueCall {
+    private let frame: Frame
+
+    init(_ spec: OverCall, _ frame: Frame, _ partition: WindowPartition) {
+        self.frame = frame
+        super.init(spec, partition)
+    }
+
+    override func reach(of changes: [Change], _ ranges: inout [Range<Int>]) {
+        let all: Range<Int> = 0..<partition.count
+        for change in changes {
+            if frame.hasCurrentRow, spec.function == .firstValue, spec.frame.start == .unboundedPreceding {
+                if change.position == 0 { ranges.append(all) }
+            } else if frame.hasCurrentRow, spec.function == .lastValue, spec.frame.end == .unboundedFollowing {
+                if change.removed.upperBound == partition.count { ranges.append(all) }
+            } else {
+                ranges.append(frame.reach(of: change, in: partition))
+            }
+        }
+    }
+
+    override func ask(_ positions: Range<Int>) {
+        var place = Frame.Place(positions.lowerBound)
+        for position in positions {
+            let rows: Range<Int> = frame.rows(of: position, in: partition, after: &place)
+            picks.append(
+                frame.excludes
+                    ? pick(for: position, frame.parts(of: rows, for: position, in: partition))
+                    : pick(for: position, CollectionOfOne(rows)))
+        }
+    }
+
+    private func pick(for position: Int, _ parts: some Collection<Range<Int>>) -> Int32 {
+        var skipped: Int = spec.function == .lastValue ? max(parts.reduce(0) { $0 + $1.count } - 1, 0) : 0
+        if spec.function == .nthValue {
+            let row: Int32 = partition.rows.row(at: position)
+            guard let nth: Int64 = partition.store.integer(column: spec.arguments[1], row: row) else {
+                return Self.null
+            }
+            guard nth > 0 else { return Self.failure }
+            skipped = Int(nth) - 1
+        }
+        for part in parts {
+            if skipped < part.count { return partition.rows.row(at: part.lowerBound + skipped) }
+            skipped -= part.count
+        }
+        return Self.null
+    }
+}
