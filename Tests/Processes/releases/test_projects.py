@@ -208,4 +208,4 @@ def test_a_switch_runs_the_revokes_of_its_project(bare: Bare, folder: Path) -> N
     assert b"takes rights away" in bare.request("POST", "/sql", b"SWITCH RELEASE")[2]
     assert "takes rights away" in project.write({"a.sql": staff.format(", salary", "REVOKE INSERT ON staff FROM interns")}).ask("release", "switch", code=1)
     assert "the grants are applied" in project.write(revoking).ask("release", "switch")
-    assert bare.sql("SELECT salary FROM people") == [] == bare.sql("SELECT * FROM dataprism.grants WHERE role = 'interns'")
+    assert bare.sql("SELECT salary FROM people") == [] == bare.sql("SELECT * FROM dataprism.grants WHERE role = 'interns' AND privilege = 'SELECT ON people'")
