@@ -68,8 +68,9 @@ struct GraphCheck {
             if join.leftKeys.map({ inputs[0][$0] }) != join.rightKeys.map({ inputs[1][$0] }) {
                 problems.append("\(node.id) has keys of different types")
             }
-            expectExpiry(join.leftExpiry, among: join.leftKeys, of: inputs[0])
-            expectExpiry(join.rightExpiry, among: join.rightKeys, of: inputs[1])
+            let compared = Array(join.condition?.columns ?? [])
+            expectExpiry(join.leftExpiry, among: join.leftKeys + compared.filter { $0 < input.count }, of: inputs[0])
+            expectExpiry(join.rightExpiry, among: join.rightKeys + compared.map { $0 - input.count }, of: inputs[1])
         case .aggregate(let aggregate):
             expectColumns(aggregate.groupBy + aggregate.calls.flatMap(\.columnsRead), of: input)
             expect(aggregate.groupBy.map { input[$0] } + aggregate.calls.map(\.type))
