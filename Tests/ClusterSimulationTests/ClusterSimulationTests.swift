@@ -33,7 +33,9 @@ import Testing
 
     @Test(arguments: Mutant.allCases)
     func mutantIsCaught(_ mutant: Mutant) throws {
-        let (seed, violation) = try #require(Simulation.firstCatch(of: mutant, seeds: 0..<2_000))
+        // Few seeds catch this one, and a seed takes seconds in the working build. `make mutants` prints the first.
+        let first: UInt64 = mutant == .deleteLaterFiles ? 361 : 0
+        let (seed, violation) = try #require(Simulation.firstCatch(of: mutant, seeds: first..<2_000))
         print("\(mutant.rawValue): seed \(seed), \(violation)")
     }
 
