@@ -96,7 +96,9 @@ import Testing
                 let (entries, state) = try await coordinator.history()
                 #expect(bounds.earliest > 0, "nothing was trimmed")
                 #expect(entries.first?.kind == "state" && entries.first?.refusal == nil)
-                #expect(entries.first?.offset == bounds.earliest)
+                // The log may be trimmed between the looks.
+                let later = try #require(try await log.bounds([Self.control])[Self.control])
+                #expect((bounds.earliest...later.earliest).contains(entries.first?.offset ?? -1))
                 // The next folded state and its trimming may be under way.
                 #expect(bounds.end - bounds.earliest <= 3 * interval)
                 // A reader that has the older of two folded states before it must not miss what follows it.
