@@ -4,6 +4,7 @@ internal import Foundation
 internal import Plugins
 internal import Session
 
+/// Every command has a `commandName`. The parser would make one from the type's name, at a millisecond each in every start.
 @main
 struct Dataprism: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

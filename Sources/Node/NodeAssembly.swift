@@ -153,9 +153,10 @@ struct NodeAssembly {
         services.append(EndService(ended: ended.stream))
         var configuration = ServiceGroupConfiguration(
             services: services.map {
+                // Without a name, the library describes each service with all that it holds, which takes long.
                 .init(
                     service: $0, successTerminationBehavior: .gracefullyShutdownGroup,
-                    failureTerminationBehavior: .gracefullyShutdownGroup)
+                    failureTerminationBehavior: .gracefullyShutdownGroup, serviceName: "service")
             }, gracefulShutdownSignals: [.sigterm, .sigint],
             logger: Logger(label: "life-cycle") { _ in SwiftLogNoOpLogHandler() })
         configuration.maximumGracefulShutdownDuration = .seconds(30)

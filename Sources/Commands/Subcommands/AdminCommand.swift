@@ -25,7 +25,7 @@ struct AdminCommand: AsyncParsableCommand {
 
     struct Members: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Lists the nodes.",
+            commandName: "members", abstract: "Lists the nodes.",
             discussion: """
                 Example:
                   dataprism admin members --url http://127.0.0.1:7071
@@ -55,7 +55,7 @@ struct AdminCommand: AsyncParsableCommand {
 
     struct Assignment: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Shows how the work is divided among the nodes.",
+            commandName: "assignment", abstract: "Shows how the work is divided among the nodes.",
             discussion: """
                 Example:
                   dataprism admin assignment
@@ -77,7 +77,7 @@ struct AdminCommand: AsyncParsableCommand {
 
     struct History: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Shows every decision: who made it, when and why.",
+            commandName: "history", abstract: "Shows every decision: who made it, when and why.",
             discussion: """
                 The history comes from the control log. --as-of shows it as it was at an earlier offset.
 
@@ -121,7 +121,7 @@ struct AdminCommand: AsyncParsableCommand {
 
     struct Drain: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Moves a node's work to the other nodes.",
+            commandName: "drain", abstract: "Moves a node's work to the other nodes.",
             discussion: """
                 Example:
                   dataprism admin drain c --reason 'new disk'
@@ -139,7 +139,7 @@ struct AdminCommand: AsyncParsableCommand {
 
     struct Undrain: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Gives work to a drained node again.",
+            commandName: "undrain", abstract: "Gives work to a drained node again.",
             discussion: """
                 Example:
                   dataprism admin undrain c
@@ -155,7 +155,7 @@ struct AdminCommand: AsyncParsableCommand {
 
     struct Remove: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Removes a dead node from the cluster.",
+            commandName: "remove", abstract: "Removes a dead node from the cluster.",
             discussion: """
                 Example:
                   dataprism admin remove c
@@ -173,7 +173,7 @@ struct AdminCommand: AsyncParsableCommand {
 
     struct Rebalance: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Gives all nodes an equal share of the work.",
+            commandName: "rebalance", abstract: "Gives all nodes an equal share of the work.",
             discussion: """
                 Does nothing if the shares are equal already.
 
@@ -191,7 +191,7 @@ struct AdminCommand: AsyncParsableCommand {
 
     struct Lead: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Makes a node the coordinator.",
+            commandName: "lead", abstract: "Makes a node the coordinator.",
             discussion: """
                 Example:
                   dataprism admin lead b
@@ -210,7 +210,7 @@ struct AdminCommand: AsyncParsableCommand {
 extension AdminCommand {
     struct Queries: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Lists the queries that run on a node.",
+            commandName: "queries", abstract: "Lists the queries that run on a node.",
             discussion: """
                 Example:
                   dataprism admin queries --url http://127.0.0.1:7071
@@ -231,7 +231,7 @@ extension AdminCommand {
 
     struct Cancel: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Cancels a query that runs on a node.",
+            commandName: "cancel", abstract: "Cancels a query that runs on a node.",
             discussion: """
                 Example:
                   dataprism admin cancel 12
@@ -246,7 +246,7 @@ extension AdminCommand {
 
     struct Trim: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Deletes a partition's records below an offset, unless a view needs them.",
+            commandName: "trim", abstract: "Deletes a partition's records below an offset, unless a view needs them.",
             discussion: """
                 Example:
                   dataprism admin trim orders --partition 0 --below 100000

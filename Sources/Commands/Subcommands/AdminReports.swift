@@ -8,7 +8,7 @@ internal import Log
 extension AdminCommand {
     struct Workers: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Lists the workers: what they own, and how busy they are.",
+            commandName: "workers", abstract: "Lists the workers: what they own, and how busy they are.",
             discussion: """
                 busy is the share of the last ten seconds in which a worker's thread was working. waiting is how many
                 bytes other workers have not yet taken.
@@ -37,6 +37,7 @@ extension AdminCommand {
 
     struct Connectors: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "connectors",
             abstract: "Lists the tables' connectors: where they run and what they have done.",
             discussion: """
                 A passive connector has no task: clients push its records, or each worker reads its own share.
@@ -64,7 +65,7 @@ extension AdminCommand {
 
     struct Epochs: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Shows how far each node has got.",
+            commandName: "epochs", abstract: "Shows how far each node has got.",
             discussion: """
                 lag counts the records in the log that the node's committed epoch does not cover yet.
 
@@ -94,7 +95,7 @@ extension AdminCommand {
 
     struct Lag: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Shows how far the committed epoch covers each partition.",
+            commandName: "lag", abstract: "Shows how far the committed epoch covers each partition.",
             discussion: """
                 Examples:
                   dataprism admin lag
@@ -117,7 +118,7 @@ extension AdminCommand {
 
     struct Recovery: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Shows how long each step of the last start or change of nodes took.",
+            commandName: "recovery", abstract: "Shows how long each step of the last start or change of nodes took.",
             discussion: """
                 Example:
                   dataprism admin recovery

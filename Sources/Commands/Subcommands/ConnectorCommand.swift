@@ -52,6 +52,7 @@ struct ConnectorCommand: AsyncParsableCommand {
 
     struct Check: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "check",
             abstract: "Tries a connection, a source or a sink, says what is missing, and shows three records.",
             discussion: """
                 It changes nothing on the other side. With --option, it tries a source that does not exist yet. The
@@ -101,7 +102,7 @@ struct ConnectorCommand: AsyncParsableCommand {
 
     struct Pause: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Stops a source from reading, or a sink from writing.",
+            commandName: "pause", abstract: "Stops a source from reading, or a sink from writing.",
             discussion: """
                 Example:
                   dataprism connector pause orders
@@ -114,7 +115,7 @@ struct ConnectorCommand: AsyncParsableCommand {
 
     struct Resume: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Lets a paused or stopped source or sink go on where it was.",
+            commandName: "resume", abstract: "Lets a paused or stopped source or sink go on where it was.",
             discussion: """
                 Example:
                   dataprism connector resume orders
@@ -134,7 +135,7 @@ struct ConnectorCommand: AsyncParsableCommand {
 
     struct Reset: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Lets a source read everything again, or a sink write all rows anew.",
+            commandName: "reset", abstract: "Lets a source read everything again, or a sink write all rows anew.",
             discussion: """
                 The rows that are there stay. A table without a key then has them twice.
 

@@ -53,6 +53,7 @@ struct PlanCommand: AsyncParsableCommand {
     /// It shows the rows of one `EXPLAIN STOP`.
     struct Stop: AsyncParsableCommand {
         static let configuration: CommandConfiguration = CommandConfiguration(
+            commandName: "stop",
             abstract: "Says what happens if a source, a view, a sink's target, a node or the log stops.",
             discussion: """
                 It names the views that freeze, the freshness targets that are missed and the buffers that overflow, and says how long

@@ -31,7 +31,7 @@ struct SinkCommand: AsyncParsableCommand {
 
     struct Pause: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Stops a sink from writing. Its changes wait.",
+            commandName: "pause", abstract: "Stops a sink from writing. Its changes wait.",
             discussion: """
                 Example:
                   dataprism sink pause revenue_post
@@ -44,7 +44,7 @@ struct SinkCommand: AsyncParsableCommand {
 
     struct Resume: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Lets a paused or suspended sink go on where it was.",
+            commandName: "resume", abstract: "Lets a paused or suspended sink go on where it was.",
             discussion: """
                 Example:
                   dataprism sink resume revenue_post
@@ -57,6 +57,7 @@ struct SinkCommand: AsyncParsableCommand {
 
     struct Skip: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "skip",
             abstract: "Makes the refused row that a sink waits at a dead letter, so that the sink goes on.",
             discussion: """
                 Examples:
@@ -71,7 +72,7 @@ struct SinkCommand: AsyncParsableCommand {
 
     struct Resync: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Lets a sink forget what it has written, and write all rows anew.",
+            commandName: "resync", abstract: "Lets a sink forget what it has written, and write all rows anew.",
             discussion: """
                 It replaces the rows of an Iceberg table. From other targets it removes nothing, so empty them first.
 

@@ -8,7 +8,7 @@ struct TokenCommand: AsyncParsableCommand {
 
     struct Create: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Prints a new token. It cannot be shown again.",
+            commandName: "create", abstract: "Prints a new token. It cannot be shown again.",
             discussion: """
                 Only the token goes to the standard output, so you can write it to a file.
 
@@ -36,7 +36,7 @@ struct TokenCommand: AsyncParsableCommand {
 
     struct List: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Lists the tokens that you may revoke.",
+            commandName: "list", abstract: "Lists the tokens that you may revoke.",
             discussion: """
                 Examples:
                   dataprism token list
@@ -50,7 +50,7 @@ struct TokenCommand: AsyncParsableCommand {
 
     struct Revoke: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Ends a token on all nodes.",
+            commandName: "revoke", abstract: "Ends a token on all nodes.",
             discussion: """
                 Examples:
                   dataprism token revoke 3f9c2a71d04b

@@ -57,7 +57,7 @@ struct BackupCommand: AsyncParsableCommand {
 
     struct Create: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Makes a backup, also while nodes run.",
+            commandName: "create", abstract: "Makes a backup, also while nodes run.",
             discussion: """
                 It fails unless a node would start on the backup. Run it as the nodes' user, on their machine if the log is embedded.
 
@@ -95,7 +95,7 @@ struct BackupCommand: AsyncParsableCommand {
 
     struct List: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Lists the backups of a place, the newest last.",
+            commandName: "list", abstract: "Lists the backups of a place, the newest last.",
             discussion: """
                 Example:
                   dataprism backup list /backups/shop
@@ -121,7 +121,7 @@ struct BackupCommand: AsyncParsableCommand {
 
     struct Verify: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Reads all of a backup, and checks that a node would start on it.",
+            commandName: "verify", abstract: "Reads all of a backup, and checks that a node would start on it.",
             discussion: """
                 It compares all records and snapshots with their checksums, and needs nothing but the backup.
 
@@ -158,7 +158,7 @@ struct BackupCommand: AsyncParsableCommand {
 
     struct Restore: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Makes a log and its snapshots from a backup.",
+            commandName: "restore", abstract: "Makes a log and its snapshots from a backup.",
             discussion: """
                 Stop the nodes and move their log away first. Then start them as always. Records that came after the backup are lost. Sinks stay stopped until you run `backup resume`.
 
@@ -239,7 +239,7 @@ struct BackupCommand: AsyncParsableCommand {
 
     struct Resume: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Lets sinks go on that a restore has stopped.",
+            commandName: "resume", abstract: "Lets sinks go on that a restore has stopped.",
             discussion: """
                 A sink goes on behind the last batch that the restored log knows. It does not take back what it had written after the backup. Running nodes notice within a second.
 

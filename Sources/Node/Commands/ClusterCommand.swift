@@ -12,6 +12,7 @@ struct ClusterCommand: AsyncParsableCommand {
 
     struct Up: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "up",
             abstract: "Starts nodes that share one log, and runs in the foreground until you stop it.",
             discussion: """
                 With a file, the cluster runs the pipeline in it. Unchanged statements stay, new ones are added. If
@@ -120,7 +121,7 @@ struct ClusterCommand: AsyncParsableCommand {
 
     struct Down: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Stops the nodes of `cluster up`.",
+            commandName: "down", abstract: "Stops the nodes of `cluster up`.",
             discussion: """
                 This also works if `cluster up` was killed, and for nodes that were restarted on their own.
 

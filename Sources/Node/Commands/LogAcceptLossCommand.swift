@@ -7,7 +7,7 @@ extension LogCommand {
     /// `dataprism log accept-loss`.
     struct AcceptLoss: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Repairs a damaged log by giving up what cannot be read.",
+            commandName: "accept-loss", abstract: "Repairs a damaged log by giving up what cannot be read.",
             discussion: """
                 A node does not start if its log lacks records that it had acknowledged, and it stops at records that
                 are damaged. Restore a backup if you have one. If you have none, stop all nodes and run this command. It

@@ -52,7 +52,7 @@ struct LogCommand: AsyncParsableCommand {
 
     struct Topics: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Lists topics with their offsets.",
+            commandName: "topics", abstract: "Lists topics with their offsets.",
             discussion: """
                 Example:
                   dataprism log topics --log embedded:data/log
@@ -93,7 +93,7 @@ struct LogCommand: AsyncParsableCommand {
 
     struct Read: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Prints the records of a partition.",
+            commandName: "read", abstract: "Prints the records of a partition.",
             discussion: """
                 Examples:
                   dataprism log read orders
@@ -153,7 +153,7 @@ struct LogCommand: AsyncParsableCommand {
 
     struct Append: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Appends the lines of standard input as records.",
+            commandName: "append", abstract: "Appends the lines of standard input as records.",
             discussion: """
                 Example:
                   echo '{"id":1}' | dataprism log append orders --log embedded:data/log

@@ -5,6 +5,7 @@ internal import Log
 extension LogCommand {
     struct Compact: AsyncParsableCommand {
         static let configuration: CommandConfiguration = CommandConfiguration(
+            commandName: "compact",
             abstract: "Writes an embedded log anew, so that its file is as small as its records.",
             discussion: """
                 Stop all nodes first: appends fail while it runs. The disk needs space for two more copies of the

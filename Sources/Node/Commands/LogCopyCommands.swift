@@ -8,6 +8,7 @@ internal import Log
 extension LogCommand {
     struct Verify: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "verify",
             abstract: "Reads all records and snapshots, and checks that a node would start on them.",
             discussion: """
                 Nodes can go on using the log. If records or snapshots are damaged, or a start would miss something, the command names each place and exits with code 1.
@@ -89,6 +90,7 @@ extension LogCommand {
 
     struct Backup: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
+            commandName: "backup",
             abstract: "Copies a log and its snapshots into a new directory, also while nodes use them.",
             discussion: """
                 The copy holds both as they were at one moment. It is a complete log: you can check it with `log verify`, read it with `log read`, and start a node on it. The command fails unless a node would start. For regular backups, use `dataprism backup`, which copies only what is new.
@@ -113,7 +115,7 @@ extension LogCommand {
 
     struct Restore: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Restores a log from a copy that `log backup` made.",
+            commandName: "restore", abstract: "Restores a log from a copy that `log backup` made.",
             discussion: """
                 Stop the nodes and move the current log away first. Records that were appended after the backup are lost. Sinks stay stopped until you run `dataprism backup resume`.
 

@@ -25,10 +25,10 @@ struct ReleaseCommand: AsyncParsableCommand {
     /// Of a release that the gate has blocked.
     private static let blocked: ExitCode = ExitCode(3)
 
-    private static func describe(_ abstract: String, _ examples: String...) -> CommandConfiguration {
+    private static func describe(_ name: String, _ abstract: String, _ examples: String...) -> CommandConfiguration {
         let lines: [String] = examples.map { "  dataprism release \($0)" }
         return CommandConfiguration(
-            abstract: abstract,
+            commandName: name, abstract: abstract,
             discussion: ([lines.count > 1 ? "Examples:" : "Example:"] + lines).joined(separator: "\n"))
     }
 
@@ -111,7 +111,7 @@ struct ReleaseCommand: AsyncParsableCommand {
 
     struct Plan: AsyncParsableCommand {
         static let configuration: CommandConfiguration = describe(
-            "Says what a release would change, and what that takes. It changes nothing.", "plan shop.sql")
+            "plan", "Says what a release would change, and what that takes. It changes nothing.", "plan shop.sql")
         @OptionGroup var file: File
 
         func run() async throws {
@@ -124,7 +124,7 @@ struct ReleaseCommand: AsyncParsableCommand {
 
     struct Preview: AsyncParsableCommand {
         static let configuration: CommandConfiguration = describe(
-            "Stages a change, prints its diff, and discards it. For pull requests.", "preview --env staging")
+            "preview", "Stages a change, prints its diff, and discards it. For pull requests.", "preview --env staging")
         @OptionGroup var file: File
 
         func run() async throws {
@@ -156,7 +156,7 @@ struct ReleaseCommand: AsyncParsableCommand {
 
     struct Stage: AsyncParsableCommand {
         static let configuration: CommandConfiguration = describe(
-            "Builds the changed part beside the old one, in the schema staged.", "stage shop.sql",
+            "stage", "Builds the changed part beside the old one, in the schema staged.", "stage shop.sql",
             "stage shop.sql --keep '1 day' --no-wait")
         @OptionGroup var file: File
         @OptionGroup var staging: Staging
@@ -170,7 +170,7 @@ struct ReleaseCommand: AsyncParsableCommand {
 
     struct Diff: AsyncParsableCommand {
         static let configuration: CommandConfiguration = describe(
-            "Compares the rows of the two versions at one epoch, and asks the gate.", "diff",
+            "diff", "Compares the rows of the two versions at one epoch, and asks the gate.", "diff",
             "diff --samples 1000 --json")
         @OptionGroup var target: Target
         @Option(help: ArgumentHelp("The most rows that are shown of each relation (default: 10).", valueName: "count"))
@@ -186,7 +186,7 @@ struct ReleaseCommand: AsyncParsableCommand {
 
     struct Switch: AsyncParsableCommand {
         static let configuration: CommandConfiguration = describe(
-            "Asks the gate, and moves all views, sinks and subscribers to the new version.", "switch")
+            "switch", "Asks the gate, and moves all views, sinks and subscribers to the new version.", "switch")
         @OptionGroup var target: Target
         @OptionGroup var variables: VariableFlags
         @Flag(help: "Switch even if a rule is broken, or if history is missing.") var force: Bool = false
@@ -216,7 +216,7 @@ struct ReleaseCommand: AsyncParsableCommand {
 
     struct Rollback: AsyncParsableCommand {
         static let configuration: CommandConfiguration = describe(
-            "Moves them back, while the old version is kept.", "rollback")
+            "rollback", "Moves them back, while the old version is kept.", "rollback")
         @OptionGroup var target: Target
 
         func run() async throws { try show(try await target.post("rollback"), target.flags) }
@@ -224,7 +224,8 @@ struct ReleaseCommand: AsyncParsableCommand {
 
     struct Apply: AsyncParsableCommand {
         static let configuration: CommandConfiguration = describe(
-            "Stages a change, asks the gate, and switches.", "apply shop.sql", "apply shop.sql --json > release.json")
+            "apply", "Stages a change, asks the gate, and switches.", "apply shop.sql",
+            "apply shop.sql --json > release.json")
         @OptionGroup var file: File
         @OptionGroup var staging: Staging
         @Flag(help: "Switch even if a rule is broken, or if history is missing.") var force: Bool = false
@@ -237,7 +238,7 @@ struct ReleaseCommand: AsyncParsableCommand {
     }
 
     struct List: AsyncParsableCommand {
-        static let configuration: CommandConfiguration = describe("Shows who released what, and when.", "list")
+        static let configuration: CommandConfiguration = describe("list", "Shows who released what, and when.", "list")
         @OptionGroup var flags: ClientFlags
 
         func run() async throws {
@@ -247,7 +248,7 @@ struct ReleaseCommand: AsyncParsableCommand {
     }
 
     struct Discard: AsyncParsableCommand {
-        static let configuration: CommandConfiguration = describe("Drops the staged version.", "discard")
+        static let configuration: CommandConfiguration = describe("discard", "Drops the staged version.", "discard")
         @OptionGroup var target: Target
 
         func run() async throws { try show(try await target.post("discard"), target.flags) }
@@ -255,7 +256,7 @@ struct ReleaseCommand: AsyncParsableCommand {
 
     struct Finish: AsyncParsableCommand {
         static let configuration: CommandConfiguration = describe(
-            "Drops the version that was kept for a rollback, and frees its memory.", "finish")
+            "finish", "Drops the version that was kept for a rollback, and frees its memory.", "finish")
         @OptionGroup var target: Target
 
         func run() async throws { try show(try await target.post("finish"), target.flags) }

@@ -16,7 +16,7 @@ extension SnapshotCommand {
 
     struct Export: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Copies a snapshot into one file.",
+            commandName: "export", abstract: "Copies a snapshot into one file.",
             discussion: """
                 The node checks the snapshot first. The file does not have the log's records: see `dataprism backup`.
 
@@ -55,7 +55,7 @@ extension SnapshotCommand {
 
     struct Import: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Brings an exported snapshot back to its log.",
+            commandName: "import", abstract: "Brings an exported snapshot back to its log.",
             discussion: """
                 The log must still have all records after the snapshot. Views do not go back in time.
 

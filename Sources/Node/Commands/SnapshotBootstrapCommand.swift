@@ -10,7 +10,8 @@ extension SnapshotCommand {
     /// Its name up to release 0.3.0.
     struct Found: AsyncParsableCommand {
         static let configuration: CommandConfiguration = CommandConfiguration(
-            abstract: Bootstrap.configuration.abstract, discussion: Bootstrap.configuration.discussion,
+            commandName: "found", abstract: Bootstrap.configuration.abstract,
+            discussion: Bootstrap.configuration.discussion,
             shouldDisplay: false)
         @OptionGroup var command: Bootstrap
 
@@ -20,7 +21,7 @@ extension SnapshotCommand {
     /// `dataprism snapshot bootstrap`.
     struct Bootstrap: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Bootstraps a new log from a snapshot, if the old log is lost.",
+            commandName: "bootstrap", abstract: "Bootstraps a new log from a snapshot, if the old log is lost.",
             discussion: """
                 It takes the newest snapshot that is whole, and says what is gone. The new log has all relations, and the rows of views, as of that snapshot. Start nodes on it as always. Nothing is changed where the snapshot is.
 

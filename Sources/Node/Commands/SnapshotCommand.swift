@@ -22,7 +22,7 @@ struct SnapshotCommand: AsyncParsableCommand {
 
     struct Create: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Makes a snapshot now.",
+            commandName: "create", abstract: "Makes a snapshot now.",
             discussion: """
                 Example:
                   dataprism snapshot create
@@ -37,7 +37,7 @@ struct SnapshotCommand: AsyncParsableCommand {
 
     struct List: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Lists the snapshots, the newest last.",
+            commandName: "list", abstract: "Lists the snapshots, the newest last.",
             discussion: """
                 Example:
                   dataprism snapshot list --json
@@ -64,7 +64,7 @@ struct SnapshotCommand: AsyncParsableCommand {
 
     struct Show: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Shows a snapshot, and how far it covers each partition.",
+            commandName: "show", abstract: "Shows a snapshot, and how far it covers each partition.",
             discussion: """
                 Example:
                   dataprism snapshot show 1234
@@ -100,7 +100,7 @@ struct SnapshotCommand: AsyncParsableCommand {
 
     struct Verify: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Reads all files of a snapshot and compares their checksums.",
+            commandName: "verify", abstract: "Reads all files of a snapshot and compares their checksums.",
             discussion: """
                 With --recompute, the node also replays the whole log beside the pipeline, and compares the rows of all
                 views. That takes as long as a start without snapshots, and as much memory as the views.
@@ -128,7 +128,7 @@ struct SnapshotCommand: AsyncParsableCommand {
 
     struct Delete: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Deletes a snapshot.",
+            commandName: "delete", abstract: "Deletes a snapshot.",
             discussion: """
                 You cannot delete the last snapshot once records that it covers were deleted from the log.
 

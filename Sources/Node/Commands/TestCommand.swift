@@ -29,7 +29,7 @@ struct TestCommand: AsyncParsableCommand {
 
     struct Run: AsyncParsableCommand {
         static let configuration: CommandConfiguration = CommandConfiguration(
-            abstract: "Runs each case in one batch, row by row, and with restarts.",
+            commandName: "run", abstract: "Runs each case in one batch, row by row, and with restarts.",
             discussion: """
                 The exit code is 1 if a case fails, and 78 if a file is wrong or no case was found.
 

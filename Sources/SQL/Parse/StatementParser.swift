@@ -40,6 +40,9 @@ package struct StatementParser {
     }
 
     private func count(of words: String, in tokens: ArraySlice<Token>) -> Int? {
+        // Most alternatives fail at the first letter.
+        guard let first: Token = tokens.first, text[first.range.lowerBound] | 0x20 == (words.utf8.first ?? 0) | 0x20
+        else { return nil }
         let words = words.split(separator: " ")
         let fits = zip(words, tokens).allSatisfy { word, token in
             token.isWord(word.lowercased(), in: text) || word.utf8.elementsEqual(text[token.range])
