@@ -9,6 +9,9 @@ import subprocess
 import sys
 from pathlib import Path
 
+# scripts/setup installs Debian's, so every machine tests with the same one.
+PYTHON: str = "/usr/bin/python3" if Path("/etc/debian_version").exists() else sys.executable
+
 
 def install(folder: str | Path, *packages: str) -> Path:
     """Makes the environment, unless it has just these packages. Returns its Python."""
@@ -18,7 +21,7 @@ def install(folder: str | Path, *packages: str) -> Path:
     with open(folder / "lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not (python.exists() and done.exists() and done.read_text().split() == list(packages)):
-            subprocess.run([sys.executable, "-m", "venv", folder], check=True)
+            subprocess.run([PYTHON, "-m", "venv", folder], check=True)
             subprocess.run([python, "-m", "pip", "install", "--quiet", "--no-compile", "--disable-pip-version-check",
                             *packages], check=True)
             done.write_text("\n".join(packages))

@@ -12,9 +12,9 @@ import http.server
 import json
 import os
 import pathlib
+import shutil
 import subprocess
 import sys
-import tarfile
 import tempfile
 import threading
 import time
@@ -346,8 +346,7 @@ def play(archive: pathlib.Path, workers: int, corrections: dict) -> int:
     """Opens the archive and takes its steps. Returns how many answers were compared."""
     with tempfile.TemporaryDirectory(prefix="dataprism-compatibility-") as name:
         folder = pathlib.Path(name)
-        with tarfile.open(archive) as packed:
-            packed.extractall(folder, filter="data")
+        shutil.unpack_archive(archive, folder)
         story = json.loads((folder / "steps.json").read_text())
         # A reader has taken the finished files away. They must not come again.
         (folder / "taken").mkdir()

@@ -52,6 +52,7 @@ def test_a_flipped_bit_is_named_with_its_view_and_key(bare: Bare) -> None:
 def test_the_background_goes_through_all_vnodes_of_a_cluster(cluster: Cluster) -> None:
     first, second = cluster.start(2, "--verify-interval", "1")
     first.sql(PIPELINE)
-    found = until("a whole turn", lambda: second.sql("SELECT * FROM dataprism.verifications WHERE name = 't' AND result <> 'running'"))
+    # A turn that meets the table while it is being built leaves it unchecked.
+    found = until("a whole turn", lambda: second.sql("SELECT * FROM dataprism.verifications WHERE name = 't' AND result IN ('equal', 'differs')"))
     assert (found[0]["result"], found[0]["vnodes"]) == ("equal", 256) and found[0]["rows"] > 0
     assert [(row["result"], row["rows"]) for row in second.sql("VERIFY loud, sums")] == [("equal", 300), ("equal", 7)]

@@ -121,7 +121,9 @@ def test_indexes_find_rows_on_disk(bare, shop):
                            ("pairs", "ORDER BY id LIMIT 5"), ("pairs", "WHERE id < 3000 ORDER BY id DESC LIMIT 5"),
                            ("steps", "WHERE previous = 7 ORDER BY id"), ("steps", "ORDER BY previous NULLS LAST, id LIMIT 9")):
             query = f"SELECT id FROM {view} {rest}"
-            until(f"an index for {query}", lambda query=query, view=view: scan(db, query, view)[1] < 1500)
+            # It reads a few whole blocks of each run on disk, and the number of runs varies.
+            most = db.execute(f"SELECT count(*) * 2 / 3 FROM {view}").fetchone()[0]
+            until(f"an index for {query}", lambda query=query, view=view, most=most: scan(db, query, view)[1] < most)
             assert db.execute(query).fetchall() == list(shop.model.execute(f"SELECT id FROM ({shop.views[view]}) {rest}")), query
 
 

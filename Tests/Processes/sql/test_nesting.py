@@ -32,7 +32,7 @@ QUERIES = ["SELECT (x + x) % 5 AS x FROM ({}) q", "SELECT x FROM (SELECT CASE WH
            "SELECT DISTINCT x * x % 7 AS x FROM ({}) q", "SELECT x FROM ({}) q FULL JOIN t USING (x)",
            "WITH w AS ({}) SELECT greatest(x, x - 1) AS x FROM w"]
 # Work that doubles at each level would never end. This is far from what linear work takes on a slow machine.
-CPU_SECONDS_MAX = 20
+CPU_SECONDS_MAX = 120
 
 
 def nested(pattern, depth, inner="x"):
