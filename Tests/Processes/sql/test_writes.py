@@ -492,3 +492,10 @@ def test_a_query_fails_only_for_rows_that_its_joins_give(db: psycopg.Connection)
         db.execute(outer)
     with pytest.raises(psycopg.errors.ReadOnlySqlTransaction):
         db.execute("CREATE ROLE reader")
+
+
+def test_a_sequence_keeps_its_steps_over_a_restart(bare):
+    bare.start().sql("CREATE SEQUENCE s START 10 INCREMENT BY 5; SELECT nextval('s')")
+    bare.kill()
+    drawn = bare.start().sql("SELECT nextval('s') AS n")[0]["n"]
+    assert drawn > 10 and drawn % 5 == 0
