@@ -15,8 +15,10 @@ extension KafkaLog {
 
     private func tableTopics(named wanted: String?) async throws(LogError) -> [TopicDescription] {
         let counts: [String: Int] = try await asker.partitionCounts()
+        // A table names its topic. So for that one, a log with a shorter prefix has no better claim.
         let others: [String] = counts.keys.filter { $0.hasSuffix(Self.identityTopic) }
-            .map { String($0.dropLast(Self.identityTopic.count)) }.filter { $0 != prefix }
+            .map { String($0.dropLast(Self.identityTopic.count)) }
+            .filter { wanted == nil ? $0 != prefix : !prefix.hasPrefix($0) }
         let names: [String] = counts.keys.filter { name in
             name.hasPrefix(prefix) && !name.hasPrefix(prefix + Self.ownPrefix)
                 && !others.contains(where: name.hasPrefix) && wanted.map { prefix + $0 == name } != false

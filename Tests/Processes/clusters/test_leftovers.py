@@ -316,10 +316,12 @@ def test_dropped_views_do_not_pile_up_in_snapshots(bare: Bare) -> None:
 
 @pytest.mark.seconds(20)
 def test_on_kafka_records_of_others_stay(broker, bare, folder):
-    topics(broker, "test.orders")
+    # Another log has a shorter prefix.
+    topics(broker, "test.orders", "te_dataprism.identity")
     bare.extra = ["--snapshots", str(folder / "snapshots")]
     assert "test.orders" in refusal(bare.start(), "CREATE TABLE orders (id int) WITH (retention = '1 second')")
     bare.sql("CREATE TABLE orders (id int); INSERT INTO orders VALUES (1); CREATE TABLE own (id int) WITH (retention = '1 second')")
     assert "another system" in refusal(bare, "ALTER TABLE orders SET (retention = '1 second')")
     assert b"another system" in bare.request("POST", "/admin/v1/topics/orders/trim?partition=0&below=1")[2]
     assert bare.sql("TABLE orders") == [{"id": 1}]
+    bare.sql("ALTER TABLE own SET (retention = '2 seconds')")
