@@ -65,9 +65,17 @@ struct ReleaseCommand: AsyncParsableCommand {
             try await client.showingProgress { try await client.post(step, options, text: text) }
         }
 
-        func grant(_ flags: ClientFlags) async throws {
+        /// A release that takes rights away must not serve without its grants.
+        func grant(after release: ReleaseLine?, _ flags: ClientFlags) async throws {
             guard !text.grants.statements.isEmpty else { return }
-            try await text.grants.run(on: client.node)
+            do { try await text.grants.run(on: client.node) } catch let failure as CommandFailure {
+                guard let release, release.grants != nil, release.keptUntil != nil else { throw failure }
+                let reason: String = "\(failure)\n  release \(release.number) takes rights away"
+                do {
+                    let _: ReleaseOutcome = try await client.post("rollback", ["release": "\(release.number)"]).value
+                } catch { throw CommandFailure("\(reason), and cannot be rolled back: \(error)") }
+                throw CommandFailure("\(reason), so it is rolled back")
+            }
             if !flags.json { print("the grants are applied") }
         }
     }
@@ -197,7 +205,8 @@ struct ReleaseCommand: AsyncParsableCommand {
                 "switch", ["force": "\(force)"], grants: text?.grants)
             try show(answer, target.flags)
             if let text, let digest: String = answer.value.release?.grants, digest == text.grants.digest {
-                return try await Request(client: ReleaseClient(try target.flags.client), text: text).grant(target.flags)
+                let request: Request = Request(client: ReleaseClient(try target.flags.client), text: text)
+                return try await request.grant(after: answer.value.release, target.flags)
             }
             guard let name: String = answer.value.release?.source, PipelineName(name).isProject else { return }
             complain("note: if \(name) has new grants, run dataprism release apply in its folder")
@@ -207,7 +216,8 @@ struct ReleaseCommand: AsyncParsableCommand {
         private func project() async throws -> PipelineText? {
             guard let folder: String = Project.folder(around: "."),
                 try await ReleaseClient(try target.flags.client).list().contains(where: {
-                    $0.grants != nil && $0.switchedAt == nil && ["building", "staged", "blocked"].contains($0.state)
+                    let isOpen: Bool = ["building", "staged", "blocked"].contains($0.state)
+                    return $0.grants != nil && (isOpen || $0.state == "rolled back" && $0.keptUntil != nil)
                 })
             else { return nil }
             return try PipelineText(PipelineSource(folder, target.flags.environment, variables))
@@ -232,8 +242,10 @@ struct ReleaseCommand: AsyncParsableCommand {
 
         func run() async throws {
             let request: Request = try file.read()
-            try show(try await request.post("apply", staging.options.merging(["force": "\(force)"]) { $1 }), file.flags)
-            try await request.grant(file.flags)
+            let answer: (value: ReleaseOutcome, json: String) = try await request.post(
+                "apply", staging.options.merging(["force": "\(force)"]) { $1 })
+            try show(answer, file.flags)
+            try await request.grant(after: answer.value.release, file.flags)
         }
     }
 

@@ -172,7 +172,7 @@ extension Releaser {
         -> ReleaseOutcome
     {
         let release: Release = try await kept(number, lack: "no release is staged") { $0.state != .switched }.0
-        guard release.grants == nil || release.grants == grants || release.switched != nil else {
+        guard release.grants == nil || release.grants == grants else {
             throw Self.refusal(
                 "release \(release.number) takes rights away, so it is switched together with the grants of \(release.source)",
                 hint:

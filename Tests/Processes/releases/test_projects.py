@@ -209,3 +209,16 @@ def test_a_switch_runs_the_revokes_of_its_project(bare: Bare, folder: Path) -> N
     assert "takes rights away" in project.write({"a.sql": staff.format(", salary", "REVOKE INSERT ON staff FROM interns")}).ask("release", "switch", code=1)
     assert "the grants are applied" in project.write(revoking).ask("release", "switch")
     assert bare.sql("SELECT salary FROM people") == [] == bare.sql("SELECT * FROM dataprism.grants WHERE role = 'interns' AND privilege = 'SELECT ON people'")
+    # Also after a rollback.
+    project.ask("release", "rollback")
+    bare.sql("GRANT SELECT ON people TO interns")
+    assert "takes rights away" in elsewhere.ask("release", "switch", code=1)
+    assert "the grants are applied" in project.ask("release", "switch")
+    assert bare.sql("SELECT * FROM dataprism.grants WHERE role = 'interns'") == []
+    # A grant that fails takes the REVOKE with it, so the new column must not be served.
+    bare.sql("GRANT SELECT ON people TO interns")
+    mistyped = staff.format(", salary, 12 * salary AS yearly", "REVOKE SELECT ON people FROM interns; GRANT SELECT ON staff TO auditorz")
+    assert "is rolled back" in project.write({"a.sql": mistyped}).ask("release", "apply", code=1)
+    assert b"does not exist" in bare.request("POST", "/sql", b"SELECT yearly FROM people")[2]
+    assert "the grants are applied" in project.write({"a.sql": mistyped.replace("auditorz", "interns")}).ask("release", "apply")
+    assert bare.sql("SELECT yearly FROM people") == []
