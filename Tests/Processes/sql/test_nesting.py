@@ -136,3 +136,13 @@ def test_a_correlated_with_is_read_from_deeper_queries(db: psycopg.Connection, p
             db.execute(f"CREATE MATERIALIZED VIEW v{number} AS {query}")
             expected = sorted(oracle.execute(query))
             assert sorted(db.execute(query)) == expected == sorted(db.execute(f"TABLE v{number}")), query
+
+
+@pytest.mark.parametrize("excluded", ["GROUP", "TIES"])
+def test_a_frame_that_excludes_many_peers_takes_little_memory(bare, db, excluded):
+    db.execute("CREATE TABLE t (g int, x int); INSERT INTO t SELECT i % 2, i FROM generate_series(1, 3000) i")
+    before = peak_megabytes(bare)
+    sums = db.execute(f"SELECT x, sum(x) OVER (ORDER BY g ROWS BETWEEN UNBOUNDED PRECEDING AND UNBOUNDED FOLLOWING EXCLUDE {excluded}) FROM t")
+    others = [sum(range(1, 3001, 2)), sum(range(2, 3001, 2))]
+    assert dict(sums.fetchall()) == {x: others[x % 2] + (x if excluded == "TIES" else 0) for x in range(1, 3001)}
+    assert peak_megabytes(bare) - before < 150

@@ -37,6 +37,13 @@ final class FrameAggregate: WindowCall {
     /// These are free once their steps have run.
     private var doneSlots: [Int32] = []
 
+    /// The results of the steps that have run, and their errors.
+    private var finished: [Column] = []
+    private var errors: [RowError] = []
+    private var finishedCount: Int = 0
+
+    /// More steps run at once. A frame that excludes peers takes two for each row and peer.
+    private static var stepsMax: Int { 1 << 18 }
     /// A smaller frame is computed anew when its key changes.
     private static var keptRowsMin: Int { 32 }
 
@@ -65,11 +72,13 @@ final class FrameAggregate: WindowCall {
 
     override func ask(_ positions: Range<Int>) {
         var place = Frame.Place(positions.lowerBound)
+        var excluded: [Range<Int>] = []
         for position in positions {
             let rows: Range<Int> = frame.rows(of: position, in: partition, after: &place)
-            if position == positions.lowerBound || frame.excludes || rows != current?.rows {
+            let isOther: Bool = frame.excludes && exchange(&excluded, with: gaps(in: rows, for: position)) != excluded
+            if position == positions.lowerBound || isOther || rows != current?.rows {
+                if steps.count > Self.stepsMax, !places.isEmpty { runSteps() }
                 var own: Accumulator = slide(to: rows)
-                let excluded: [Range<Int>] = frame.excludes ? gaps(in: rows, for: position) : []
                 for gap in excluded { note(gap, -1, own) }
                 wanted.append((own.round, own.slot))
                 own.round += 1
@@ -162,6 +171,13 @@ final class FrameAggregate: WindowCall {
     // MARK: Running them
 
     override func results(for rows: [Int32], _ failures: inout [RowError]) -> Column {
+        runSteps()
+        failures += exchange(&errors, with: [])
+        finishedCount = 0
+        return finished.count == 1 ? finished.removeLast() : Column.concatenating(exchange(&finished, with: []))
+    }
+
+    private func runSteps() {
         state.grow(to: Int(slotEnd))
         let (inputs, counted) = arguments()
         let updates: Rounds = Rounds(counted, count: roundCount + 1) { steps[Int($0)].round }
@@ -170,7 +186,7 @@ final class FrameAggregate: WindowCall {
         let weights: [Int64] = updates.items.map { Int64(steps[Int($0)].weight) }
         let readSlots: [Int32] = reads.items.map { wanted[Int($0)].slot }
         var parts: [Column] = []
-        var errors: [Int32: RowError] = [:]
+        var failures: [Int32: RowError] = [:]
         for round in 0...Int(roundCount) {
             let own: Range<Int> = updates.range(of: round)
             if !own.isEmpty {
@@ -185,16 +201,19 @@ final class FrameAggregate: WindowCall {
             guard !read.isEmpty else { continue }
             var failed: [RowError] = []
             parts.append(readSlots[read].withUnsafeBufferPointer { state.results($0, &failed) })
-            for error in failed { errors[reads.items[read.lowerBound + error.row]] = error }
+            for error in failed { failures[reads.items[read.lowerBound + error.row]] = error }
         }
-        for place in places.indices where !errors.isEmpty {
-            guard let error: RowError = errors[places[place]] else { continue }
-            failures.append(RowError(row: place, code: error.code, message: error.message))
+        for place in places.indices where !failures.isEmpty {
+            guard let error: RowError = failures[places[place]] else { continue }
+            errors.append(RowError(row: finishedCount + place, code: error.code, message: error.message))
         }
         var sorted: [Int32] = reads.items
         for (place, item) in reads.items.enumerated() { sorted[Int(item)] = Int32(place) }
-        defer { reset() }
-        return places.map { sorted[Int($0)] }.withUnsafeBufferPointer { Column.concatenating(parts).gather($0) }
+        places.map { sorted[Int($0)] }.withUnsafeBufferPointer {
+            finished.append(Column.concatenating(parts).gather($0))
+        }
+        finishedCount += places.count
+        reset()
     }
 
     /// The arguments of all steps, and the steps that count: they have no NULL, and pass the filter.
@@ -225,6 +244,7 @@ final class FrameAggregate: WindowCall {
         wanted = []
         places = []
         roundCount = 0
+        current?.round = 0
     }
 
     override var byteCount: Int { kept.isEmpty ? 0 : state.byteCount + kept.capacity * 40 }
