@@ -17,5 +17,6 @@ enum PlanText {
         return
             "rows in \(part.rowsIn), out \(part.rowsOut), \(time), \(part.stateEntries) entries, \(part.stateBytes) bytes"
             + (part.diskBytes.map { ", \($0) bytes on disk" } ?? "")
+            + (part.comparedPairs.map { ", \($0) pairs compared" } ?? "")
     }
 }

@@ -13,12 +13,19 @@ final class JoinOperator: Operator {
     private let condition: CompiledExpression?
     /// The columns of a pair that the condition reads.
     private let conditionColumns: [Int]
+    /// nil until it has computed its condition.
+    private(set) var comparedPairs: Int64?
     /// All rows of the constant side, if there is one, have come.
     private var isComplete = false
     /// Bit *p* is set if port *p* has taken rows back since the last barrier.
     private var shrunkPorts: Int = 0
     /// Rows that came while the table of ``lookup`` had told only a part of its changes.
     private var early: [Delta] = []
+    /// For each port, changes that meet large keys. They wait for the rest of an update, which often undoes most of
+    /// what they would do.
+    private var held: [[Delta]] = [[], []]
+    private var heldCounts: [Int] = [0, 0]
+    private static var heldRowsMax: Int { 4 * Delta.rowsMax }
 
     override var lookup: TableLookup? {
         didSet {
@@ -40,14 +47,13 @@ final class JoinOperator: Operator {
             conditionColumns = []
         }
         let strict = spec.leftKeys.indices.filter { !spec.nullSafe.contains($0) }
+        let spans: (left: JoinSpans, right: JoinSpans)? = try JoinSpans.sides(of: spec, left: left, right: right)
         self.left = Arrangement(
             types: left, key: spec.leftKeys, strict: strict.map { spec.leftKeys[$0] }, expiry: spec.leftExpiry,
-            isTallied: spec.kind.tracksLeft,
-            ranges: spec.range.map { RangeIndex.Columns(low: $0.upper?.left, high: $0.lower?.left) })
+            isTallied: spec.kind.tracksLeft, spans: spans?.left)
         self.right = Arrangement(
             types: right, key: spec.rightKeys, strict: strict.map { spec.rightKeys[$0] }, expiry: spec.rightExpiry,
-            isTallied: spec.kind.tracksRight,
-            ranges: spec.range.map { RangeIndex.Columns(low: $0.lower?.right, high: $0.upper?.right) })
+            isTallied: spec.kind.tracksRight, spans: spans?.right)
     }
 
     /// Pairs of a row of the batch and a stored row, with the stored row's weight.
@@ -64,6 +70,21 @@ final class JoinOperator: Operator {
     }
 
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
+        let waits: Bool = delta.weights != nil && (port == 0 ? right : left).hasLargeKeys && lookup == nil
+        guard waits || heldCounts[port] > 0 else { return take(delta, port, emit) }
+        held[port].append(delta)
+        heldCounts[port] += delta.count
+        if heldCounts[port] >= Self.heldRowsMax { takeHeld(port, emit) }
+    }
+
+    private func takeHeld(_ port: Int, _ emit: (Delta) -> Void) {
+        guard !held[port].isEmpty else { return }
+        heldCounts[port] = 0
+        let types: [DataType] = (port == 0 ? left : right).types
+        for rows in Consolidation.consolidate(exchange(&held[port], with: []), types: types) { take(rows, port, emit) }
+    }
+
+    private func take(_ delta: Delta, _ port: Int, _ emit: (Delta) -> Void) {
         if let lookup, lookup.port != port {
             if lookup.node.isEmitting { return early.append(delta) }
             takeEarly(emit)
@@ -109,18 +130,18 @@ final class JoinOperator: Operator {
 
     private func takeEarly(_ emit: (Delta) -> Void) {
         guard !early.isEmpty, let port: Int = lookup?.port else { return }
-        for rows in exchange(&early, with: []) { process(rows, port: 1 - port, emit: emit) }
+        for rows in exchange(&early, with: []) { take(rows, 1 - port, emit) }
     }
 
     override func abandonEpoch() {
-        early = []
+        (early, held, heldCounts) = ([], [[], []], [0, 0])
         super.abandonEpoch()
     }
 
     /// Finds the other side's rows for the keys that `mine` has encoded.
     private func match(_ rows: Delta, _ mine: Arrangement, _ other: Arrangement, _ port: Int, _ body: (Pairs) -> Void) {
         guard let lookup, lookup.port != port else {
-            return other.match(mine.encoded, mine.spans(rows), until: stop) {
+            return other.match(rows, of: mine, until: stop) {
                 body(Pairs(batch: $0, stored: $1, weights: $2, store: other.rows, columns: nil))
             }
         }
@@ -186,6 +207,7 @@ final class JoinOperator: Operator {
         }
         var failures: [RowError] = []
         let count = pairs.batch.count
+        comparedPairs = (comparedPairs ?? 0) + Int64(count)
         let isTrue = condition.evaluate(columns, count: count, errors: &failures)
         if !failures.isEmpty { report(failures, pairs, rows, port) }
         withUnsafeTemporaryAllocation(of: Int32.self, capacity: 2 * count) { numbers in
@@ -247,6 +269,7 @@ final class JoinOperator: Operator {
     }
 
     override func flush(_ emit: (Delta) -> Void) {
+        for port in held.indices { takeHeld(port, emit) }
         takeEarly(emit)
         shrunkPorts = 0
         if left.isTallied { settle(left, 0, emit) }

@@ -19,9 +19,14 @@ final class Arrangement {
     /// Rows by their full contents. Insertions do not need this, so it is built when the first retraction comes.
     private var index: ContentIndex?
     private var pace = ExpiryPace()
-    /// For a join without keys that compares by order.
+    /// For a join that compares by order. It has the rows of the keys that are ``isRanged(_:)``.
     private let ranges: RangeIndex?
-    private let rangeColumns: RangeIndex.Columns?
+    /// For each key slot, how often its chain was long when it was followed. Slots beyond its end have never been.
+    private var longWalks: ContiguousArray<UInt8> = []
+    /// Whether a search has met a key with many rows.
+    private(set) var hasLargeKeys: Bool = false
+    /// An index costs more than a few walks along a chain, and more than any along a short one.
+    private static let (shortChainMax, longWalksMax): (Int, UInt8) = (32, 3)
     /// nil once a stored row has changed or gone, or if rows expire.
     private(set) var growth: Growth?
 
@@ -61,10 +66,9 @@ final class Arrangement {
 
     init(
         types: [DataType], key: [Int], strict: [Int], expiry: Expiry?, isTallied: Bool,
-        ranges: RangeIndex.Columns? = nil
+        spans: JoinSpans? = nil
     ) {
-        rangeColumns = ranges
-        self.ranges = ranges.map { RangeIndex($0) }
+        ranges = spans.map { RangeIndex($0) }
         self.types = types
         self.key = key
         self.strict = strict
@@ -96,7 +100,7 @@ final class Arrangement {
     /// A new arrangement without rows.
     func renewed() -> Arrangement {
         Arrangement(
-            types: types, key: key, strict: strict, expiry: expiry, isTallied: isTallied, ranges: rangeColumns)
+            types: types, key: key, strict: strict, expiry: expiry, isTallied: isTallied, spans: ranges?.spans)
     }
 
     /// Makes room for all slots and row numbers in use.
@@ -122,7 +126,7 @@ final class Arrangement {
         rows.byteCount + keys.byteCount + headCapacity * 4 + linkCapacity * MemoryLayout<Link>.stride
             + (isTallied ? linkCapacity * MemoryLayout<Tally>.stride : 0)
             + (index?.byteCount ?? 0)
-            + (ranges?.byteCount ?? 0)
+            + (ranges?.byteCount ?? 0) + longWalks.capacity
     }
 
     /// The rows of a batch that can have partners.
@@ -147,15 +151,15 @@ final class Arrangement {
         keys.encoder.encode(key.map { delta.columns[$0] }, count: delta.count, into: encoded)
     }
 
-    /// Finds the stored rows for each key of the other side's batch. Calls `body` with pairs (row of the batch, stored
-    /// row) and the stored rows' weights, at most ``Delta/rowsMax`` at a time. With the batch's ``spans(_:)``, only
-    /// rows whose spans overlap are paired.
+    /// Finds the stored rows for each row of a batch, whose keys the other side has just encoded. Calls `body` with pairs
+    /// (row of the batch, stored row) and the stored rows' weights, at most ``Delta/rowsMax`` at a time. Pairs that the
+    /// join's inequalities rule out may be missing.
     func match(
-        _ other: EncodedKeys, _ spans: ContiguousArray<RangeIndex.Span?>?, until stop: StopFlag?,
+        _ batch: Delta, of side: Arrangement, until stop: StopFlag?,
         _ body: (UnsafeBufferPointer<Int32>, UnsafeBufferPointer<Int32>, UnsafeBufferPointer<Int64>) -> Void
     ) {
         guard rows.count > 0 else { return }
-        if let spans, let ranges { return match(spans, ranges, until: stop, body) }
+        let other: EncodedKeys = side.encoded
         withUnsafeTemporaryAllocation(of: Int32.self, capacity: other.count + 2 * Delta.rowsMax) { memory in
             withUnsafeTemporaryAllocation(of: Int64.self, capacity: Delta.rowsMax) { weights in
                 let base = memory.baseAddress.unsafelyUnwrapped
@@ -170,7 +174,8 @@ final class Arrangement {
                         UnsafeBufferPointer(rebasing: weights[0..<count]))
                     count = 0
                 }
-                let (heads, links, matched) = (heads, links, other.count)
+                let (heads, links, matched, hasRanges) = (heads, links, other.count, ranges != nil)
+                var searched: [Int32] = []
                 for row in 0..<matched {
                     // The chain's first link and its row are at random places in memory, so they are prefetched in two
                     // steps.
@@ -180,8 +185,13 @@ final class Arrangement {
                         if next >= 0 { cache_prefetch(links + Int(next)) }
                     }
                     guard slots[row] >= 0 else { continue }
-                    var current = heads[Int(slots[row])]
+                    if hasRanges, isRanged(slots[row]) {
+                        searched.append(Int32(truncatingIfNeeded: row))
+                        continue
+                    }
+                    var (current, length): (Int32, Int) = (heads[Int(slots[row])], 0)
                     while current >= 0 {
+                        length &+= 1
                         batchRows[count] = Int32(truncatingIfNeeded: row)
                         stored[count] = current
                         weights[count] = links[Int(current)].weight
@@ -192,46 +202,53 @@ final class Arrangement {
                             if stop?.endsWork() == true { return }
                         }
                     }
+                    if length > Self.shortChainMax { noteLongWalk(slots[row]) }
+                }
+                if !searched.isEmpty {
+                    ranges?.search(side.probes(searched, of: batch, slots), in: rows) { place, row in
+                        (batchRows[count], stored[count], weights[count]) = (place, row, links[Int(row)].weight)
+                        count &+= 1
+                        guard count == Delta.rowsMax else { return true }
+                        pass()
+                        return stop?.endsWork() != true
+                    }
                 }
                 if count > 0 { pass() }
             }
         }
     }
 
-    /// The spans of a batch's rows; nil if rows are matched by keys.
-    func spans(_ delta: Delta) -> ContiguousArray<RangeIndex.Span?>? {
-        rangeColumns.map { RangeIndex.spans(delta.columns, $0) }
+    // MARK: ranges
+
+    private func isRanged(_ slot: Int32) -> Bool {
+        ranges?.spans.isPlanned == true || Int(slot) < longWalks.count && longWalks[Int(slot)] == Self.longWalksMax
     }
 
-    private func match(
-        _ spans: ContiguousArray<RangeIndex.Span?>, _ ranges: RangeIndex, until stop: StopFlag?,
-        _ body: (UnsafeBufferPointer<Int32>, UnsafeBufferPointer<Int32>, UnsafeBufferPointer<Int64>) -> Void
-    ) {
-        if isTallied { endGrowth() }
-        if isTallied, keys.isTracked { keys.liveSlots().withUnsafeBufferPointer { willChange($0) } }
-        withUnsafeTemporaryAllocation(of: Int32.self, capacity: 2 * Delta.rowsMax) { numbers in
-            withUnsafeTemporaryAllocation(of: Int64.self, capacity: Delta.rowsMax) { weights in
-                var count = 0
-                func pass() {
-                    body(
-                        UnsafeBufferPointer(rebasing: numbers[0..<count]),
-                        UnsafeBufferPointer(rebasing: numbers[Delta.rowsMax..<Delta.rowsMax + count]),
-                        UnsafeBufferPointer(rebasing: weights[0..<count]))
-                    count = 0
-                }
-                ranges.search(spans, in: rows) { place, row in
-                    numbers[count] = Int32(truncatingIfNeeded: place)
-                    numbers[Delta.rowsMax + count] = row
-                    weights[count] = links[Int(row)].weight
-                    count &+= 1
-                    guard count == Delta.rowsMax else { return true }
-                    pass()
-                    return stop?.endsWork() != true
-                }
-                if count > 0 { pass() }
-            }
+    private func noteLongWalk(_ slot: Int32) {
+        hasLargeKeys = true
+        guard let ranges else { return }
+        while longWalks.count <= Int(slot) { longWalks.append(0) }
+        longWalks[Int(slot)] += 1
+        var current: Int32 = isRanged(slot) ? heads[Int(slot)] : -1
+        while current >= 0 {
+            ranges.insert(current, slot: slot)
+            current = links[Int(current)].next
         }
     }
+
+    /// What these rows of a batch of this side search for. `slots` has the other side's slot for each row of the batch.
+    private func probes(_ places: [Int32], of batch: Delta, _ slots: UnsafePointer<Int32>)
+        -> ContiguousArray<RangeIndex.Probe>
+    {
+        guard let own: JoinSpans = ranges?.spans else { return [] }
+        let spans: ContiguousArray<JoinSpans.Span> = own.spans(batch.columns, count: batch.count, isStored: false)
+        var probes: ContiguousArray<RangeIndex.Probe> = ContiguousArray(
+            places.lazy.map { RangeIndex.Probe(place: $0, slot: slots[Int($0)], span: spans[Int($0)]) })
+        if own.isBoundary, batch.weights != nil { own.narrow(&probes, of: batch) }
+        return probes
+    }
+
+    // MARK: storing
 
     /// Stores a batch whose keys ``encode(_:)`` has just encoded.
     ///
@@ -253,7 +270,11 @@ final class Arrangement {
                 rows.insert(
                     delta.columns, rows: UnsafeBufferPointer(start: indices, count: delta.count), numbers: numbers)
                 grow()
-                ranges?.insert(UnsafeBufferPointer(start: numbers, count: delta.count))
+                if let ranges, ranges.spans.isPlanned || hasLargeKeys {
+                    for row in 0..<delta.count where isRanged(slots[row]) {
+                        ranges.insert(numbers[row], slot: slots[row])
+                    }
+                }
                 chain(numbers, slots, delta.count)
                 if let partners, let shown {
                     for row in 0..<delta.count {
@@ -316,7 +337,7 @@ final class Arrangement {
                     delta.columns, rows: UnsafeBufferPointer(start: indices + row, count: 1), numbers: numbers + row)
                 grow()
             }
-            ranges?.insert(UnsafeBufferPointer(start: numbers + row, count: 1))
+            if isRanged(slots[row]) { ranges?.insert(numbers[row], slot: slots[row]) }
             link(numbers[row], to: slots[row], weight: weight)
             if let partners, let shown {
                 tallies[Int(numbers[row])] = Tally(partners: partners[row])
@@ -364,7 +385,9 @@ final class Arrangement {
     private func removeEmptied() {
         for (index, slot) in emptied.enumerated() {
             if index + 8 < emptied.count { keys.prepareRemoval(of: emptied[index + 8]) }
-            if keys.isLive(slot), heads[Int(slot)] < 0 { keys.remove(slot) }
+            guard keys.isLive(slot), heads[Int(slot)] < 0 else { continue }
+            keys.remove(slot)
+            if Int(slot) < longWalks.count { longWalks[Int(slot)] = 0 }
         }
         emptied.removeAll(keepingCapacity: true)
     }
@@ -380,7 +403,7 @@ final class Arrangement {
     /// Drops a row that has been unlinked.
     private func drop(_ number: Int32) {
         rows.remove(number)
-        ranges?.remove(number)
+        if isRanged(links[Int(number)].slot) { ranges?.remove(number) }
     }
 
     /// Links rows of weight 1.

@@ -1,22 +1,20 @@
-/// Finds the stored rows that can match a row by inequalities. The time depends on how many do.
+/// Finds the stored rows of a key that can match a row by inequalities. The time depends on how many do.
 ///
-/// Each row has a span of numbers (``RangeKeys``), and two rows can only match if their spans overlap. The spans are in
-/// sorted runs, each at least twice as long as the next. New rows are sorted at the next search, so a side that is
-/// never searched costs only a list of numbers.
+/// The rows' spans (``JoinSpans``) are in sorted runs, each at least twice as long as the next. New rows are sorted at the
+/// next search, so a side that is never searched costs only a list of numbers.
 final class RangeIndex {
-    /// The columns with a row's least and greatest value; nil if the span has no such end.
-    struct Columns {
-        var low: Int?
-        var high: Int?
+    typealias Span = JoinSpans.Span
+
+    /// A search for one row of a batch.
+    struct Probe: BitwiseCopyable {
+        var place: Int32
+        var slot: Int32
+        var span: Span
     }
 
-    struct Span: BitwiseCopyable {
-        var low: Int64
-        var high: Int64
-    }
-
-    /// A row's number, and how many rows had this number before.
+    /// A row's key and number, and how many rows had this number before.
     private struct Stamped: BitwiseCopyable {
+        var slot: Int32
         var row: Int32
         var stamp: UInt32
     }
@@ -24,9 +22,11 @@ final class RangeIndex {
     private struct Entry: BitwiseCopyable {
         var span: Span
         var number: Stamped
+
+        var order: (Int32, Int64) { (number.slot, span.low) }
     }
 
-    /// Entries ascending by `low`, with a tree of their greatest `high`.
+    /// Entries ascending by key and `low`, with a tree of their greatest `high`.
     private struct Run {
         var entries: ContiguousArray<Entry>
         /// A Fenwick tree: at `i` is the maximum of the entries from `i & (i + 1)` to `i`.
@@ -41,12 +41,12 @@ final class RangeIndex {
             }
         }
 
-        /// The number of entries that begin at or below `high`.
-        func end(_ high: Int64) -> Int {
+        /// The end of the probe's key's entries that begin within or before its span.
+        func end(_ probe: Probe) -> Int {
             var (low, end) = (0, entries.count)
             while low < end {
                 let middle = (low + end) / 2
-                if entries[middle].span.low <= high { low = middle + 1 } else { end = middle }
+                if entries[middle].order <= (probe.slot, probe.span.high) { low = middle + 1 } else { end = middle }
             }
             return low
         }
@@ -62,61 +62,47 @@ final class RangeIndex {
         }
     }
 
-    private let columns: Columns
+    let spans: JoinSpans
     private var runs: [Run] = []
     /// Rows that are not in a run yet.
     private var added = ContiguousArray<Stamped>()
     /// For each row number, how many rows had it and were removed. This shows which entries of a run are outdated.
     private var stamps = ContiguousArray<UInt32>()
     private var removed = 0
+    private var count: Int = 0
 
-    init(_ columns: Columns) { self.columns = columns }
+    init(_ spans: JoinSpans) { self.spans = spans }
 
     var byteCount: Int {
-        runs.reduce(0) { $0 + $1.entries.capacity * (MemoryLayout<Entry>.stride + 8) } + added.capacity * 8
+        runs.reduce(0) { $0 + $1.entries.capacity * (MemoryLayout<Entry>.stride + 8) } + added.capacity * 12
             + stamps.capacity * 4
     }
 
-    func insert(_ numbers: UnsafeBufferPointer<Int32>) {
+    func insert(_ number: Int32, slot: Int32) {
         // Rows may come and go for a long time without a search.
-        if added.count > 2 * stamps.count { added = ContiguousArray(added.lazy.filter(isLive)) }
-        for number in numbers {
-            while stamps.count <= Int(number) { stamps.append(0) }
-            added.append(Stamped(row: number, stamp: stamps[Int(number)]))
-        }
+        if added.count > 2 * count + 64 { added = ContiguousArray(added.lazy.filter(isLive)) }
+        while stamps.count <= Int(number) { stamps.append(0) }
+        added.append(Stamped(slot: slot, row: number, stamp: stamps[Int(number)]))
+        count += 1
     }
 
     func remove(_ number: Int32) {
         stamps[Int(number)] &+= 1
         removed += 1
+        count -= 1
     }
 
-    /// The spans of a batch's rows, from the columns of their own side; nil for a row that matches nothing because a
-    /// value is NULL.
-    static func spans(_ batch: [Column], _ columns: Columns) -> ContiguousArray<Span?> {
-        guard let count = (columns.low ?? columns.high).map({ batch[$0].count }) else { return [] }
-        let low = columns.low.map { RangeKeys.encode(batch[$0]) }
-        let high = columns.high == columns.low ? low : columns.high.map { RangeKeys.encode(batch[$0]) }
-        return ContiguousArray(
-            (0..<count).map { row in
-                if let column = columns.low, batch[column].isNull(row) { return nil }
-                if let column = columns.high, batch[column].isNull(row) { return nil }
-                return Span(low: low?[row] ?? .min, high: high?[row] ?? .max)
-            })
-    }
-
-    /// Calls `body` with every pair of a position in `spans` and a stored row whose spans overlap, until it returns
-    /// false.
+    /// Calls `body` with every pair of a probe and a stored row of its key whose spans overlap, until it returns false.
     @inline(__always)
-    func search(_ spans: ContiguousArray<Span?>, in rows: RowStore, _ body: (_ place: Int, _ row: Int32) -> Bool) {
+    func search(_ probes: ContiguousArray<Probe>, in rows: RowStore, _ body: (_ place: Int32, _ row: Int32) -> Bool) {
         settle(rows)
         for run in runs {
-            for (place, span) in spans.enumerated() {
-                guard let span else { continue }
-                var end = run.end(span.high)
-                while let found = run.last(before: end, reaching: span.low) {
+            for probe in probes {
+                var end = run.end(probe)
+                while let found = run.last(before: end, reaching: probe.span.low) {
                     let number = run.entries[found].number
-                    if isLive(number), !body(place, number.row) { return }
+                    guard number.slot == probe.slot else { break }
+                    if isLive(number), !body(probe.place, number.row) { return }
                     end = found
                 }
             }
@@ -128,7 +114,7 @@ final class RangeIndex {
     /// Puts new rows into runs, and removes outdated entries once they are the majority.
     private func settle(_ rows: RowStore) {
         var entries = ContiguousArray<Entry>()
-        if removed > max(rows.count, 64) {
+        if removed > max(count, 64) {
             while let run = runs.popLast() { take(run, &entries) }
             removed = 0
         }
@@ -138,14 +124,12 @@ final class RangeIndex {
         for start in stride(from: 0, to: live.count, by: Delta.rowsMax) {
             let part = live[start..<min(start + Delta.rowsMax, live.count)]
             // Only the span's columns are read.
-            let needed = [columns.low, columns.high].compactMap { $0 }
-            let values = part.map { $0.row }.withUnsafeBufferPointer { numbers in
-                needed.map { rows.gather(column: $0, numbers) }
+            var values: [Column] = [Column](repeating: Column.bigints([]), count: rows.types.count)
+            part.map(\.row).withUnsafeBufferPointer { numbers in
+                for column in spans.columns { values[column] = rows.gather(column: column, numbers) }
             }
-            let own = Columns(
-                low: columns.low == nil ? nil : 0, high: columns.high == nil ? nil : needed.count - 1)
-            for (span, number) in zip(Self.spans(values, own), part) {
-                if let span { entries.append(Entry(span: span, number: number)) }
+            for (span, number) in zip(spans.spans(values, count: part.count, isStored: true), part) {
+                entries.append(Entry(span: span, number: number))
             }
         }
         while let last = runs.last, last.entries.count < 2 * entries.count {
@@ -153,7 +137,7 @@ final class RangeIndex {
             runs.removeLast()
         }
         if entries.isEmpty { return }
-        entries.sort { $0.span.low < $1.span.low }
+        entries.sort { $0.order < $1.order }
         runs.append(Run(entries))
     }
 

@@ -19,6 +19,8 @@ package struct OperatorStatistics: Sendable, Codable, Hashable {
     package var bytesIn: Int64?
     /// The size of its files, if its state has gone to disk.
     package var diskBytes: Int?
+    /// Of a join in memory: for how many pairs it has computed its condition.
+    package var comparedPairs: Int64?
 
     /// Adds what the same operator did on another worker.
     package static func += (first: inout OperatorStatistics, second: OperatorStatistics) {
@@ -32,5 +34,6 @@ package struct OperatorStatistics: Sendable, Codable, Hashable {
         if let more: NullCounts = second.nulls { first.nulls = first.nulls?.adding(more) ?? more }
         if let more: Int64 = second.bytesIn { first.bytesIn = (first.bytesIn ?? 0) + more }
         if let more: Int = second.diskBytes { first.diskBytes = (first.diskBytes ?? 0) + more }
+        if let more: Int64 = second.comparedPairs { first.comparedPairs = (first.comparedPairs ?? 0) + more }
     }
 }

@@ -539,7 +539,7 @@ package final class Worker {
                 stateEntries: node.operation.stateEntries, stateBytes: node.operation.stateBytes,
                 nanoseconds: node.nanoseconds, parts: (node.operation as? ProjectOperator)?.times,
                 hot: node.meter?.keys?.hottest, nulls: node.meter?.nulls, bytesIn: node.meter?.bytesIn,
-                diskBytes: node.operation.diskBytes)
+                diskBytes: node.operation.diskBytes, comparedPairs: (node.operation as? JoinOperator)?.comparedPairs)
         }
     }
 

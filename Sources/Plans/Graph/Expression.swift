@@ -66,4 +66,23 @@ extension Expression {
         if case .column(let index, _) = self { return [index] }
         return children.reduce(into: []) { $0.formUnion($1.columns) }
     }
+
+    /// The operands of an AND, including those of nested ANDs.
+    package var conjuncts: [Expression] {
+        if case .and(let operands) = self { return operands.flatMap(\.conjuncts) }
+        return [self]
+    }
+
+    /// Whether it calls nothing but comparisons, so that it cannot fail.
+    package var onlyCompares: Bool {
+        if case .call(let key, _, _) = self, !["=", "<>", "<", "<=", ">", ">="].contains(key.functionName) {
+            return false
+        }
+        return children.allSatisfy(\.onlyCompares)
+    }
+}
+
+extension String {
+    /// The name in a function's key, such as `+` in `+(bigint,bigint)`.
+    package var functionName: String { String(Substring(utf8.prefix { $0 != UInt8(ascii: "(") })) }
 }

@@ -35,6 +35,7 @@ extension OperatorKind {
         package var constant: Side?
 
         /// For a join without keys: only rows that satisfy these inequalities are compared. `condition` includes them.
+        /// Without it, the operator finds inequalities in `condition`, and uses them for large keys.
         package var range: Range?
 
         package enum Side: String, Hashable, Sendable, Codable {

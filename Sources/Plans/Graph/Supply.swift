@@ -173,16 +173,7 @@ extension GraphNode {
                     && !([.sum, .avg].contains(call.function) && [.bigint, .numeric].contains(type))
             }
         case .over, .expand, .session, .process: true
-        default: kind.expressions.contains(where: \.mayFail)
+        default: !kind.expressions.allSatisfy(\.onlyCompares)
         }
-    }
-}
-
-extension Expression {
-    private static let comparisons: Set<Substring> = ["=", "<>", "<", "<=", ">", ">="]
-
-    fileprivate var mayFail: Bool {
-        if case .call(let key, _, _) = self, !Self.comparisons.contains(key.prefix { $0 != "(" }) { return true }
-        return children.contains(where: \.mayFail)
     }
 }

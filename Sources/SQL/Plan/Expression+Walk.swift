@@ -80,12 +80,6 @@ extension Expression {
         if case .literal(let datum, _) = self { return datum }
         return nil
     }
-
-    /// The operands of an AND, including those of nested ANDs.
-    var conjuncts: [Expression] {
-        if case .and(let operands) = self { return operands.flatMap(\.conjuncts) }
-        return [self]
-    }
 }
 
 extension Sequence<Expression> {
@@ -99,9 +93,4 @@ extension Expression {
 
     /// Comparison operators, and what they become when the sides are swapped.
     static let mirrored = ["<": ">", "<=": ">=", ">": "<", ">=": "<=", "=": "="]
-}
-
-extension String {
-    /// The name in a function's key, such as `+` in `+(bigint,bigint)`.
-    var functionName: String { String(Substring(utf8.prefix { $0 != UInt8(ascii: "(") })) }
 }

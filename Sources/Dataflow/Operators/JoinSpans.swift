@@ -1,0 +1,131 @@
+/// Gives each row of one side of a join a span of numbers (``RangeKeys``). Two rows can only match if their spans overlap.
+struct JoinSpans {
+    struct Span: BitwiseCopyable {
+        var low: Int64
+        var high: Int64
+    }
+
+    /// A row's least and greatest value. nil if the condition has no such limit.
+    private let low: CompiledExpression?
+    private let high: CompiledExpression?
+    /// The columns that these read.
+    let columns: [Int]
+    /// Whether a NULL is no limit, because the rest of the condition may fail for such a row.
+    private let isNullOpen: Bool
+    /// Whether the plan asks for an index of all rows. Otherwise only large keys that are searched often get one.
+    let isPlanned: Bool
+    /// Whether only the number of partners counts, and one inequality decides it.
+    let isBoundary: Bool
+
+    /// An inequality between a value of the left row and one of the right row.
+    private typealias Limit = (left: Expression, right: Expression)
+
+    /// nil if the join compares its sides by no inequality.
+    static func sides(of join: OperatorKind.Join, left: [DataType], right: [DataType]) throws(GraphError)
+        -> (left: JoinSpans, right: JoinSpans)?
+    {
+        // In the upper limit, the left value is the smaller one.
+        var (upper, lower): (Limit?, Limit?)
+        var rest: [Expression] = []
+        if let range: OperatorKind.Join.Range = join.range {
+            func limit(_ pair: OperatorKind.Join.Range.Pair) -> Limit {
+                (.column(pair.left, type: left[pair.left]), .column(pair.right, type: right[pair.right]))
+            }
+            (upper, lower) = (range.upper.map(limit), range.lower.map(limit))
+        } else {
+            // A false condition hides only the errors of later ones. So the pairs that a search skips would have none.
+            for condition in join.condition?.conjuncts ?? [] {
+                let found: (limit: Limit, isUpper: Bool)? =
+                    rest.allSatisfy(\.onlyCompares) ? inequality(condition, width: left.count) : nil
+                if let found, found.isUpper, upper == nil {
+                    upper = found.limit
+                } else if let found, !found.isUpper, lower == nil {
+                    lower = found.limit
+                } else {
+                    rest.append(condition)
+                }
+            }
+        }
+        guard upper != nil || lower != nil else { return nil }
+        let isBoundary: Bool = join.range == nil && !join.kind.isWide && rest.isEmpty && (upper == nil || lower == nil)
+        func side(_ low: Expression?, _ high: Expression?, isBoundary: Bool) throws(GraphError) -> JoinSpans {
+            JoinSpans(
+                low: try low.map(CompiledExpression.init), high: try high.map(CompiledExpression.init),
+                columns: (low?.columns ?? []).union(high?.columns ?? []).sorted(),
+                isNullOpen: !rest.allSatisfy(\.onlyCompares),
+                isPlanned: join.range != nil, isBoundary: isBoundary)
+        }
+        return (
+            try side(upper?.left, lower?.left, isBoundary: false),
+            try side(lower?.right, upper?.right, isBoundary: isBoundary)
+        )
+    }
+
+    private static func inequality(_ condition: Expression, width: Int) -> (limit: Limit, isUpper: Bool)? {
+        guard case .call(let key, let operands, _) = condition, operands.count == 2,
+            operands[0].type == operands[1].type, OperatorKind.Join.Range.serves(operands[0].type),
+            ["<", "<=", ">", ">="].contains(key.functionName), isRepeatable(condition)
+        else { return nil }
+        for (first, second) in [(0, 1), (1, 0)] {
+            let (own, other): (Set<Int>, Set<Int>) = (operands[first].columns, operands[second].columns)
+            guard let last: Int = own.max(), last < width, let next: Int = other.min(), next >= width else { continue }
+            return (
+                (operands[first], operands[second].mappingColumns { $0 - width }), key.hasPrefix("<") == (first == 0)
+            )
+        }
+        return nil
+    }
+
+    /// Whether computing it once more gives the same, and does nothing else.
+    private static func isRepeatable(_ expression: Expression) -> Bool {
+        func callsSystem(_ part: Expression) -> Bool {
+            if case .call(let key, _, _) = part, key.hasPrefix(SystemSignature.keyPrefix) { return true }
+            return part.children.contains(where: callsSystem)
+        }
+        return !expression.isVolatile && expression.pluginKeys.isEmpty && !callsSystem(expression)
+    }
+
+    /// The spans that rows are searched with, or stored with. A stored row with one limit is a point.
+    ///
+    /// A row whose limit fails meets all others, so that the condition reports that. One with a NULL meets only those.
+    func spans(_ batch: [Column], count: Int, isStored: Bool) -> ContiguousArray<Span> {
+        var spans: ContiguousArray<Span> = ContiguousArray(repeating: Span(low: .min, high: .max), count: count)
+        var (failures, nulls): ([RowError], [Int]) = ([], [])
+        for (limit, isLow) in [(low, true), (high, false)] {
+            guard let values: Column = limit?.evaluate(batch, count: count, errors: &failures) else { continue }
+            let keys: ContiguousArray<Int64> = RangeKeys.encode(values)
+            let isPoint: Bool = isStored && (low == nil || high == nil)
+            for row in 0..<count {
+                if values.isNull(row) {
+                    nulls.append(row)
+                    continue
+                }
+                if isLow || isPoint { spans[row].low = keys[row] }
+                if !isLow || isPoint { spans[row].high = keys[row] }
+            }
+        }
+        for row in nulls where !isNullOpen { spans[row] = Span(low: .max, high: .min) }
+        for failure in failures { spans[failure.row] = Span(low: .min, high: .max) }
+        return spans
+    }
+
+    /// Narrows the search for a boundary that moves. If the weights of a key's rows add up to zero, then a stored row
+    /// beyond all their values keeps its number of partners.
+    func narrow(_ probes: inout ContiguousArray<RangeIndex.Probe>, of batch: Delta) {
+        probes.sort { $0.slot < $1.slot }
+        var start: Int = 0
+        while start < probes.count {
+            var (end, weight, hull): (Int, Int64, Span) = (start, 0, Span(low: .max, high: .min))
+            while end < probes.count, probes[end].slot == probes[start].slot {
+                let span: Span = probes[end].span
+                let value: Int64 = low == nil ? span.high : span.low
+                let isOpen: Bool = span.low == .min && span.high == .max
+                hull = isOpen ? span : Span(low: min(hull.low, value), high: max(hull.high, value))
+                weight += batch.weight(at: Int(probes[end].place))
+                end += 1
+            }
+            if weight == 0 { for index in start..<end { probes[index].span = hull } }
+            start = end
+        }
+    }
+}
