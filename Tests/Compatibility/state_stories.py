@@ -280,6 +280,41 @@ def python(story: Story, is_cold: bool) -> None:
     story.ask()
 
 
+# Later releases have better plans for these. Their first column is renamed.
+REPLANNED: list[str] = [
+    "id AS {}, lag(price) OVER (PARTITION BY item ORDER BY at) AS before FROM bids",
+    "a.id AS {}, b.id AS later FROM bids a JOIN bids b ON a.item = b.item AND b.at BETWEEN a.at AND a.at + INTERVAL '5 minutes'",
+    "id AS {} FROM bids WHERE price > (SELECT avg(price) FROM bids)",
+    "id AS {}, price > ALL (SELECT item FROM bids) AS dear FROM bids",
+    "id AS {}, (SELECT max(price) FROM bids b WHERE b.item = a.item AND b.price < a.price) AS below FROM bids a",
+]
+
+
+def replanned(story: Story) -> None:
+    """A release keeps the state of views whose records the log has lost."""
+    def release(column: str) -> None:
+        views = "".join(f"CREATE MATERIALIZED VIEW v{number} AS SELECT {query.format(column)};\n" for number, query in enumerate(REPLANNED))
+        story.do("edit", "project.yaml", "name: auctions\n")
+        story.do("edit", "all.sql", f"CREATE TABLE bids (id integer, item integer, price integer, at timestamp) WITH ({TIMED});\n{views}")
+        if story.do("apply", "--keep", "0 seconds") != ["exit code: 0"]:
+            raise Mismatch("the release is refused")
+
+    def bid(first: int) -> None:
+        story.push("bids", [{"id": n, "item": n % 3, "price": story.random.randrange(20), "at": f"2026-01-01 10:{n:02}"} for n in range(first, first + 12)])
+
+    story.open("CREATE TABLE notes (note text);")
+    release("id")
+    story.queries = [f"TABLE v{number}" for number in range(len(REPLANNED))]
+    bid(0)
+    story.trim()
+    story.freeze()
+
+    release("bid")
+    bid(12)
+    story.ask()
+
+
 STATE_STORIES: dict[str, Callable[[Story], None]] = {
     "operators": functools.partial(operators, is_cold=False), "operators_cold": functools.partial(operators, is_cold=True),
+    "replanned": replanned,
     "python": functools.partial(python, is_cold=False), "python_cold": functools.partial(python, is_cold=True)}

@@ -17,6 +17,7 @@ final class PipelineHarness {
     var decoders: [String: [SourceDecoder]] = [:]
     var offsets: [String: [Int64]] = [:]
     var epoch: Int64 = 0
+    var clock: Int64?
     /// Why records were refused, one line each.
     var refusals: [String] = []
     /// Of one that moves: what it has written so far.
@@ -223,7 +224,7 @@ final class PipelineHarness {
         let changed = Set(pushes.joined().map(\.source))
         for (worker, outlets) in zip(workers, outlets) {
             outlets.epoch = epoch
-            worker.beginEpoch(watermarks: watermarks, changed: changed)
+            worker.beginEpoch(watermarks: watermarks, clock: clock, changed: changed)
         }
         // Messages in flight, in order per sender and receiver.
         var queues = [[ExchangeMessage]](repeating: [], count: workerCount * workerCount)

@@ -27,6 +27,39 @@ extension Statements {
         "SELECT t.id, e.v FROM t JOIN e ON (e.d < t.a OR e.d IS NULL) AND (e.v > t.id OR e.v IS NULL)",
     ]
 
+    /// What the planner makes an ASOF join or a semi join of, and what only looks like that.
+    static let nearestAndMoving = [
+        "SELECT t.id, x.v FROM t LEFT JOIN LATERAL (SELECT v FROM e WHERE e.k = t.a AND e.ts <= t.ts ORDER BY ts DESC, v LIMIT 1) x ON true",
+        "SELECT t.id, x.v FROM t, LATERAL (SELECT v FROM e WHERE e.k = t.a AND t.ts < e.ts ORDER BY ts, v DESC NULLS LAST LIMIT 1) x",
+        "SELECT t.id, x.ts FROM t, LATERAL (SELECT ts FROM e WHERE e.k = t.a AND e.ts <= t.ts ORDER BY ts LIMIT 1) x",
+        "SELECT t.id, x.ts FROM t, LATERAL (SELECT ts FROM e WHERE e.ts < t.ts - interval '1 second' AND tag = 'p' ORDER BY ts DESC LIMIT 1) x",
+        "SELECT t.id, x.id AS u FROM t, LATERAL (SELECT id FROM u WHERE u.c < t.b ORDER BY c DESC, s NULLS FIRST, id DESC LIMIT 1) x",
+        "SELECT t.id, x.id AS u FROM t, LATERAL (SELECT id FROM u WHERE u.c < t.b AND u.s <> t.s ORDER BY c DESC, id LIMIT 1) x",
+        "SELECT t.id, x.d FROM t, LATERAL (SELECT t.b - c AS d FROM u WHERE u.a = t.a AND u.c < t.b ORDER BY c DESC LIMIT 1) x",
+        "SELECT id, (SELECT s FROM t y WHERE y.id < t.id ORDER BY y.id DESC LIMIT 1) AS before FROM t",
+        "SELECT id, (SELECT y.id FROM t y WHERE y.n > t.n ORDER BY y.n, y.id LIMIT 1) AS next FROM t",
+        "SELECT id, (SELECT max(ts) FROM e WHERE e.k = t.a AND e.ts <= t.ts) AS m FROM t",
+        "SELECT id, (SELECT min(ts) FROM e WHERE e.k = t.a AND e.ts <= t.ts) AS m FROM t",
+        "SELECT id, (SELECT min(s) FROM u WHERE u.s > t.s) AS m FROM t",
+        "SELECT id, (SELECT max(c) FILTER (WHERE s = 'x') FROM u WHERE u.c < t.b) AS m FROM t",
+        "SELECT t.id, e.v FROM t JOIN e ON e.k = t.a AND e.ts = (SELECT max(ts) FROM e WHERE e.k = t.a AND e.ts <= t.ts)",
+        "SELECT t.id, max(u.c) FROM t JOIN u ON u.c < t.b GROUP BY t.id",
+        "SELECT t.s, max(u.c) FROM t JOIN u ON u.c < t.b GROUP BY t.s",
+        "SELECT t.id, u.s, max(u.c) FROM t JOIN u ON u.c < t.b GROUP BY t.id, u.s",
+        "SELECT DISTINCT ON (t.id) t.id, u.id AS u FROM u JOIN t ON u.a = t.a AND u.c <= t.b ORDER BY t.id, u.c DESC, u.id",
+        "SELECT * FROM (SELECT t.id, u.id AS u, row_number() OVER (PARTITION BY t.id ORDER BY u.c DESC, u.id) AS r FROM t JOIN u ON u.c < t.b) x WHERE r = 1",
+        "SELECT id FROM t WHERE b > (SELECT avg(b) FROM t)",
+        "SELECT count(*) FROM t WHERE (SELECT min(c) FROM u) >= a",
+        "SELECT id FROM t WHERE b >= (SELECT avg(b) FROM t y WHERE y.s = t.s)",
+        "SELECT id FROM t WHERE a < (SELECT c FROM u WHERE id = 6)",
+        "SELECT id FROM t WHERE a < (SELECT c FROM u WHERE s = 'y')",
+        "SELECT id FROM t WHERE b BETWEEN (SELECT max(c) FROM u) AND (SELECT max(v) FROM e)",
+        "SELECT id, m FROM t, (SELECT avg(b) AS m FROM t) x WHERE b > m",
+        "SELECT m FROM (SELECT avg(b) AS m FROM t) x, t WHERE b > m",
+        "SELECT id FROM t WHERE a NOT IN (SELECT a FROM u WHERE c > 6)",
+        "SELECT id, a IN (SELECT a FROM u WHERE c < 6), b > ALL (SELECT c FROM u), EXISTS (SELECT FROM u WHERE s = 'q') FROM t",
+    ]
+
     /// Conditions that decide whether a sub-query has a row, or that keep rows from what would fail for them.
     static let guards = [
         "SELECT id, x.m FROM t, LATERAL (SELECT count(*) AS m FROM u WHERE u.a = t.a HAVING count(*) < 2) x",

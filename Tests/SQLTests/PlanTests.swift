@@ -148,7 +148,7 @@ struct PlanTests {
             sql: "CREATE MATERIALIZED VIEW v AS SELECT url, name FROM click JOIN person ON url LIKE name",
             plan: """
                 View v (url, name)
-                  Nested loop over all pairs where url ~~ name; left state kept, right state kept
+                  Nested loop over all pairs where url ~~ name; left state kept, right state kept; costly: each change meets all rows of a join's other side
                     Project: url
                       Read click
                     Broadcast to all workers
@@ -160,7 +160,7 @@ struct PlanTests {
             sql: "CREATE MATERIALIZED VIEW v AS SELECT auction, name FROM totals CROSS JOIN person",
             plan: """
                 View v (auction, name)
-                  Product; left state kept, right state kept
+                  Product; left state kept, right state kept; costly: each change meets all rows of a join's other side
                     Project: auction
                       Read totals
                     Broadcast to all workers
@@ -381,16 +381,16 @@ struct PlanTests {
             plan: """
                 View v (id), key (id)
                   Project: id
-                    Product where length(name)::bigint > count(*); left state kept, right state kept
+                    Semi product where length(name)::bigint > count(*); left state kept, right state kept
                       Project: id, name
-                        Join on bidder = id where length(city)::bigint < min(price); left state kept, right state kept
+                        Semi join on id = bidder where length(city)::bigint < min(price); left state kept, right state kept
+                          Project: id, name, city
+                            Read person
                           Project: min(price), bidder
                             Aggregate by (bidder): min(price); state kept
                               Exchange by (bidder), frequent keys combined
                                 Project: price, bidder
                                   Read bid
-                          Project: id, name, city
-                            Read person
                       Broadcast to all workers
                         Project: coalesce(count(*)::bigint, 0)
                           Final aggregate: sum(count(*)); state kept

@@ -16,7 +16,7 @@ package struct ClockCondition: Hashable, Sendable {
         case instant(String)
     }
 
-    /// How a row's time compares with the computed value: `<`, `<=`, `=`, `>=` or `>`.
+    /// How a row's time compares with the computed value: `<`, `<=`, `=`, `<>`, `>=` or `>`.
     package var symbol: String
     /// The first step applies to the clock itself.
     package var steps: [Step]
@@ -83,6 +83,7 @@ package struct ClockCondition: Hashable, Sendable {
             case ">=": isEarliest ? [] : [(.min, next)]
             case "<": isEarliest ? [(.min, .max)] : [(next, .max)]
             case "<=": [(time, .max)]
+            case "<>": isEarliest ? [(.min, .max)] : [(.min, time), (next, .max)]
             default: isEarliest ? [] : [(time, next)]
             }
         for step in steps.reversed() {
@@ -180,25 +181,58 @@ package struct ClockCondition: Hashable, Sendable {
         }
     }
 
-    // MARK: the function
+    // MARK: the functions
 
-    /// The functions that plans call: the spans of a time, one row each. The second argument is ``text``.
-    package static let functions: [TableFunction] = [DataType.timestamp, .timestamptz].map { type in
+    /// The functions that plans call. Their second argument is ``text``.
+    package static let functions: [TableFunction] = [DataType.timestamp, .timestamptz].flatMap {
+        [spans($0), phases($0)]
+    }
+
+    private static func spans(_ type: DataType) -> TableFunction {
         SetFunctions.function(
             "clock_spans", [type, .text], [.init("starts", type), .init("ends", type)],
             "When the clock makes a comparison with the time true.", state: { nil as ClockCondition? }
         ) { (row, condition, output) throws(RowFailure) in
-            // The text is a constant of the plan, so it is read once.
-            condition = condition ?? ClockCondition(text: row.string(1))
-            guard let spans = condition?.spans(of: row.bigint(0)) else {
-                throw RowFailure(.internalError, "\(row.string(1)) is no condition on the clock")
-            }
-            for span in spans {
+            for span in try spans(of: row, &condition) {
                 try output.add { columns in
                     columns[0].append(span.start)
                     columns[1].append(span.end)
                 }
             }
         }
+    }
+
+    private static func phases(_ type: DataType) -> TableFunction {
+        SetFunctions.function(
+            "clock_phases", [type, .text], [.init("holds", .boolean), .init("starts", type), .init("ends", type)],
+            isStrict: false, "Divides all time into spans in which a comparison with the clock keeps its result.",
+            state: { nil as ClockCondition? }
+        ) { (row, condition, output) throws(RowFailure) in
+            var start: Int64 = .min
+            func add(_ result: Datum, until end: Int64) throws(RowFailure) {
+                guard start < end else { return }
+                try output.add { columns in
+                    columns[0].append(result)
+                    columns[1].append(start)
+                    columns[2].append(end)
+                }
+                start = end
+            }
+            guard !row.isNull(0) else { return try add(.null, until: .max) }
+            for span in try spans(of: row, &condition) {
+                try add(.boolean(false), until: span.start)
+                try add(.boolean(true), until: span.end)
+            }
+            try add(.boolean(false), until: .max)
+        }
+    }
+
+    /// The text is a constant of the plan, so it is read once.
+    private static func spans(of row: ArgumentRow, _ condition: inout ClockCondition?) throws(RowFailure) -> [Span] {
+        condition = condition ?? ClockCondition(text: row.string(1))
+        guard let spans: [Span] = condition?.spans(of: row.bigint(0)) else {
+            throw RowFailure(.internalError, "\(row.string(1)) is no condition on the clock")
+        }
+        return spans
     }
 }

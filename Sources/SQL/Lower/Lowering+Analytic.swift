@@ -21,7 +21,7 @@ extension Lowering {
         result.types = Analytic.expand(expand).types(input.types)
         // One row becomes several, so keys are no longer unique. But of a time's spans, the filter above shows only one
         // at a time.
-        if !expand.functions.allSatisfy({ $0.key.hasPrefix("clock_spans(") }) { result.keys = [] }
+        if !expand.functions.allSatisfy({ $0.key.hasPrefix("clock_") }) { result.keys = [] }
         var titles: [String] = []
         for call in expand.functions {
             let name = call.key.functionName.replacing(PluginSignature.keyPrefix, with: "")
@@ -100,7 +100,9 @@ extension Lowering {
         let input = placed(unplaced, by: over.partitionBy)
         var over = over
         over.expiry = input.expiry(of: over.partitionBy)
-        if over.expiry == nil, over.reach != nil { over.rowExpiry = input.expiry(of: [over.orderBy[0].column]) }
+        if over.expiry == nil, over.reach != nil, !FormerRules.apply {
+            over.rowExpiry = input.expiry(of: [over.orderBy[0].column])
+        }
         let partition = Set(over.partitionBy)
         var result = input
         (_, _, result.eventTimes, result.windowBounds) = input.moved { partition.contains($0) ? $0 : nil }
@@ -125,6 +127,9 @@ extension Lowering {
             .over(over), [input.id], result.types,
             "Window\(by.isEmpty ? "" : " per (\(by))")\(order.isEmpty ? "" : " by \(order)"): \(calls.joined(separator: ", ")); \(expiryText(over.anyExpiry, input.names))\(over.rowExpiry == nil ? "" : " and its frames")"
         )
+        if over.calls.contains(where: { $0.dependsOnAllRows(isSorted: !over.orderBy.isEmpty) }) {
+            note(cost: "each change computes a window's whole partition again", of: result.id)
+        }
         return result
     }
 
@@ -172,5 +177,16 @@ extension Lowering {
             .temporal(temporal), [input.id], result.types,
             "Temporal filter: \(shown.joined(separator: " AND ")); state until then")
         return result
+    }
+}
+
+extension OverCall {
+    /// Whether a row at the end of a partition can change the result of every other.
+    fileprivate func dependsOnAllRows(isSorted: Bool) -> Bool {
+        switch function {
+        case .percentRank, .cumeDist, .ntile: true
+        case .aggregate, .lastValue: frame.end == .unboundedFollowing || !isSorted && frame.unit != .rows
+        default: false
+        }
     }
 }

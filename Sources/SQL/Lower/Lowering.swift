@@ -19,6 +19,8 @@ final class Lowering {
     private var nextID: Int
     /// Whether an expression of a view uses the clock in a place where it cannot.
     private(set) var usesClock = false
+    /// Why one change may cost a view as much as all its rows do.
+    private(set) var costs: [String] = []
     private var known: [KnownNodes.Key: OperatorID] = [:]
     /// How many operations lie between the one that is being lowered and the result.
     private var depth: Int = 0
@@ -61,6 +63,13 @@ final class Lowering {
         return id
     }
 
+    /// Marks a step of a view that is costly by its nature.
+    func note(cost: String, of id: OperatorID) {
+        guard mode == .maintained else { return }
+        if !costs.contains(cost) { costs.append(cost) }
+        if titles[id]?.hasSuffix(cost) == false { titles[id]?.append("; costly: \(cost)") }
+    }
+
     /// Names a deployed operator of a table or view for EXPLAIN.
     func read(_ node: GraphNode) { titles[node.id] = "Read \(catalog.name(of: node.owner))" }
 
@@ -97,10 +106,12 @@ final class Lowering {
             {
                 return try lower(ProjectMerge.apply(ColumnPruning.apply(keyed)))
             }
-            return self.join(
+            let joined: Lowered = self.join(
                 first, second, join, isOneRow: (left.isAtMostOneRow, right.isAtMostOneRow),
                 isConstant: (left.isConstant, right.isConstant),
                 isLeftSmaller: Cardinality.rows(left) < Cardinality.rows(right))
+            if let cost: String = join.cost(left, right) { note(cost: cost, of: joined.id) }
+            return joined
         case .asOf(let left, let right, let join): return try asOf(try lower(left), try lower(right), join)
         case .repeated(let input): return repeated(try lower(input))
         case .shared(let input, _): return try lower(input)

@@ -5,12 +5,14 @@ enum Optimiser {
     static func optimise(_ plan: Plan, for mode: QueryBinder.Mode) throws(Failure) -> Plan {
         var plan = SharedPlans.apply(plan)
         plan = try FilterPushdown.apply(plan)
+        if !FormerRules.apply { plan = NearestRow.apply(plan) }
         plan = ProductRule.apply(plan, mode)
         if mode == .maintained { plan = try TemporalFilters.apply(plan) }
         plan = GroupKeyReduction.apply(plan)
         plan = ColumnPruning.apply(plan)
         plan = ProjectMerge.apply(plan)
         plan = ProjectMerge.apply(LateValues(mode: mode).apply(plan))
+        if mode == .maintained, !FormerRules.apply { plan = ProjectMerge.apply(MovingBoundary.apply(plan)) }
         return SessionGroups.apply(UnboundedRowNumber.apply(plan))
     }
 }

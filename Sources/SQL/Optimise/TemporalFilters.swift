@@ -3,26 +3,35 @@ internal import Dataflow
 /// Rule: conditions on the clock become a filter that rows enter and leave as time passes.
 ///
 /// Such a condition compares the clock, moved by constants, with a time of the row. AND may combine it with other
-/// conditions. The clock cannot be used anywhere else, because rows would then change with every tick.
+/// conditions. ``ClockComparisons`` handles such comparisons in other places. The clock cannot be used otherwise,
+/// because rows would then change with every tick.
 enum TemporalFilters {
     static func apply(_ plan: Plan) throws(Failure) -> Plan {
         var inputs: [Plan] = []
         for input in plan.inputs { inputs.append(try apply(input)) }
-        guard case .filter(_, let condition) = plan, condition.readsClock else { return plan.with(inputs: inputs) }
+        guard case .filter(_, let condition) = plan, condition.readsClock else {
+            return try ClockComparisons.apply(plan.with(inputs: inputs))
+        }
         let input = inputs[0]
         var kept: [Expression] = []
         var found: [(kind: OperatorKind.Temporal.Bound.Kind, time: Expression, offset: Int64)] = []
         var calendar: [(time: Expression, condition: ClockCondition)] = []
+        var others: [Expression] = []
         for conjunct in condition.conjuncts {
-            if !conjunct.readsClock {
+            if !conjunct.readsClock, others.isEmpty || !conjunct.mayFail {
                 kept.append(conjunct)
-            } else if distance(conjunct) >= 1 << 60 {
-                throw refusal("moving now() by more than 36000 years in a view")
-            } else if let months = months(conjunct) {
-                calendar.append(months)
-            } else {
-                found += try bounds(conjunct)
+                continue
             }
+            guard let (time, compared) = try comparison(conjunct), others.isEmpty || !time.mayFail else {
+                others.append(conjunct)
+                continue
+            }
+            guard !compared.steps.contains(where: \.isOfCalendar) else {
+                calendar.append((time, compared))
+                continue
+            }
+            // Plain bounds need no function, but they cannot say everything.
+            do throws(Failure) { found += try bounds(conjunct) } catch { calendar.append((time, compared)) }
         }
         var columns = input.columns
         let bounds = found.map { bound in
@@ -43,8 +52,11 @@ enum TemporalFilters {
             spans.append(OperatorKind.Temporal.Bound(kind: .from, column: start, offset: 0))
             spans.append(OperatorKind.Temporal.Bound(kind: .before, column: start + 1, offset: 0))
         }
-        let temporal = Plan.analytic(filtered, .temporal(OperatorKind.Temporal(bounds: bounds + spans)))
-        return .selecting(temporal, Array(0..<width))
+        if !(bounds + spans).isEmpty {
+            filtered = .analytic(filtered, .temporal(OperatorKind.Temporal(bounds: bounds + spans)))
+        }
+        let rows: Plan = .selecting(filtered, Array(0..<width))
+        return others.isEmpty ? rows : try ClockComparisons.apply(.filtered(rows, others))
     }
 
     /// How far all constants together may move the clock, in microseconds. A limit keeps sums from overflowing.
@@ -59,20 +71,37 @@ enum TemporalFilters {
         }
     }
 
-    /// A comparison that moves the clock by months or cuts it to a unit other than days. nil for others.
-    private static func months(_ condition: Expression) -> (time: Expression, condition: ClockCondition)? {
+    /// What a comparison of the clock with a time of the row says. nil for other expressions.
+    static func comparison(_ condition: Expression) throws(Failure) -> (time: Expression, condition: ClockCondition)? {
         guard case .call(let key, let operands, _) = condition, operands.count == 2,
+            let mirrored: String = key.functionName == "<>" ? "<>" : Expression.mirrored[key.functionName],
             operands[0].readsClock != operands[1].readsClock
         else { return nil }
-        let isClockFirst = operands[0].readsClock
-        let written = key.functionName
-        guard let mirrored = Expression.mirrored[written], let steps = Self.steps(operands[isClockFirst ? 0 : 1]),
-            steps.contains(where: \.isOfCalendar)
-        else { return nil }
-        var time = operands[isClockFirst ? 1 : 0]
+        guard distance(condition) < 1 << 60 else { throw refusal("moving now() by more than 36000 years in a view") }
+        let isClockFirst: Bool = operands[0].readsClock
+        var (time, clock): (Expression, Expression) = (operands[isClockFirst ? 1 : 0], operands[isClockFirst ? 0 : 1])
+        var (symbol, moves): (String, [ClockCondition.Step]) = (isClockFirst ? mirrored : key.functionName, [])
+        if let age: Int64 = age(time), case .call(let minus, let parts, _) = clock, minus.hasPrefix("-("),
+            parts.count == 2, parts[0].readsClock != parts[1].readsClock
+        {
+            // age < clock - time means time < clock - age, and age < time - clock means time > clock + age.
+            let isAhead: Bool = parts[1].readsClock
+            (time, clock) = isAhead ? (parts[0], parts[1]) : (parts[1], parts[0])
+            if isAhead { symbol = Expression.mirrored[symbol] ?? symbol }
+            moves = [.add(Interval(microseconds: isAhead ? age : -age))]
+        }
         if time.type == .date { time = .call("cast_timestamp(date)", [time], type: .timestamp) }
-        guard ClockTypes.all.contains(time.type) else { return nil }
-        return (time, ClockCondition(symbol: isClockFirst ? mirrored : written, steps: steps))
+        guard ClockTypes.all.contains(time.type), let steps: [ClockCondition.Step] = steps(clock) else { return nil }
+        return (time, ClockCondition(symbol: symbol, steps: steps + moves))
+    }
+
+    /// The microseconds of a constant that a difference of times or of days is compared with.
+    private static func age(_ constant: Expression) -> Int64? {
+        switch constant.literalValue {
+        case .interval(let length): Int64(exactly: length.span)
+        case .integer(let days): Int64(exactly: Int128(days) * Int128(Timestamp.microsecondsPerDay))
+        default: nil
+        }
     }
 
     /// The steps that are applied to the clock, starting with now(). nil if one is unknown.
@@ -145,7 +174,7 @@ enum TemporalFilters {
     }
 
     static let hint =
-        "A view may compare now() with a time of the row, alone or under AND: ts > now() - INTERVAL '1 hour'."
+        "A view may only compare now() with a time of the row, as in ts > now() - INTERVAL '1 hour'."
 
     private static func refusal(_ what: String) -> Failure { .unsupported(what, at: nil, hint: hint) }
 

@@ -93,3 +93,36 @@ extension Plan {
         return conjuncts.count == 1 ? first : .and(conjuncts)
     }
 }
+
+extension Plan {
+    /// The columns that change with nearly each row that comes, such as a sum.
+    fileprivate var restlessColumns: Set<Int> {
+        switch self {
+        case .aggregate(_, let groupBy, let calls):
+            let restless: [Int] = calls.indices.filter {
+                ![.min, .max, .boolAnd, .boolOr].contains(calls[$0].function)
+            }
+            return Set(restless.map { $0 + groupBy.count })
+        case .project(let input, let expressions):
+            let below: Set<Int> = input.restlessColumns
+            func follows(_ value: Expression) -> Bool {
+                value.type != .boolean
+                    && (value.columnIndex.map(below.contains) ?? value.children.contains(where: follows))
+            }
+            return Set(expressions.indices.filter { follows(expressions[$0]) })
+        case .filter(let input, _), .shared(let input, _): return input.restlessColumns
+        default: return []
+        }
+    }
+}
+
+extension Plan.Join {
+    /// Why one change costs as much as all rows of the other side. nil if it does not.
+    func cost(_ left: Plan, _ right: Plan) -> String? {
+        guard leftKeys.isEmpty, range == nil, !left.isConstant, !right.isConstant else { return nil }
+        let singles: [Plan] = [left, right].filter(\.isAtMostOneRow)
+        if singles.isEmpty { return "each change meets all rows of a join's other side" }
+        guard singles.count == 1, kind.isWide, !singles[0].restlessColumns.isEmpty else { return nil }
+        return "all rows are computed again when a total changes"
+    }
+}

@@ -88,7 +88,7 @@ struct CreateSink: OwnStatement {
             try Optimiser.optimise(
                 ArrivalOrder(mode: .maintained).apply(.selecting(plan, visible)), for: .maintained))
         if lowering.usesClock {
-            throw .unsupported("a sink of a view with now() outside of a filter", at: nil, hint: TemporalFilters.hint)
+            throw .unsupported("a sink of a view with this use of now()", at: nil, hint: TemporalFilters.hint)
         }
         let schema = visible.map {
             ColumnSchema(

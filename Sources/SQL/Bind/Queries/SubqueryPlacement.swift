@@ -169,7 +169,7 @@ struct SubqueryPlacement {
         let counts = Plan.aggregate(
             .project(use.plan, marks), groupBy: [],
             calls: marks.indices.map { AggregateCall(function: .count, argument: nil, filter: $0, type: .bigint) })
-        let shift = attach(&rest, counts, [], isAlways: true)
+        let shift = attach(&rest, Self.steady(counts, counts.columns.map(Self.sign)), [], isAlways: true)
         let tests = marks.indices.map { set -> Expression in
             .or([
                 .not(areNull(set, operands, exactly: true)),
@@ -375,7 +375,7 @@ struct SubqueryPlacement {
     }
 
     /// Adds counts for each outer row: how many rows belong to it, and how many of them have a first column that is not
-    /// NULL. NULL means none.
+    /// NULL. NULL means none. The counts may only be compared with zero and with each other.
     private func counted(_ plan: inout Plan, _ use: SubqueryUse, extremes: Bool = false) throws(Failure) -> (
         rows: Expression, values: Expression, shift: Int
     ) {
@@ -391,7 +391,16 @@ struct SubqueryPlacement {
                 calls.append(AggregateCall(function: .max, argument: 0, type: types[0]))
             }
         }
-        let right = Plan.aggregate(unnested.plan, groupBy: keys, calls: calls)
+        let groups: Plan = .aggregate(unnested.plan, groupBy: keys, calls: calls)
+        var shown: [Expression] = groups.columns
+        if unnested.width > 0 {
+            let (rows, values): (Expression, Expression) = (shown[keys.count], shown[keys.count + 1])
+            let hasNull: Expression.Branch = Expression.Branch(
+                condition: Self.compare(">", rows, values), value: Self.zero)
+            shown[keys.count + 1] = .branches([hasNull], otherwise: Self.sign(rows), type: .bigint)
+        }
+        shown[keys.count] = Self.sign(shown[keys.count])
+        let right: Plan = Self.steady(groups, shown)
         let grouped = Unnested(
             plan: right, width: 0,
             carried: unnested.carried.enumerated().map {
@@ -402,6 +411,17 @@ struct SubqueryPlacement {
             &plan, right, grouped.conditions(placed.correlations, shift: width), isAlways: right.isOneRow)
         let first = shift + keys.count
         return (.column(first, type: .bigint), .column(first + 1, type: .bigint), first)
+    }
+
+    /// Counts become 0 or 1 before they meet the outer rows, or all of these would change with each row that is counted.
+    private static func steady(_ counts: Plan, _ shown: [Expression]) -> Plan {
+        FormerRules.apply ? counts : .project(counts, shown)
+    }
+
+    private static func sign(_ count: Expression) -> Expression {
+        let one: Expression = .literal(.bigint(1), type: .bigint)
+        return .branches(
+            [Expression.Branch(condition: compare(">", count, zero), value: one)], otherwise: zero, type: .bigint)
     }
 
     private func member(_ plan: inout Plan, _ use: SubqueryUse, _ operands: [Expression]) throws(Failure) -> Expression

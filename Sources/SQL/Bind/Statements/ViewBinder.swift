@@ -30,7 +30,7 @@ enum ViewBinder {
             result = try lowering.lower(
                 try Optimiser.optimise(ArrivalOrder(mode: .maintained).apply(query.visiblePlan), for: .maintained))
             if lowering.usesClock {
-                throw .unsupported("now() outside of a filter of a view", at: nil, hint: TemporalFilters.hint)
+                throw .unsupported("this use of now() in a view", at: nil, hint: TemporalFilters.hint)
             }
         } catch {
             // Queries can read such a plain view. A materialized view over it gets this error itself.
@@ -67,19 +67,30 @@ enum ViewBinder {
         relation.plugins = binder.calledPlugins
         relation.exclusions = binder.exclusions.isEmpty ? nil : binder.exclusions.sorted()
         var deployment: Deployment = Deployment(relation: relation, graph: Graph(nodes: lowering.nodes))
-        deployment.notice = deployment.watermarkNotice(catalog)
+        let notices: [String] =
+            [deployment.watermarkNotice(catalog)].compactMap(\.self)
+            + lowering.costs.map { "\"\(name)\" gets slower as its tables grow: \($0)" }
+        deployment.notice = notices.isEmpty ? nil : notices.joined(separator: "; ")
         if options.isBackground { deployment.isBackground = true }
         guard catalog.sharing == .withState else { return (deployment, lowering) }
         // State that neither the operator nor the log can give again is of no use to new readers.
         let lost: Set<OperatorID> = Supply(for: lowering.nodes, catalog).lost
         if !lost.isEmpty { return try bind(create, statement, catalog: catalog, unshared: unshared.union(lost)) }
         deployment.relation.sharesState = true
-        if let old: Relation = catalog.replaced.flatMap({ catalog[$0] }),
-            catalog.outlook(of: deployment).tablesRead.contains(where: { catalog[$0]?.lostRows != nil })
-        {
-            deployment.relation.inheritance = ViewTwins.inheritance(of: deployment, from: old, catalog)
+        func lacksRecords(_ planned: Deployment) -> Bool {
+            planned.relation.inheritance == nil
+                && catalog.outlook(of: planned).tablesRead.contains { catalog[$0]?.lostRows != nil }
         }
-        return (deployment, lowering)
+        guard let old: Relation = catalog.replaced.flatMap({ catalog[$0] }), lacksRecords(deployment) else {
+            return (deployment, lowering)
+        }
+        deployment.relation.inheritance = ViewTwins.inheritance(of: deployment, from: old, catalog)
+        guard lacksRecords(deployment), !FormerRules.apply else { return (deployment, lowering) }
+        let former: Result<(Deployment, Lowering), Failure> = FormerRules.$apply.withValue(true) {
+            Result { () throws(Failure) in try bind(create, statement, catalog: catalog) }
+        }
+        let other: (deployment: Deployment, lowering: Lowering) = try former.get()
+        return lacksRecords(other.deployment) ? (deployment, lowering) : other
     }
 
     /// The limit among the options of a materialized view, in bytes. nil if there is none.

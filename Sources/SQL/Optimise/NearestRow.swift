@@ -1,0 +1,100 @@
+internal import Dataflow
+
+/// Rule: "the latest row before this one" is an ASOF join, however it is written.
+///
+/// `LATERAL … LIMIT 1`, a sub-query with `max`, and a row number of 1 over a join all pair each row with all earlier
+/// ones, and then keep one pair.
+enum NearestRow {
+    static func apply(_ plan: Plan) -> Plan {
+        let plan: Plan = plan.with(inputs: plan.inputs.map(apply))
+        switch plan {
+        case .topN(let input, let partitionBy, let orderBy, 1, let emitsRowNumber):
+            guard let (pairs, outputs) = nearest(in: input, for: partitionBy, by: orderBy) else { return plan }
+            return .project(pairs, outputs + (emitsRowNumber ? [.literal(.bigint(1), type: .bigint)] : []))
+        case .aggregate(let input, let groupBy, let calls) where calls.count == 1 && !groupBy.isEmpty:
+            let call: AggregateCall = calls[0]
+            // Of equal values, an aggregate shows the one with the least encoding.
+            guard [.min, .max].contains(call.function), call.filter == nil, let time: Int = call.argument,
+                !plan.types.contains(where: \.hasSeveralEncodings),
+                let (pairs, outputs) = nearest(
+                    in: input, for: groupBy,
+                    by: [SortKey(column: time, descending: call.function == .max, nullsFirst: false)])
+            else { return plan }
+            return .project(pairs, (groupBy + [time]).map { outputs[$0] })
+        default: return plan
+        }
+    }
+
+    /// The first row of each partition, and the plan's columns over these rows. nil if that is no ASOF join.
+    private static func nearest(in plan: Plan, for partitionBy: [Int], by orderBy: [SortKey])
+        -> (pairs: Plan, outputs: [Expression])?
+    {
+        var core: Plan = plan
+        var layers: [[Expression]] = []
+        while case .project(let input, let expressions) = core {
+            // Expressions within expressions could double with each layer.
+            guard
+                layers.joined().allSatisfy({ $0.children.isEmpty }) || expressions.allSatisfy({ $0.children.isEmpty }),
+                !expressions.contains(where: { $0.isVolatile || $0.hasEffect })
+            else { return nil }
+            layers.append(expressions)
+            core = input
+        }
+        guard case .join(let left, let right, let join) = core, join.kind == .inner, join.nullSafe.isEmpty,
+            case .call(let key, let operands, _)? = join.condition, operands.count == 2,
+            operands[0].type == operands[1].type, OperatorKind.Join.Range.serves(operands[0].type),
+            OperatorKind.AsOf.Comparison(rawValue: key.functionName) != nil
+        else { return nil }
+        let outputs: [Expression] = layers.reversed().reduce(core.columns) { below, layer in
+            layer.map { $0.substituting(below) }
+        }
+        let (partition, order): ([Int], [Int]) = (
+            partitionBy.compactMap { outputs[$0].columnIndex }, orderBy.compactMap { outputs[$0.column].columnIndex }
+        )
+        guard partition.count == partitionBy.count, order.count == orderBy.count, let time: Int = order.first,
+            let place: Int = operands.firstIndex(where: { $0.columnIndex == time }),
+            let symbol: String = place == 1 ? key.functionName : Expression.mirrored[key.functionName],
+            let comparison: OperatorKind.AsOf.Comparison = OperatorKind.AsOf.Comparison(rawValue: symbol),
+            comparison.looksBack == orderBy[0].descending
+        else { return nil }
+
+        let width: Int = left.types.count
+        var own: Side = Side(plan: left, keys: join.leftKeys, columns: 0..<width)
+        var other: Side = Side(plan: right, keys: join.rightKeys, columns: width..<core.types.count)
+        if time < width { swap(&own, &other) }
+        let limit: Expression = operands[1 - place]
+        // Each partition must have just one row of the own side.
+        let fixed: [Int] = partition.compactMap { column in
+            own.index(of: column) ?? other.index(of: column).flatMap(other.keys.firstIndex).map { own.keys[$0] }
+        }
+        guard fixed.count == partition.count, limit.columnsUsed.allSatisfy(own.columns.contains), !limit.isVolatile,
+            !limit.readsClock, own.plan.uniqueKeys.contains(where: Set(fixed).isSuperset)
+        else { return nil }
+
+        var columns: [Expression] = own.plan.columns
+        let value: Expression = limit.mappingColumns { $0 - own.columns.lowerBound }
+        if value.columnIndex == nil { columns.append(value) }
+        var asOf: OperatorKind.AsOf = OperatorKind.AsOf(
+            leftKeys: own.keys, rightKeys: other.keys, leftTime: value.columnIndex ?? columns.count - 1,
+            rightTime: time - other.columns.lowerBound, comparison: comparison, isOuter: false, waits: false)
+        // An ASOF join takes the last of rows with equal times.
+        asOf.tieBy = zip(order, orderBy).dropFirst().compactMap { column, key in
+            other.index(of: column).map {
+                SortKey(column: $0, descending: !key.descending, nullsFirst: !key.nullsFirst)
+            }
+        }
+        return (
+            .asOf(.project(own.plan, columns), other.plan, asOf),
+            outputs.map { $0.mappingColumns { own.index(of: $0) ?? columns.count + $0 - other.columns.lowerBound } }
+        )
+    }
+
+    private struct Side {
+        var plan: Plan
+        var keys: [Int]
+        /// Where the join has its columns.
+        var columns: Range<Int>
+
+        func index(of column: Int) -> Int? { columns.contains(column) ? column - columns.lowerBound : nil }
+    }
+}
