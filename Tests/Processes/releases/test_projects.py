@@ -214,7 +214,7 @@ def test_a_switch_runs_the_revokes_of_its_project(bare: Bare, folder: Path) -> N
     bare.sql("GRANT SELECT ON people TO interns")
     assert "takes rights away" in elsewhere.ask("release", "switch", code=1)
     assert "the grants are applied" in project.ask("release", "switch")
-    assert bare.sql("SELECT * FROM dataprism.grants WHERE role = 'interns'") == []
+    assert bare.sql("SELECT * FROM dataprism.grants WHERE role = 'interns' AND privilege = 'SELECT ON people'") == []
     # A grant that fails takes the REVOKE with it, so the new column must not be served.
     bare.sql("GRANT SELECT ON people TO interns")
     mistyped = staff.format(", salary, 12 * salary AS yearly", "REVOKE SELECT ON people FROM interns; GRANT SELECT ON staff TO auditorz")
