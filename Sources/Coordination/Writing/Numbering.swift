@@ -23,7 +23,7 @@ internal import Log
 
     private static let partition: TopicPartition = TopicPartition(PlatformTopic.prefix + "numbers", 0)
     /// So many numbers may be skipped after a restart.
-    private static let ahead: Int128 = 32
+    private static let ahead: Int64 = 32
 
     nonisolated init(_ context: NodeContext, control: ControlLog, keeper: LockKeeper) {
         self.context = context
@@ -33,8 +33,7 @@ internal import Log
 
     /// The first of the numbers. nil if none was drawn before, and the request has no start.
     func draw(_ given: NumberDraw) async throws(CoordinationError) -> Int64? {
-        let schema: TableSchema? = control.state.catalog[given.table]?.schema
-        let draw: NumberDraw = given.first(of: schema)
+        let draw: NumberDraw = given.first(of: control.state.catalog[given.table]?.schema)
         while isBusy { try await context.pause(.milliseconds(1)) }
         isBusy = true
         defer { isBusy = false }
@@ -48,8 +47,8 @@ internal import Log
         if draw.restarts || following > reserved[table]?[draw.column] ?? .min {
             let live: [RelationID] = control.state.catalog.ordered.map { $0.schema?.lineage?.first ?? $0.id }
             var wanted: Numbers = reserved.filter { [live = Set(live)] in live.contains(RelationID($0.key)) }
-            let step: Int64 = schema?.columns.first { $0.name == given.column }?.identity?.step ?? 1
-            wanted[table, default: [:]][draw.column] = Int64(clamping: Int128(following) + Self.ahead * Int128(step))
+            let ahead: Int128 = Int128(Self.ahead) * Int128(draw.step ?? 1)
+            wanted[table, default: [:]][draw.column] = Int64(clamping: Int128(following) + ahead)
             try await write(wanted, with: writer)
         }
         next[table, default: [:]][draw.column] = following

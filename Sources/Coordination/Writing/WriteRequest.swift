@@ -53,6 +53,8 @@ package struct NumberDraw: Sendable, Equatable, Codable {
     package var start: Int64?
     /// Whether ``start`` counts even if some were.
     package var restarts: Bool = false
+    /// From one number to the next. Numbers that are skipped after a restart keep to it.
+    package var step: Int64?
 
     package init(table: RelationID, column: String, span: Int64) {
         (self.table, self.column, self.span) = (table, column, span)

@@ -268,7 +268,7 @@ extension SQLSession {
             for column in catalog[id]?.columns ?? [] where numbers[column.name] != nil || work.created[id] == nil {
                 guard let identity: ColumnSchema.Identity = column.identity else { continue }
                 var draw: NumberDraw = NumberDraw(table: id, column: column.name, span: 0)
-                (draw.start, draw.restarts) = (numbers[column.name] ?? identity.start, true)
+                (draw.start, draw.restarts, draw.step) = (numbers[column.name] ?? identity.start, true, identity.step)
                 do throws(SessionError) {
                     _ = try await self.draw(draw)
                 } catch {

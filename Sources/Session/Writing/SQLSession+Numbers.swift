@@ -89,6 +89,7 @@ extension SQLSession {
             return first
         }
         var draw: NumberDraw = NumberDraw(table: table.id, column: name, span: span).first(of: table)
+        draw.step = identity.step
         while true {
             if let first: Int64 = try await self.draw(draw) { return first }
             // The very first number is above those that the table has got in other ways.
@@ -133,7 +134,7 @@ extension SQLSession {
             open.work.numbers[table.id]?[name] = next
         } else {
             var restart: NumberDraw = NumberDraw(table: table.id, column: name, span: 0)
-            (restart.start, restart.restarts) = (next, true)
+            (restart.start, restart.restarts, restart.step) = (next, true, sequence.identity.step)
             _ = try await draw(restart)
         }
         if isUsed { drawn.current[table.id, default: [:]][index] = value }
