@@ -30,11 +30,9 @@ struct RuleOracleTests {
         Rule(
             number: 5, sql: "age(timestamp 'infinity', timestamp '2000-01-01') > interval '1 year'", ours: "22008",
             postgres: "t"),
-        Rule(number: 5, sql: "to_char(2147483647, '99V9')", ours: "22003", postgres: " -10"),
         Rule(
             number: 5, sql: "timezone(interval '-596523:14:09', timestamptz '2000-01-01 00:00:00+00')", ours: "22009",
             postgres: "2068-01-19 03:14:07"),
-        Rule(number: 5, sql: "right('abc', -2147483648)", ours: "", postgres: "abc"),
         Rule(
             number: 5, sql: "width_bucket('1e300'::float8, '1e100', '5e301', 2147483647)", ours: "42949673",
             postgres: "-2147483648"),
