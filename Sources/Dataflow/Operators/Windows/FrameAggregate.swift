@@ -42,7 +42,7 @@ final class FrameAggregate: WindowCall {
     private var errors: [RowError] = []
     private var finishedCount: Int = 0
 
-    /// More steps run at once. A frame that excludes peers takes two for each row and peer.
+    /// Steps wait only until there are this many. A frame that excludes peers takes two for each row and peer.
     private static var stepsMax: Int { 1 << 18 }
     /// A smaller frame is computed anew when its key changes.
     private static var keptRowsMin: Int { 32 }
