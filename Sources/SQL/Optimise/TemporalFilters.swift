@@ -26,12 +26,14 @@ enum TemporalFilters {
                 others.append(conjunct)
                 continue
             }
-            guard !compared.steps.contains(where: \.isOfCalendar) else {
+            guard !compared.steps.contains(where: \.isOfCalendar), let plain: Sides = try sides(conjunct) else {
                 calendar.append((time, compared))
                 continue
             }
             // Plain bounds need no function, but they cannot say everything.
-            do throws(Failure) { found += try bounds(conjunct) } catch { calendar.append((time, compared)) }
+            do throws(Failure) {
+                found += try bounds(plain.symbol, plain.time, plain.clock, moved: plain.moved)
+            } catch { calendar.append((time, compared)) }
         }
         var columns = input.columns
         let bounds = found.map { bound in
@@ -71,28 +73,36 @@ enum TemporalFilters {
         }
     }
 
-    /// What a comparison of the clock with a time of the row says. nil for other expressions.
-    static func comparison(_ condition: Expression) throws(Failure) -> (time: Expression, condition: ClockCondition)? {
+    /// `time symbol clock + moved`, where `moved` is in microseconds.
+    private typealias Sides = (time: Expression, symbol: String, clock: Expression, moved: Int64)
+
+    /// nil unless the expression is a comparison with the clock on one side.
+    private static func sides(_ condition: Expression) throws(Failure) -> Sides? {
         guard case .call(let key, let operands, _) = condition, operands.count == 2,
             let mirrored: String = key.functionName == "<>" ? "<>" : Expression.mirrored[key.functionName],
             operands[0].readsClock != operands[1].readsClock
         else { return nil }
         guard distance(condition) < 1 << 60 else { throw refusal("moving now() by more than 36000 years in a view") }
-        let isClockFirst: Bool = operands[0].readsClock
-        var (time, clock): (Expression, Expression) = (operands[isClockFirst ? 1 : 0], operands[isClockFirst ? 0 : 1])
-        var (symbol, moves): (String, [ClockCondition.Step]) = (isClockFirst ? mirrored : key.functionName, [])
-        if let age: Int64 = age(time), case .call(let minus, let parts, _) = clock, minus.hasPrefix("-("),
-            parts.count == 2, parts[0].readsClock != parts[1].readsClock
-        {
-            // age < clock - time means time < clock - age, and age < time - clock means time > clock + age.
-            let isAhead: Bool = parts[1].readsClock
-            (time, clock) = isAhead ? (parts[0], parts[1]) : (parts[1], parts[0])
-            if isAhead { symbol = Expression.mirrored[symbol] ?? symbol }
-            moves = [.add(Interval(microseconds: isAhead ? age : -age))]
+        let written: Sides =
+            operands[0].readsClock
+            ? (operands[1], mirrored, operands[0], 0) : (operands[0], key.functionName, operands[1], 0)
+        guard let age: Int64 = age(written.time), case .call(let minus, let parts, _) = written.clock,
+            minus.hasPrefix("-("), parts.count == 2, parts[0].readsClock != parts[1].readsClock
+        else { return written }
+        // age < clock - time means time < clock - age, and age < time - clock means time > clock + age.
+        if parts[0].readsClock { return (parts[1], written.symbol, parts[0], -age) }
+        return (parts[0], Expression.mirrored[written.symbol] ?? written.symbol, parts[1], age)
+    }
+
+    /// What a comparison of the clock with a time of the row says. nil for other expressions.
+    static func comparison(_ condition: Expression) throws(Failure) -> (time: Expression, condition: ClockCondition)? {
+        guard var found: Sides = try sides(condition), var steps: [ClockCondition.Step] = steps(found.clock) else {
+            return nil
         }
-        if time.type == .date { time = .call("cast_timestamp(date)", [time], type: .timestamp) }
-        guard ClockTypes.all.contains(time.type), let steps: [ClockCondition.Step] = steps(clock) else { return nil }
-        return (time, ClockCondition(symbol: symbol, steps: steps + moves))
+        if found.moved != 0 { steps.append(.add(Interval(microseconds: found.moved))) }
+        if found.time.type == .date { found.time = .call("cast_timestamp(date)", [found.time], type: .timestamp) }
+        guard ClockTypes.all.contains(found.time.type) else { return nil }
+        return (found.time, ClockCondition(symbol: found.symbol, steps: steps))
     }
 
     /// The microseconds of a constant that a difference of times or of days is compared with.
@@ -177,43 +187,6 @@ enum TemporalFilters {
         "A view may only compare now() with a time of the row, as in ts > now() - INTERVAL '1 hour'."
 
     private static func refusal(_ what: String) -> Failure { .unsupported(what, at: nil, hint: hint) }
-
-    private static func bounds(_ condition: Expression) throws(Failure) -> [(
-        kind: OperatorKind.Temporal.Bound.Kind, time: Expression, offset: Int64
-    )] {
-        guard case .call(let key, let operands, _) = condition, operands.count == 2 else {
-            throw refusal("now() in this condition of a view")
-        }
-        var symbol = key.functionName
-        var (time, clock) = (operands[0], operands[1])
-        if time.readsClock {
-            guard let mirrored = Expression.mirrored[symbol] else {
-                throw refusal("now() with \(symbol) in a view")
-            }
-            (time, clock, symbol) = (clock, time, mirrored)
-        }
-        // now() - time < interval means the same as time > now() - interval.
-        if case .literal(.interval(let age), _) = time, case .call(let minus, let difference, _) = clock,
-            minus.hasPrefix("-("), difference.count == 2, difference[0].readsClock != difference[1].readsClock
-        {
-            // The difference has no months, and intervals are compared by their length.
-            guard let microseconds = Int64(exactly: age.span), abs(microseconds) < 1 << 60 else {
-                throw refusal("an interval of this length beside now() in a view")
-            }
-            let isClockFirst = difference[0].readsClock
-            (time, clock) = isClockFirst ? (difference[1], difference[0]) : (difference[0], difference[1])
-            if isClockFirst {
-                // age < clock - time: time < clock - age.
-                return try bounds(symbol, time, clock, moved: -microseconds)
-            }
-            guard let mirrored = Expression.mirrored[symbol] else {
-                throw refusal("now() with \(symbol) in a view")
-            }
-            // age < time - clock: time > clock + age.
-            return try bounds(mirrored, time, clock, moved: microseconds)
-        }
-        return try bounds(symbol, time, clock, moved: 0)
-    }
 
     /// Turns `time symbol clock + moved` into limits on the clock.
     private static func bounds(_ symbol: String, _ time: Expression, _ clock: Expression, moved: Int64) throws(Failure)
