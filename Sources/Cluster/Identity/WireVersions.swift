@@ -12,7 +12,7 @@ package struct WireVersions: Hashable, Sendable, Codable, CustomStringConvertibl
     }
 
     /// The versions that this build writes and reads.
-    package static let current = WireVersions(lowest: 1, highest: 10)
+    package static let current = WireVersions(lowest: 1, highest: 11)
 
     /// The version that a node must speak to read new relations in full. Earlier builds skip what they do not know.
     package static let relations = 2
@@ -73,6 +73,9 @@ package struct WireVersions: Hashable, Sendable, Codable, CustomStringConvertibl
 
     /// Snapshots name files of cold state.
     package static let coldFiles: Int = 10
+
+    /// Snapshots have only the changed rows of a large key.
+    package static let rowChanges: Int = 11
 
     /// The versions that this process writes and reads. Only tests of upgrades change them, to imitate a build of the
     /// next version.
