@@ -73,7 +73,7 @@ package enum TableFunctionRegistry {
     package static let all: [TableFunction] = SeriesFunctions.all + SetFunctions.all + WindowFunctions.all + planned
 
     /// Functions that only plans call, by key.
-    private static let planned = ClockCondition.functions
+    private static let planned = ClockCondition.functions + ArrayKeys.functions
 
     private static let byKey: [String: TableFunction] = Dictionary(all.map { ($0.key, $0) }) { first, _ in
         preconditionFailure("two table functions have the key \(first.key)")

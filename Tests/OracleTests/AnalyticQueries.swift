@@ -357,6 +357,9 @@ enum AnalyticQueries {
             "SELECT {k}, window_start, window_end, max(v) AS c FROM hop({t}, ts, INTERVAL '2 seconds', INTERVAL '6 seconds') WHERE v > 0 GROUP BY {k}, window_start, window_end"
         ),
         Template(
+            "SELECT {k}, window_start, count(DISTINCT v) AS c, count(*) AS n FROM hop({t}, ts, INTERVAL '1 second', INTERVAL '4 seconds') GROUP BY {k}, window_start"
+        ),
+        Template(
             "SELECT window_start, id, rank() OVER (PARTITION BY window_start ORDER BY {o}) AS r FROM tumble({t}, ts, INTERVAL '{s}')"
         ),
         Template(

@@ -50,7 +50,7 @@ extension PipelineHarness {
         let files = workers.map { _ in File() }
         let snapshots = workers.enumerated().map { index, worker in
             let file = files[index]
-            return StateSnapshot(tables(of: worker, index), worker: index) { file.blocks.append($0) }
+            return StateSnapshot(tables(of: worker, index), worker: index, largeRows: index) { file.blocks.append($0) }
         }
         moves?.running = snapshots
         var undos = workers.enumerated().map { StateUndo(tables(of: $1, $0), of: $1) }
@@ -161,6 +161,7 @@ extension PipelineHarness {
                 if age > 0 { loader.beginFile() }
                 for table in tables { for block in blocks where block.table == table.name { try loader.take(block) } }
             }
+            try loader.endFiles()
         }
     }
 }

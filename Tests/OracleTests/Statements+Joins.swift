@@ -27,6 +27,33 @@ extension Statements {
         "SELECT t.id, e.v FROM t JOIN e ON (e.d < t.a OR e.d IS NULL) AND (e.v > t.id OR e.v IS NULL)",
     ]
 
+    /// What a view computes in another way than it is written.
+    static let rewritten = [
+        "SELECT t.id, u.id AS u FROM t JOIN u ON u.a = ANY (t.arr)",
+        "SELECT t.id, u.id AS u FROM t LEFT JOIN u ON u.a = ANY (t.arr) AND u.c > t.a",
+        "SELECT t.id, u.id AS u FROM u LEFT JOIN t ON u.a = ANY (t.arr || t.arr) AND u.s = t.s",
+        "SELECT id FROM t WHERE EXISTS (SELECT FROM u WHERE u.a = ANY (t.arr))",
+        "SELECT id FROM t WHERE NOT EXISTS (SELECT FROM u WHERE u.s = ANY (ARRAY[t.s, 'a']) AND u.c > t.b)",
+        "SELECT id FROM u WHERE NOT EXISTS (SELECT FROM t WHERE u.a = ANY (t.arr))",
+        "SELECT x.id, y.id AS y FROM t x JOIN t y ON x.arr && y.arr",
+        "SELECT x.id, y.id AS y FROM t x LEFT JOIN t y ON y.arr && x.arr AND x.id <> y.id",
+        "SELECT t.id, u.id AS u FROM t JOIN u ON ARRAY[[t.n, t.a], [t.b, 1.0]] && ARRAY[u.a, u.c]::numeric[]",
+        "SELECT x.id, y.id AS y FROM t x JOIN t y ON x.arr @> y.arr",
+        "SELECT x.id, y.id AS y FROM t x LEFT JOIN t y ON x.arr[1:x.a] <@ y.arr",
+        "SELECT t.id, u.id AS u FROM u LEFT JOIN t ON t.arr @> ARRAY[u.a]",
+        "SELECT t.id, u.id AS u FROM t JOIN u ON t.s = u.s AND (t.a = u.a OR t.b = u.c)",
+        "SELECT t.id, u.id AS u FROM t LEFT JOIN u ON t.s IS NOT DISTINCT FROM u.s AND (t.a = u.a OR t.id = u.id)",
+        "SELECT id FROM t WHERE EXISTS (SELECT FROM u WHERE t.s = u.s AND (t.a = u.a OR t.b = u.c))",
+        "SELECT id FROM t WHERE EXISTS (SELECT FROM u WHERE u.s = t.s AND u.c > t.b)",
+        "SELECT id FROM t WHERE NOT EXISTS (SELECT FROM t y WHERE y.a = t.a AND t.n <= y.n)",
+        "SELECT id FROM t WHERE NOT EXISTS (SELECT FROM u WHERE u.s < t.s)",
+        "SELECT id FROM t WHERE EXISTS (SELECT FROM u WHERE u.a = t.a AND u.s <> t.s)",
+        "SELECT k, v FROM e WHERE NOT EXISTS (SELECT FROM e y WHERE y.tag = e.tag AND y.d >= e.d + 1)",
+        "SELECT window_start, count(DISTINCT v) FROM hop(e, ts, INTERVAL '1 second', INTERVAL '5 seconds') GROUP BY 1",
+        "SELECT tag, window_end, count(DISTINCT k) AS k, sum(v) AS v, count(DISTINCT v / 2) FILTER (WHERE d > 1) AS n FROM hop(e, ts, INTERVAL '2 seconds', INTERVAL '8 seconds') GROUP BY 1, 2",
+        "SELECT window_start, window_end, a % 2 AS odd, count(DISTINCT n) AS n, sum(DISTINCT b) AS b FROM hop(t, ts, INTERVAL '3 seconds', INTERVAL '12 seconds') GROUP BY 1, 2, 3",
+    ]
+
     /// What the planner makes an ASOF join or a semi join of, and what only looks like that.
     static let nearestAndMoving = [
         "SELECT t.id, x.v FROM t LEFT JOIN LATERAL (SELECT v FROM e WHERE e.k = t.a AND e.ts <= t.ts ORDER BY ts DESC, v LIMIT 1) x ON true",

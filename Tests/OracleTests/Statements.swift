@@ -23,6 +23,7 @@ enum Statements {
         Group(name: "documents, arrays and times", statements: documents),
         Group(name: "a review", statements: review),
         Group(name: "joins without an equality", statements: freeJoins),
+        Group(name: "arrays, OR and EXISTS in joins, and distinct values in hops", statements: rewritten),
         Group(name: "nearest rows, and values that move", statements: nearestAndMoving),
         Group(name: "conditions in and around sub-queries and keys", statements: guards),
         Group(name: "numerics of more than 38 digits", statements: wideNumerics),

@@ -51,7 +51,8 @@ extension Lane {
         }
         queue.begin(packs: order.packs == true)
         let state: StateSnapshot = StateSnapshot(
-            tables, worker: index, isCompact: order.packs == true, cold: order.cold ?? .copied
+            tables, worker: index, isCompact: order.packs == true, cold: order.cold ?? .copied,
+            largeRows: order.writesChanges == true ? StateSnapshot.largeRows : nil
         ) { queue.put($0) }
         snapshot = (state, queue)
         guard former != nil else { return }
@@ -206,6 +207,9 @@ extension Lane {
                 try file.checkName()
                 if age == 0, share != .hot { try file.loadCold(names, into: loader, from: fetched) }
                 if share != .cold { try file.load(names, into: loader, isOver: loader.isOver) }
+            }
+            do throws(StateError) { try loader.endFiles() } catch {
+                throw SnapshotError("\(fetched.folder)/\(files.first ?? "")", "does not fit: \(error)")
             }
         }
     }

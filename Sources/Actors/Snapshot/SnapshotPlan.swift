@@ -13,6 +13,8 @@ package struct SnapshotOrder: Hashable, Sendable, Codable {
     package var derives: Bool?
     /// They can also compute them from the rows of a top-n.
     package var derivesTops: Bool?
+    /// All members can read the changed rows of a large key.
+    package var writesChanges: Bool?
     /// nil if a member cannot read files of cold state.
     package var cold: StateSnapshot.ColdState?
 

@@ -109,6 +109,7 @@ struct SnapshotClock: Sendable {
         order.packs = pass.fold.readsPackedSnapshots
         order.derives = pass.fold.derivesViews
         order.derivesTops = pass.fold.derivesTops
+        order.writesChanges = pass.fold.member(below: WireVersions.rowChanges) == nil
         if pass.fold.member(below: WireVersions.coldFiles) == nil { order.cold = rewrites ? .rewritten : .shared }
         if order.cold == .rewritten { coldSince = epoch }
         guard isBeforeMove else { return order }

@@ -30,41 +30,14 @@ class AggregateState {
 
     var byteCount: Int { 0 }
 
-    /// A snapshot has the state as ``rows(_:_:)``, which an update takes back; else as the bytes of ``pass(_:_:)``.
+    /// Whether it is a ``RowsState``. A snapshot has any other as the bytes of ``pass(_:_:)``.
     var isKeptAsRows: Bool { false }
 
-    /// Passes on rows that make these slots' states, in batches: their columns and weights, and the place of each one's
-    /// slot.
-    func rows(_ slots: UnsafeBufferPointer<Int32>, _ body: (UnsafeBufferPointer<Int32>, Delta) -> Void) {
-        preconditionFailure("\(Self.self) is kept as bytes")
-    }
+    /// Whether it has ``merge(_:into:)``.
+    var merges: Bool { false }
 
-    /// Makes batches for ``rows(_:_:)``: `list` puts each value into the builder, then names the place of its slot and
-    /// its weight.
-    final func batches(
-        of type: DataType, _ list: (ColumnBuilder, _ add: (Int, Int64) -> Void) -> Void,
-        _ body: (UnsafeBufferPointer<Int32>, Delta) -> Void
-    ) {
-        // Only an escaping closure may be called from within another one that is lent.
-        withoutActuallyEscaping(body) { body in
-            let builder = ColumnBuilder(type: type)
-            var places: [Int32] = []
-            var weights: [Int64] = []
-            func pass() {
-                guard !places.isEmpty else { return }
-                let rows = Delta(columns: [builder.finish()], weights: Column.bigints(weights), count: places.count)
-                places.withUnsafeBufferPointer { body($0, rows) }
-                places.removeAll(keepingCapacity: true)
-                weights.removeAll(keepingCapacity: true)
-            }
-            list(builder) { place, weight in
-                places.append(Int32(place))
-                weights.append(weight)
-                if places.count == Delta.rowsMax { pass() }
-            }
-            pass()
-        }
-    }
+    /// Adds the rows of one slot to another. Returns false, and does nothing, if they have unusual values.
+    func merge(_ slot: Int32, into target: Int32) -> Bool { false }
 
     /// The state of these slots will be written soon.
     func prefetch(_ slots: UnsafeBufferPointer<Int32>) {}
@@ -100,6 +73,13 @@ final class CountState: AggregateState {
         Column(type: .bigint, count: slots.count) { (out: UnsafeMutableBufferPointer<Int64>) in
             for row in 0..<slots.count { out[row] = counts[Int(slots[row])] }
         }
+    }
+
+    override var merges: Bool { true }
+
+    override func merge(_ slot: Int32, into target: Int32) -> Bool {
+        counts[Int(target)] &+= counts[Int(slot)]
+        return true
     }
 
     override func clear(_ slot: Int32) { counts[Int(slot)] = 0 }
@@ -212,6 +192,16 @@ final class IntegerSumState: AggregateState {
         return builder.finish()
     }
 
+    override var merges: Bool { true }
+
+    override func merge(_ slot: Int32, into target: Int32) -> Bool {
+        let (first, second) = (accumulators[Int(slot)], accumulators[Int(target)])
+        let sum: Int128 = first.sum &+ second.sum
+        accumulators[Int(target)] = Accumulator(
+            low: UInt64(truncatingIfNeeded: sum), high: Int64(sum >> 64), count: first.count &+ second.count)
+        return true
+    }
+
     override func clear(_ slot: Int32) { accumulators[Int(slot)] = Accumulator() }
     override func prefetch(_ slots: UnsafeBufferPointer<Int32>) { accumulators.prefetch(slots) }
     override func pass(_ slot: Int32, _ bytes: inout StateBytes) { bytes.pass(&accumulators[Int(slot)]) }
@@ -227,6 +217,8 @@ final class NumericSumState: AggregateState {
         var low: UInt128 = 0
         var count: Int64 = 0
         var scale: Int32 = 0
+
+        var isEmpty: Bool { count == 0 && low == 0 && high == 0 }
 
         mutating func add(_ value: Int128, _ weight: Int64) {
             let product = value.multipliedFullWidth(by: Int128(weight))
@@ -286,28 +278,37 @@ final class NumericSumState: AggregateState {
                     if rests[slot]?.isEmpty == true { rests[slot] = nil }
                     continue
                 }
-                if parts[Int(slot)].count == 0, others[slot] == nil, parts[Int(slot)].low == 0,
-                    parts[Int(slot)].high == 0
-                {
-                    parts[Int(slot)].scale = value.scale
-                }
-                if parts[Int(slot)].scale == value.scale {
-                    parts[Int(slot)].add(value.mantissa, weight)
-                    continue
-                }
-                var list = others[slot] ?? []
-                if let index = list.firstIndex(where: { $0.scale == value.scale }) {
-                    list[index].add(value.mantissa, weight)
-                } else {
-                    var part = Part()
-                    part.scale = value.scale
-                    part.add(value.mantissa, weight)
-                    list.append(part)
-                }
-                list.removeAll { $0.count == 0 && $0.low == 0 && $0.high == 0 }
-                others[slot] = list.isEmpty ? nil : list
+                change(slot, scale: value.scale) { $0.add(value.mantissa, weight) }
             }
         }
+    }
+
+    /// Changes a slot's part of one scale.
+    @inline(__always)
+    private func change(_ slot: Int32, scale: Int32, _ body: (inout Part) -> Void) {
+        if parts[Int(slot)].isEmpty, others.isEmpty || others[slot] == nil { parts[Int(slot)].scale = scale }
+        if parts[Int(slot)].scale == scale { return body(&parts[Int(slot)]) }
+        var list: [Part] = others[slot] ?? []
+        let index: Int = list.firstIndex { $0.scale == scale } ?? list.count
+        if index == list.count { list.append(Part(scale: scale)) }
+        body(&list[index])
+        list.removeAll(where: \.isEmpty)
+        others[slot] = list.isEmpty ? nil : list
+    }
+
+    override var merges: Bool { true }
+
+    override func merge(_ slot: Int32, into target: Int32) -> Bool {
+        guard rests[slot] == nil else { return false }
+        for part in [parts[Int(slot)]] + (others[slot] ?? []) where !part.isEmpty {
+            change(target, scale: part.scale) { sum in
+                let (low, carry) = sum.low.addingReportingOverflow(part.low)
+                sum.low = low
+                sum.high &+= part.high &+ (carry ? 1 : 0)
+                sum.count &+= part.count
+            }
+        }
+        return true
     }
 
     /// Adds rows of weight 1 for as long as they have the scale of their slot's first part. Returns the first other row.
@@ -346,9 +347,7 @@ final class NumericSumState: AggregateState {
                 builder.append(sum)
                 continue
             }
-            let present = ([parts[Int(slot)]] + (others[slot] ?? [])).filter {
-                $0.count != 0 || $0.low != 0 || $0.high != 0
-            }
+            let present = ([parts[Int(slot)]] + (others[slot] ?? [])).filter { !$0.isEmpty }
             let rest = rests[slot]
             let count = present.reduce(rest?.count ?? 0) { $0 + $1.count }
             guard count != 0 else {
@@ -380,8 +379,8 @@ final class NumericSumState: AggregateState {
 
     override func clear(_ slot: Int32) {
         parts[Int(slot)] = Part()
-        others[slot] = nil
-        rests[slot] = nil
+        if !others.isEmpty { others[slot] = nil }
+        if !rests.isEmpty { rests[slot] = nil }
     }
 
     override func prefetch(_ slots: UnsafeBufferPointer<Int32>) { parts.prefetch(slots) }
@@ -454,6 +453,20 @@ final class DoubleSumState: AggregateState {
             }
         }
         return builder.finish()
+    }
+
+    override var merges: Bool { true }
+
+    /// An exact sum is that of a few doubles: its rounded value, that of the rest, and so on.
+    override func merge(_ slot: Int32, into target: Int32) -> Bool {
+        var rest: ExactSum = accumulators[Int(slot)].sum
+        guard rest.value.isFinite else { return false }
+        while case let part = rest.value, part != 0 {
+            accumulators[Int(target)].sum.add(part, weight: 1)
+            rest.add(part, weight: -1)
+        }
+        accumulators[Int(target)].count &+= accumulators[Int(slot)].count
+        return true
     }
 
     override func clear(_ slot: Int32) { accumulators[Int(slot)] = Accumulator() }

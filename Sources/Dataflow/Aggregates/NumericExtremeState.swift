@@ -1,16 +1,14 @@
-/// min and max of numerics. Wide numbers are kept separately, as arrays of one element whose bytes hold the whole
-/// number.
+/// min and max of numerics that are never removed. Wide numbers are kept separately, as arrays of one element whose
+/// bytes hold the whole number.
 final class NumericExtremeState: AggregateState {
     private let narrow: AggregateState
     private var wide: AggregateState?
     private let isMax: Bool
-    private let isAppendOnly: Bool
     private var end = 0
 
-    init(_ narrow: AggregateState, isMax: Bool, isAppendOnly: Bool) {
+    init(_ narrow: AggregateState, isMax: Bool) {
         self.narrow = narrow
         self.isMax = isMax
-        self.isAppendOnly = isAppendOnly
     }
 
     override func grow(to end: Int) {
@@ -40,7 +38,7 @@ final class NumericExtremeState: AggregateState {
 
     private func stateOfWides() -> AggregateState {
         if let wide { return wide }
-        let state = ExtremeState.make(isMax: isMax, .array(of: .numeric), isAppendOnly: isAppendOnly)
+        let state = ExtremeState.make(isMax: isMax, .array(of: .numeric), isAppendOnly: true)
         state.grow(to: end)
         wide = state
         return state
@@ -62,15 +60,6 @@ final class NumericExtremeState: AggregateState {
     override func clear(_ slot: Int32) {
         narrow.clear(slot)
         wide?.clear(slot)
-    }
-
-    override var isKeptAsRows: Bool { narrow.isKeptAsRows }
-
-    override func rows(_ slots: UnsafeBufferPointer<Int32>, _ body: (UnsafeBufferPointer<Int32>, Delta) -> Void) {
-        narrow.rows(slots, body)
-        wide?.rows(slots) { places, rows in
-            body(places, Delta(columns: rows.columns.map { $0.unboxed() }, weights: rows.weights, count: rows.count))
-        }
     }
 
     override func pass(_ slot: Int32, _ bytes: inout StateBytes) {

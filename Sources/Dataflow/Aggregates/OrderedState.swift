@@ -3,95 +3,37 @@
 ///
 /// Rows are ordered by the sort keys, and then by the arguments. Rows that are equal in all of these are
 /// interchangeable. With DISTINCT, rows with equal arguments count once, with the smallest encoding.
-final class OrderedState: AggregateState {
+final class OrderedState: RowsState {
     private let call: AggregateCall
-    /// The arguments, then the sort keys.
-    private let rows: RowStore
     private let argumentCount: Int
-    private let sortKeys: [SortKey]
-    private var bags = ContiguousArray<SortedBag<Int32>>()
+    /// For `mode`: finds the most frequent value, unless one has come in several encodings.
+    private let heaviest: BestEntries
+    private var hasTwins: Bool = false
 
     init(_ call: AggregateCall, inputTypes: [DataType]) {
         self.call = call
-        let keys = call.orderBy ?? []
         argumentCount = call.arguments.count
-        rows = RowStore(types: (call.arguments + keys.map(\.column)).map { inputTypes[$0] })
-        sortKeys = keys.enumerated().map { [argumentCount] index, key in
-            SortKey(column: argumentCount + index, descending: key.descending, nullsFirst: key.nullsFirst)
+        let keys: [SortKey] = call.orderBy ?? []
+        // A row has the arguments, then the sort keys.
+        let order: [SortKey] = keys.enumerated().map { index, key in
+            SortKey(column: call.arguments.count + index, descending: key.descending, nullsFirst: key.nullsFirst)
         }
+        let types: [DataType] = (call.arguments + keys.map(\.column)).map { inputTypes[$0] }
+        let ordered = OrderedRows(types: types, order: order, whole: 0..<argumentCount)
+        heaviest = BestEntries(ordered.lists) { $0.value > $1.value }
+        super.init(ordered)
     }
 
-    private func order(_ a: Int32, _ b: Int32) -> Int {
-        if a == b { return 0 }
-        let result = rows.compare(by: sortKeys, a, b)
-        return result != 0 ? result : rows.compareWhole(a, b, columns: 0..<argumentCount)
-    }
-
-    override func grow(to end: Int) {
-        if bags.count < end {
-            bags.append(contentsOf: repeatElement(SortedBag(), count: max(end - bags.count, bags.count)))
-        }
-    }
-
-    override func update(
-        _ slots: UnsafeBufferPointer<Int32>, _ columns: [Column], _ weights: UnsafeBufferPointer<Int64>?
-    ) {
-        withUnsafeTemporaryAllocation(of: Int32.self, capacity: slots.count * 2) { memory in
-            let base = memory.baseAddress.unsafelyUnwrapped
-            let (indices, numbers) = (base, base + slots.count)
-            for row in 0..<slots.count { indices[row] = Int32(row) }
-            rows.insert(columns, rows: UnsafeBufferPointer(start: indices, count: slots.count), numbers: numbers)
-            for row in 0..<slots.count {
-                let weight = weights?[row] ?? 1
-                guard weight != 0 else {
-                    rows.remove(numbers[row])
-                    continue
-                }
-                switch bags[Int(slots[row])].add(numbers[row], weight: weight, order: order) {
-                case .inserted: break
-                case .merged: rows.remove(numbers[row])
-                case .removed(let stored):
-                    rows.remove(stored)
-                    if stored != numbers[row] { rows.remove(numbers[row]) }
-                }
-            }
-        }
-    }
-
-    override func clear(_ slot: Int32) {
-        bags[Int(slot)].forEach { row, _ in
-            rows.remove(row)
-            return true
-        }
-        bags[Int(slot)] = SortedBag()
-    }
-
-    override var isKeptAsRows: Bool { true }
-
-    override func rows(_ slots: UnsafeBufferPointer<Int32>, _ body: (UnsafeBufferPointer<Int32>, Delta) -> Void) {
-        var places: [Int32] = []
-        rows.batches { add in
-            for (place, slot) in slots.enumerated() {
-                bags[Int(slot)].forEach { row, weight in
-                    places.append(Int32(place))
-                    add(row, weight)
-                    return true
-                }
-            }
-        } _: { _, delta in
-            places.withUnsafeBufferPointer { body($0, delta) }
-            places.removeAll(keepingCapacity: true)
-        }
-    }
-
-    override var byteCount: Int { rows.byteCount + bags.capacity * 24 + rows.count * 16 }
+    private var rows: RowStore { ordered.store }
+    override var byteCount: Int { super.byteCount + heaviest.byteCount }
 
     // MARK: results
 
     /// The rows of a slot in order, and how often each counts.
     private func elements(_ slot: Int32) -> [(row: Int32, weight: Int64)] {
         var elements: [(row: Int32, weight: Int64)] = []
-        bags[Int(slot)].forEach { row, weight in
+        ordered.lists.forEach(slot) { entry in
+            let (row, weight) = (entry.row, entry.value)
             guard weight > 0 else { return true }
             if call.isDistinct {
                 if let last = elements.last, isEqual(last.row, row) { return true }
@@ -137,42 +79,44 @@ final class OrderedState: AggregateState {
     private func picked(_ slots: UnsafeBufferPointer<Int32>) -> Column {
         gather(
             slots.map { slot in
-                switch call.function {
-                case .firstValue: bags[Int(slot)].first?.element
-                case .lastValue: bags[Int(slot)].last?.element
-                default: mode(slot)
-                }
+                guard case let count = ordered.count(of: slot), count > 0 else { return nil }
+                return call.function == .mode
+                    ? mode(slot) : ordered.lists[slot, call.function == .firstValue ? 0 : count - 1].row
             })
-    }
-
-    private func gather(_ picked: [Int32?]) -> Column {
-        let some = picked.compactMap { $0 }
-        let column = some.withUnsafeBufferPointer { rows.gather(column: 0, $0) }
-        if some.count == picked.count { return column }
-        let joined = Column.concatenating([column, Column.repeating(.null, type: column.type, count: 1)])
-        var next: Int32 = 0
-        let places = picked.map { row -> Int32 in
-            guard row != nil else { return Int32(some.count) }
-            next += 1
-            return next - 1
-        }
-        return places.withUnsafeBufferPointer { joined.gather($0) }
     }
 
     /// The most frequent value. If there are several, the first in order.
     private func mode(_ slot: Int32) -> Int32? {
+        guard hasTwins else { return heaviest.best(in: 0..<ordered.count(of: slot), of: slot)?.row }
         var best: (row: Int32, count: Int64)?
         var current: (row: Int32, count: Int64)?
-        bags[Int(slot)].forEach { row, weight in
-            if let value = current, isEqual(value.row, row) {
-                current = (value.row, value.count + weight)
+        ordered.lists.forEach(slot) { entry in
+            if let value = current, isEqual(value.row, entry.row) {
+                current = (value.row, value.count + entry.value)
             } else {
-                current = (row, weight)
+                current = (entry.row, entry.value)
             }
             if let value = current, value.count > best?.count ?? 0 { best = value }
             return true
         }
         return best?.row
+    }
+
+    override func update(
+        _ slots: UnsafeBufferPointer<Int32>, _ columns: [Column], _ weights: UnsafeBufferPointer<Int64>?
+    ) {
+        guard call.function == .mode, !hasTwins, rows.types[0].hasSeveralEncodings else {
+            return super.update(slots, columns, weights)
+        }
+        for (var entry, slot) in zip(ordered.store(columns, count: slots.count, weights: weights), slots) {
+            entry.row = ordered.add(entry, to: slot)
+            let position: Int = ordered.lists.search(slot) { ordered.compare($0, entry) < 0 }
+            ordered.lists.forEach(slot, max(position - 1, 0)..<position + 2) { other in
+                if other.row != entry.row, isEqual(other.row, entry.row) { hasTwins = true }
+                return true
+            }
+        }
+        ordered.tidy()
     }
 
     private func joinedTexts(_ slots: UnsafeBufferPointer<Int32>) -> Column {
@@ -204,24 +148,20 @@ final class OrderedState: AggregateState {
     // MARK: percentiles
 
     /// The row at a position, counted from 0 with repetitions.
-    private func row(at position: Int64, _ elements: [(row: Int32, weight: Int64)]) -> Int32? {
-        var left = position
-        for (row, weight) in elements {
-            if left < weight { return row }
-            left -= weight
-        }
-        return nil
+    private func row(at position: Int64, _ slot: Int32) -> Int32? {
+        ordered.lists.entry(of: slot, atWeight: position)?.row
     }
+
+    private func weight(of slot: Int32) -> Int64 { ordered.lists.sum(of: slot, before: ordered.count(of: slot)) }
 
     private func discretePercentiles(_ slots: UnsafeBufferPointer<Int32>) -> Column {
         let fractions = call.fractions ?? []
         var picked: [Int32?] = []
         for slot in slots {
-            let elements = elements(slot)
-            let count = elements.reduce(0) { $0 + $1.weight }
+            let count: Int64 = weight(of: slot)
             for fraction in fractions {
                 picked.append(
-                    fraction.flatMap { row(at: max(Int64((Double(count) * $0).rounded(.up)), 1) - 1, elements) })
+                    fraction.flatMap { row(at: max(Int64((Double(count) * $0).rounded(.up)), 1) - 1, slot) })
             }
         }
         let values = gather(picked)
@@ -233,13 +173,12 @@ final class OrderedState: AggregateState {
         var (lower, upper): ([Int32?], [Int32?]) = ([], [])
         var shares: [Double] = []
         for slot in slots {
-            let elements = elements(slot)
-            let count = elements.reduce(0) { $0 + $1.weight }
+            let count: Int64 = weight(of: slot)
             for fraction in fractions {
                 let place = (fraction ?? 0) * Double(count - 1)
                 let isThere = fraction != nil && count > 0
-                lower.append(isThere ? row(at: Int64(place.rounded(.down)), elements) : nil)
-                upper.append(isThere ? row(at: Int64(place.rounded(.up)), elements) : nil)
+                lower.append(isThere ? row(at: Int64(place.rounded(.down)), slot) : nil)
+                upper.append(isThere ? row(at: Int64(place.rounded(.up)), slot) : nil)
                 shares.append(place - place.rounded(.down))
             }
         }
@@ -277,6 +216,6 @@ final class OrderedState: AggregateState {
     private func arrays(_ slots: UnsafeBufferPointer<Int32>, _ values: Column) -> Column {
         let width = call.fractions?.count ?? 0
         let ends = slots.indices.map { ($0 + 1) * width }
-        return CollectionAggregates.arrays(call.type, values, ends) { bags[Int(slots[$0])].count == 0 }
+        return CollectionAggregates.arrays(call.type, values, ends) { ordered.count(of: slots[$0]) == 0 }
     }
 }

@@ -23,6 +23,7 @@ struct ColdCodec: Sendable {
     static func keys(_ columns: [Column]) -> [UInt64] { keys(hashes(columns, count: columns[0].count)) }
 
     mutating func encode(_ rows: Delta, list: Int, hashes: [UInt64], to batch: inout ColdBatch) {
+        WorkCount.add(rows.count)
         if shapes[list] == nil { shapes[list] = rows.columns.map(\.type) }
         func encode(_ columns: [Column]) -> EncodedKeys {
             KeyEncoder(types: columns.map(\.type), equality: .exact, hashed: 0).encode(columns, count: rows.count)
@@ -57,6 +58,7 @@ struct ColdCodec: Sendable {
         _ batch: ColdBatch, keepsOrder: Bool = false, needed: Set<Int>? = nil, _ body: (_ list: Int, Delta) -> Void
     ) {
         func tag(_ entry: ColdEntry) -> Int { Int(entry.bytes.unsafelyUnwrapped.load(as: UInt8.self)) }
+        WorkCount.add(batch.entries.count)
         var (entries, tags): ([ColdEntry], [Int]) = (batch.entries, [])
         for entry in entries where !tags.contains(tag(entry)) { tags.append(tag(entry)) }
         if tags.count > 1, !keepsOrder { entries = tags.sorted().flatMap { own in entries.filter { tag($0) == own } } }

@@ -2,15 +2,14 @@
 ///
 /// The rows of an epoch wait until the barrier, and are then taken in the order of their keys' hashes. For each batch, a
 /// new operator gets the state of its keys, as it would from a snapshot. It runs, and its state is written back. So
-/// operators know nothing of the disk.
+/// operators know nothing of the disk. Keys with many rows stay in one such operator: see ``LargeKeys``.
 final class ColdOperator: Operator {
     let shape: ColdShape
     let disk: ColdDisk
     private(set) var stores: [ColdStore]
     /// For each port. Within a key, insertions come first: so the rows up to any point would be a valid epoch.
     private var waiting: [Int: ColdStore] = [:]
-    /// Keys with many rows stay in this one until the next snapshot, or until they need too much memory.
-    private var resident: (operation: Operator, keys: Set<UInt64>)?
+    private var large: LargeKeys?
     /// Of an upsert: see ``UpsertOperator/reader``.
     weak var reader: TableRows?
     /// So many rows bring about ``ColdVersion/batchBytes`` of state.
@@ -24,7 +23,11 @@ final class ColdOperator: Operator {
     private(set) var versions: [ColdVersion] = []
 
     override var lookup: TableLookup? {
-        didSet { if let port: Int = lookup?.port, stores[port].rowCount > 0 { stores[port] = stores[port].fork(nil) } }
+        didSet {
+            guard let port: Int = lookup?.port else { return }
+            large = nil
+            if stores[port].rowCount > 0 { stores[port] = stores[port].fork(nil) }
+        }
     }
 
     /// Between two epochs. It only reads the other operator.
@@ -81,7 +84,8 @@ final class ColdOperator: Operator {
                 try input.scan(rows: min(batchRows, disk.batchRows)) { batch in
                     if stop?.endsWork() == true { return 0 }
                     if exchange(&last, with: batch.entries.last?.hash) == batch.entries[0].hash { refresh() }
-                    let rows: Input = Input(batch: batch, codec: input.codec, port: port)
+                    let rows: Input = takeLarge(Input(batch: batch, codec: input.codec, port: port), emit)
+                    guard !rows.batch.entries.isEmpty else { return min(batchRows, disk.batchRows) }
                     let bytes: Int = shape.join.map { join(rows, $0, emit) } ?? take(rows, emit)
                     let fitting: Int = ColdVersion.batchBytes / (bytes / batch.entries.count + 1)
                     batchRows = min(max(fitting, 64), 4 * batchRows, disk.batchRows)
@@ -103,8 +107,7 @@ final class ColdOperator: Operator {
     }
 
     /// Returns the bytes of state that it has read for keys with few rows.
-    private func take(_ all: Input, _ emit: (Delta) -> Void) -> Int {
-        let input: Input = shape.valueColumns.isEmpty ? takeLarge(all, emit) : all
+    private func take(_ input: Input, _ emit: (Delta) -> Void) -> Int {
         let (keys, operation): ([UInt64], Operator) = (input.batch.keys, shape.make())
         let old: [ColdBatch] = stores.indices.map { table in
             var wanted: [UInt64] = keys
@@ -123,37 +126,39 @@ final class ColdOperator: Operator {
         return old.reduce(0) { $0 + $1.byteCount }
     }
 
-    /// Gives the resident operator the rows of keys that have many. Returns the others.
+    /// Whether keys with many rows go to ``LargeKeys``.
+    private var keepsLargeKeys: Bool { shape.hasJournals && lookup == nil }
+
+    /// Runs the rows of keys that have many. Returns the others.
     private func takeLarge(_ all: Input, _ emit: (Delta) -> Void) -> Input {
+        guard keepsLargeKeys else { return all }
         var input: Input = all
-        if let (operation, keys) = resident {
-            run(operation, all.kept(keys.contains), emit)
-            input = all.kept { !keys.contains($0) }
+        func run(in large: LargeKeys) {
+            let own: Input = input.kept(large.keys.contains)
+            guard !own.batch.entries.isEmpty else { return }
+            large.change(stores) { self.run($0, own, emit) }
+            input = input.kept { !large.keys.contains($0) }
         }
+        if let large { run(in: large) }
+        // A join reads only the other side.
+        let read: [ColdVersion] = shape.join == nil ? versions : [versions[1 - all.port]]
         let keys: [UInt64] = input.batch.keys
-        let large: Set<UInt64> = shape.isUpsert ? [] : Set(versions.flatMap { $0.large(among: keys) })
-        for key in large.sorted() {
-            if resident?.operation.stateBytes ?? 0 > disk.memoryMax / 8 {
-                settle()
-                refresh()
-            }
-            let operation: Operator = resident?.operation ?? shape.make()
-            if resident == nil { resident = (operation, []) }
-            resident?.keys.insert(key)
-            for table in stores.indices {
-                versions[table].forEachBatch(key...key, on: disk) { rows in
-                    load(rows, table, into: operation)
-                    stores[table].replace(rows, by: nil)
-                }
-            }
-            run(operation, input.kept { $0 == key }, emit)
-        }
-        return large.isEmpty ? input : input.kept { !large.contains($0) }
+        // A key that gets half of a batch is about to be large.
+        let hashes: [UInt64] = input.batch.entries.map(\.hash)
+        let growing: [UInt64] = zip(hashes, hashes.dropFirst(disk.batchRows / 2)).filter { $0 == $1 }.map(\.0)
+        for key in ColdCodec.keys(read.flatMap { $0.large(among: keys) } + growing) { run(in: admit(key)) }
+        return input
     }
 
-    /// Afterwards, the stores have all state.
-    private func settle() {
-        for (store, table) in zip(stores, resident.take()?.operation.tables ?? []) { store.add(all: table) }
+    private func admit(_ key: UInt64) -> LargeKeys {
+        let own: LargeKeys = large.flatMap { $0.isWorthKeeping(on: disk) ? $0 : nil } ?? LargeKeys(shape.make())
+        large = own
+        own.admit(key) { operation in
+            for table in stores.indices {
+                versions[table].forEachBatch(key...key, on: disk) { load($0, table, into: operation) }
+            }
+        }
+        return own
     }
 
     /// What came of these rows has been told.
@@ -229,25 +234,42 @@ final class ColdOperator: Operator {
             operation.beginEpoch(watermarks: watermarks)
             operation.flush { _ in }
         }
-        if let operation: Operator = resident?.operation { drop(operation) }
+        large?.change(stores, drop)
         let stored: Int = stateEntries
         let steps: UInt64 = UInt64(max(stored / (2 * max(sweep.rows, stored - min(sweep.stored, stored))), 1))
         let last: UInt64 = sweep.next + min(.max / steps, .max - sweep.next)
         refresh()
-        for table in stores.indices { change(table, sweep.next...last, drop) }
+        var next: UInt64? = sweep.next
+        for key in keepsLargeKeys ? largeKeys(in: sweep.next...last) : [] {
+            if let first: UInt64 = next, first < key {
+                for table in stores.indices { change(table, first...key - 1, drop) }
+            }
+            if large?.keys.contains(key) != true { admit(key).change(stores, drop) }
+            next = key < last ? key + 1 : nil
+        }
+        if let first: UInt64 = next { for table in stores.indices { change(table, first...last, drop) } }
         sweep = (last &+ 1, 0, stateEntries)
+    }
+
+    private func largeKeys(in range: ClosedRange<UInt64>) -> [UInt64] {
+        // A join's rows expire without the rest of their key.
+        let stored: [UInt64] = shape.join == nil ? versions.flatMap(\.runs).flatMap(\.largeKeys) : []
+        return ColdCodec.keys((stored + (large?.keys ?? [])).filter(range.contains))
     }
 
     override var showsWhatItReads: Bool { shape.blank.showsWhatItReads }
 
     override func showAll(_ emit: (Delta) -> Void) {
-        settle()
         refresh()
-        versions[0].forEachBatch(cutsKeys: false, on: disk) { rows in
-            let operation: Operator = shape.make()
+        var operation: Operator = shape.make()
+        var last: UInt64?
+        versions[0].forEachBatch(on: disk) { rows in
+            if exchange(&last, with: rows.entries.last?.hash) != rows.entries[0].hash {
+                exchange(&operation, with: shape.make()).showAll(emit)
+            }
             load(rows, 0, into: operation)
-            operation.showAll(emit)
         }
+        operation.showAll(emit)
         versions = []
     }
 
@@ -258,13 +280,12 @@ final class ColdOperator: Operator {
     }
 
     override var tables: [StateTable] {
-        settle()
-        return zip(stores, shape.blank.tables).map { StateTable($0, key: $1.key, types: $1.types) }
+        zip(stores, shape.blank.tables).map { StateTable($0, key: $1.key, types: $1.types) }
     }
 
-    override var stateEntries: Int { stores.reduce(resident?.operation.stateEntries ?? 0) { $0 + $1.rowCount } }
+    override var stateEntries: Int { stores.reduce(0) { $0 + $1.rowCount } }
     override var stateBytes: Int {
-        (stores + waiting.values).reduce(resident?.operation.stateBytes ?? 1) { $0 + $1.memoryBytes }
+        (stores + waiting.values).reduce(large?.operation.stateBytes ?? 1) { $0 + $1.memoryBytes }
     }
     override var diskBytes: Int? { (stores + waiting.values).reduce(0) { $0 + $1.diskBytes } }
 }

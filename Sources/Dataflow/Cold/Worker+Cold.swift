@@ -13,6 +13,8 @@ struct ColdShape {
     var join: OperatorKind.Join.Kind?
     let isUpsert: Bool
     let isAggregate: Bool
+    /// Whether ``LargeKeys`` can have its keys.
+    let hasJournals: Bool
 
     /// The key of each port. nil if the operator's state cannot be taken apart by keys.
     static func keys(of kind: OperatorKind) -> (ports: [[Int]], expiry: Expiry?)? {
@@ -46,6 +48,7 @@ struct ColdShape {
         (isUpsert, isAggregate, tableKeys) = (
             blank is UpsertOperator, blank is AggregateOperator, blank.tables.map(\.key)
         )
+        hasJournals = blank.tables.first?.journal != nil && (blank as? JoinOperator)?.searches != false
         if case .join(let own) = spec.kind { join = own.kind }
         guard let aggregate: AggregateOperator = blank as? AggregateOperator else {
             keyColumns = { rows, port in ports[port].map { rows.columns[$0] } }

@@ -31,6 +31,11 @@ final class AggregateOperator: Operator {
     /// What the groups keep, apart from distinct values; first the hidden minima. The operator holds them, so no
     /// references are counted for each group.
     private var heldStates: [Unmanaged<AggregateState>] = []
+    /// nil unless groups keep rows.
+    private var journal: RowJournal?
+    /// The touched groups that are in it, and the sums that it has of each group.
+    private var journaled: [Int32] = []
+    private var journaledSums: [Int32: Delta] = [:]
 
     private struct Call {
         let call: AggregateCall
@@ -101,6 +106,12 @@ final class AggregateOperator: Operator {
             shown.append((position, ExtremeState.make(isMax: false, type, isAppendOnly: spec.inputIsAppendOnly)))
         }
         heldStates = (shown.map(\.state) + calls.compactMap(\.state)).map { .passUnretained($0) }
+        super.init()
+        for case (let index, let state as RowsState) in states.enumerated() {
+            let journal: RowJournal = journal ?? RowJournal(keys)
+            state.ordered.note(in: journal, list: index + 1)
+            self.journal = journal
+        }
     }
 
     func keyColumns(_ delta: Delta) -> [Column] {
@@ -262,7 +273,14 @@ final class AggregateOperator: Operator {
             }
             let new = UnsafeBufferPointer(rebasing: first[0..<count])
             touched.append(contentsOf: new)
-            keys.noteChanges(new)
+            guard let journal, journal.isOpen || !journaledSums.isEmpty else { return keys.noteChanges(new) }
+            for slot in new {
+                if journal.takes(slot, rows: Int(rowCount(slot))) {
+                    journaled.append(slot)
+                } else if !journaledSums.isEmpty {
+                    journaledSums[slot] = nil
+                }
+            }
         }
         guard touched.count > start else { return }
         let existed = touched[start...].map { rowCount($0) != 0 || keepsGlobalRow && !globalRowDue }
@@ -309,6 +327,9 @@ final class AggregateOperator: Operator {
             position += run.count
         }
         if !touched.isEmpty { globalRowDue = false }
+        for slot in exchange(&journaled, with: []) {
+            replaceSums(of: slot, by: [slot].withUnsafeBufferPointer { sums(of: $0) })
+        }
         for slot in touched where rowCount(slot) == 0 && !keepsGlobalRow { clear(slot) }
         touched.removeAll(keepingCapacity: true)
         before.removeAll(keepingCapacity: true)
@@ -322,11 +343,13 @@ final class AggregateOperator: Operator {
     /// Groups may have seen retractions before their insertions, so they have no results.
     override func abandonEpoch() {
         (touched, before, texts, rowsInEpoch) = ([], [], nil, 0)
+        journaled = []
         epoch += 1
     }
 
     /// Drops a group.
     private func clear(_ slot: Int32) {
+        if !journaledSums.isEmpty { replaceSums(of: slot, by: nil) }
         groups[Int(slot)].count = 0
         for index in heldStates.indices { heldStates[index]._withUnsafeGuaranteedRef { $0.clear(slot) } }
         for index in distincts.indices { distincts[index].filter.clear(slot) }
@@ -454,6 +477,8 @@ final class AggregateOperator: Operator {
             self.groups.prefetch(slots)
             for state in states { state.prefetch(slots) }
         }
+        groups.journal = journal
+        if journal != nil { groups.rowCount = { [self] slot, _ in Int(rowCount(slot)) } }
         // The row of a total depends on who owns the empty key.
         if distincts.isEmpty, !spec.groupBy.isEmpty { groups.drop = clear }
         return [groups] + distincts.flatMap { $0.filter.tables(of: keys) }
@@ -471,12 +496,10 @@ final class AggregateOperator: Operator {
 
     /// The groups with their sums and counts as bytes; then, in a list for each, what is kept as rows.
     private func write(_ slots: UnsafeBufferPointer<Int32>, _ body: (Int, Delta) -> Void) {
-        let (columns, states) = (keys.decode(slots), states)
-        let passed = passedStates
-        let sums =
-            plainStates.map { PlainState.column(slots, of: $0) } ?? StateBytes.column(slots) { pass($0, passed, &$1) }
-        body(0, Delta(columns: columns + [sums], count: slots.count))
-        for (index, state) in states.enumerated() where state.isKeptAsRows {
+        let sums: Delta = sums(of: slots)
+        let columns: [Column] = sums.columns.dropLast()
+        body(0, sums)
+        for case (let index, let state as RowsState) in states.enumerated() {
             state.rows(slots) { places, rows in
                 body(
                     index + 1,
@@ -485,6 +508,20 @@ final class AggregateOperator: Operator {
                         count: rows.count))
             }
         }
+    }
+
+    /// The rows of the first list.
+    private func sums(of slots: UnsafeBufferPointer<Int32>) -> Delta {
+        let passed = passedStates
+        let sums =
+            plainStates.map { PlainState.column(slots, of: $0) } ?? StateBytes.column(slots) { pass($0, passed, &$1) }
+        return Delta(columns: keys.decode(slots) + [sums], count: slots.count)
+    }
+
+    /// The journal takes back the very bytes that it has got, because equal sums may have others.
+    private func replaceSums(of slot: Int32, by new: Delta?) {
+        if let old: Delta = exchange(&journaledSums[slot], with: new) { journal?.add((0, old.negated(), [slot])) }
+        if let new { journal?.add((0, new, [slot])) }
     }
 
     /// The states that are kept as bytes.
@@ -510,6 +547,8 @@ final class AggregateOperator: Operator {
         guard list == 0 || states.indices.contains(list - 1) && states[list - 1].isKeptAsRows else {
             throw StateError("groups have no list \(list)")
         }
+        // New sums take the place of these.
+        if list == 0, rows.count > 0, rows.weight(at: 0) < 0 { return }
         var slots = [Int32](repeating: 0, count: rows.count)
         keys.encoder.encode(Array(rows.columns[..<width]), count: rows.count, into: encoded)
         keys.findOrInsert(encoded, &slots)
@@ -522,6 +561,10 @@ final class AggregateOperator: Operator {
             }
         }
         globalRowDue = false
+        for (row, slot) in slots.enumerated() where journal != nil {
+            if rowCount(slot) != 0 { for state in states where !state.isKeptAsRows { state.clear(slot) } }
+            if journal?.isResident == true { journaledSums[slot] = rows.neighbours(row..<row + 1) }
+        }
         guard read(rows.columns[width], into: slots) else {
             throw StateError("the sums of a group are of another kind")
         }
@@ -552,6 +595,7 @@ final class AggregateOperator: Operator {
     override var stateBytes: Int {
         keys.byteCount + groups.capacity * MemoryLayout<Group>.stride
             + calls.reduce(0) { $0 + ($1.state?.byteCount ?? 0) } + distincts.reduce(0) { $0 + $1.filter.byteCount }
+            + shown.reduce(journal?.byteCount ?? 0) { $0 + $1.state.byteCount }
     }
 }
 

@@ -6,7 +6,6 @@ final class AsOfOperator: Operator {
     private typealias Entry = AsOfSide.Entry
 
     private let spec: OperatorKind.AsOf
-    private let times: AsOfTimes
     private let left: AsOfSide
     private let right: AsOfSide
     /// A right time serves a left one if their comparison is below this.
@@ -17,7 +16,6 @@ final class AsOfOperator: Operator {
 
     private struct Change {
         var entry: Entry
-        var weight: Int64
         var slot: Int32
         /// The key's slot on the left, or −1.
         var leftSlot: Int32
@@ -26,7 +24,6 @@ final class AsOfOperator: Operator {
     /// A stored left row, with the partner that it had before this epoch.
     private struct Shown {
         var entry: Entry
-        var weight: Int64
         var rightSlot: Int32
         var partner: Int32
     }
@@ -38,12 +35,10 @@ final class AsOfOperator: Operator {
         else { throw GraphError("the keys and times of a join have the same types on both sides") }
         self.spec = spec
         reach = spec.comparison.isStrict ? 0 : 1
-        let times: AsOfTimes = AsOfTimes(left[spec.leftTime], looksBack: spec.comparison.looksBack)
-        self.times = times
-        self.left = AsOfSide(
-            types: left, key: spec.leftKeys, time: spec.leftTime, times: times, isRight: false, tieBy: [])
+        let looksBack: Bool = spec.comparison.looksBack
+        self.left = AsOfSide(types: left, key: spec.leftKeys, time: spec.leftTime, looksBack: looksBack, tieBy: [])
         self.right = AsOfSide(
-            types: right, key: spec.rightKeys, time: spec.rightTime, times: times, isRight: true, tieBy: spec.tieBy)
+            types: right, key: spec.rightKeys, time: spec.rightTime, looksBack: looksBack, tieBy: spec.tieBy)
     }
 
     override func beginEpoch(watermarks: [RelationID: Int64]) { self.watermarks = watermarks }
@@ -65,32 +60,33 @@ final class AsOfOperator: Operator {
         right.tidy()
         // Only now: in its first epoch, a view's old rows may come.
         guard let final: Int64 = Self.expiryLimit(spec.leftExpiry, watermarks) else { return }
-        left.expire(through: final)
+        left.expire(through: final, kept: 0)
         if let passed: Int64 = Self.expiryLimit(spec.rightExpiry, watermarks) {
-            right.expire(through: min(final, passed))
+            // Later left rows may need the newest one.
+            right.expire(through: min(final, passed), kept: 1)
         }
     }
 
     /// The watermarks go too: a later worker may take the rows back to a snapshot.
     override func abandonEpoch() { (batches, batchBytes, watermarks) = (([], []), 0, [:]) }
 
-    /// The latest right row that serves a left time.
-    private func partner(of time: Int64, in slot: Int32) -> Entry? {
+    /// The latest right row that serves a left one.
+    private func partner(of entry: Entry, in slot: Int32) -> Entry? {
         guard slot >= 0 else { return nil }
-        var found: Entry?
-        right.bags[Int(slot)].forEach(from: { times.compare($0.time, time) >= reach }) { entry, weight in
-            if weight > 0 { found = entry }
-            return found == nil
-        }
-        return found
+        var end: Int = right.rows.lists.search(slot) { right.compareTimes($0, entry, of: left) < reach }
+        while end > 0, right.rows.lists[slot, end - 1].value < 0 { end -= 1 }
+        return end > 0 ? right.rows.lists[slot, end - 1] : nil
     }
 
     private func changeLeft(_ delta: Delta, _ emit: (Delta) -> Void) {
         let encoded: EncodedKeys = left.encode(delta)
-        let (slots, moments): ([Int32], [Int64]) = (right.find(encoded), times.store(delta.columns[spec.leftTime]))
-        let partners: [Int32] = zip(moments, slots).map { partner(of: $0, in: $1)?.row ?? -1 }
-        for time in moments { times.release(time) }
-        if !spec.waits { left.add(delta, encoded) }
+        let entries: [Entry] = left.rows.store(delta)
+        let partners: [Int32] = zip(entries, right.find(encoded)).map { partner(of: $0, in: $1)?.row ?? -1 }
+        if spec.waits {
+            for entry in entries { left.rows.store.remove(entry.row) }
+        } else {
+            for (entry, slot) in zip(entries, left.insertKeys(encoded, of: delta)) { left.add(entry, to: slot) }
+        }
         show(delta, partners, emit)
     }
 
@@ -98,27 +94,23 @@ final class AsOfOperator: Operator {
         var changes: [Change] = []
         for delta in batches.right {
             let encoded: EncodedKeys = right.encode(delta)
-            let ((entries, slots), leftSlots) = (right.store(delta, encoded), left.find(encoded))
-            for row in 0..<delta.count {
-                changes.append(
-                    Change(
-                        entry: entries[row], weight: delta.weight(at: row), slot: slots[row], leftSlot: leftSlots[row]))
-            }
+            let slots = zip(right.insertKeys(encoded, of: delta), left.find(encoded))
+            changes += zip(right.rows.store(delta), slots).map { Change(entry: $0, slot: $1.0, leftSlot: $1.1) }
         }
         let shown: [Shown] = reached(by: changes.filter { $0.leftSlot >= 0 })
-        for change in changes { right.add(change.entry, weight: change.weight, to: change.slot) }
+        for change in changes { right.add(change.entry, to: change.slot) }
         for start in stride(from: 0, to: shown.count, by: Delta.rowsMax) {
             var (numbers, weights, before, now): ([Int32], [Int64], [Int32], [Int32]) = ([], [], [], [])
             for row in shown[start...].prefix(Delta.rowsMax) {
-                let found: Int32 = partner(of: row.entry.time, in: row.rightSlot)?.row ?? -1
+                let found: Int32 = partner(of: row.entry, in: row.rightSlot)?.row ?? -1
                 guard found != row.partner else { continue }
                 numbers.append(row.entry.row)
-                weights.append(row.weight)
+                weights.append(row.entry.value)
                 before.append(row.partner)
                 now.append(found)
             }
             guard !numbers.isEmpty else { continue }
-            let columns: [Column] = numbers.withUnsafeBufferPointer { left.rows.gather($0) }
+            let columns: [Column] = numbers.withUnsafeBufferPointer { left.rows.store.gather($0) }
             let rows: Delta = Delta(columns: columns, weights: Column.bigints(weights), count: numbers.count)
             show(rows.negated(), before, emit)
             show(rows, now, emit)
@@ -128,21 +120,21 @@ final class AsOfOperator: Operator {
     /// The left rows whose partner may change: from the time of a change on, until they have a later partner than that.
     private func reached(by changes: [Change]) -> [Shown] {
         let sorted: [Change] = changes.sorted {
-            $0.slot != $1.slot ? $0.slot < $1.slot : times.compare($0.entry.time, $1.entry.time) < 0
+            $0.slot != $1.slot ? $0.slot < $1.slot : right.compareTimes($0.entry, $1.entry, of: right) < 0
         }
         var shown: [Shown] = []
-        // The last row of this key that is listed.
-        var last: (slot: Int32, entry: Entry)?
+        // The position behind the last row of this key that is listed.
+        var listed: (slot: Int32, end: Int) = (-1, 0)
         for change in sorted {
-            let (time, listed): (Int64, Entry?) = (change.entry.time, last?.slot == change.slot ? last?.entry : nil)
-            func isPassed(_ entry: Entry) -> Bool {
-                times.compare(time, entry.time) >= reach || listed.map { left.order(entry, $0) <= 0 } == true
+            let first: Int = left.rows.lists.search(change.leftSlot) {
+                right.compareTimes(change.entry, $0, of: left) >= reach
             }
-            left.bags[Int(change.leftSlot)].forEach(from: isPassed) { entry, weight in
-                let found: Entry? = partner(of: entry.time, in: change.slot)
-                if let found, times.compare(found.time, time) > 0 { return false }
-                shown.append(Shown(entry: entry, weight: weight, rightSlot: change.slot, partner: found?.row ?? -1))
-                last = (change.slot, entry)
+            listed = (change.slot, listed.slot == change.slot ? max(listed.end, first) : first)
+            left.rows.lists.forEach(change.leftSlot, listed.end..<Int.max) { entry in
+                let found: Entry? = partner(of: entry, in: change.slot)
+                if let found, right.compareTimes(found, change.entry, of: right) > 0 { return false }
+                shown.append(Shown(entry: entry, rightSlot: change.slot, partner: found?.row ?? -1))
+                listed.end += 1
                 return true
             }
         }
@@ -155,17 +147,17 @@ final class AsOfOperator: Operator {
         if found.count < rows.count, spec.isOuter { showAlone(rows.kept { partners[$0] < 0 }, emit) }
         guard !found.isEmpty else { return }
         var pairs: Delta = found.count == rows.count ? rows : rows.kept { partners[$0] >= 0 }
-        pairs.columns += found.withUnsafeBufferPointer { right.rows.gather($0) }
+        pairs.columns += found.withUnsafeBufferPointer { right.rows.store.gather($0) }
         emit(pairs)
     }
 
     private func showAlone(_ rows: Delta, _ emit: (Delta) -> Void) {
         guard spec.isOuter else { return }
-        let missing: [Column] = right.rows.types.map { Column.repeating(.null, type: $0, count: rows.count) }
+        let missing: [Column] = right.rows.store.types.map { Column.repeating(.null, type: $0, count: rows.count) }
         emit(Delta(columns: rows.columns + missing, weights: rows.weights, count: rows.count))
     }
 
     override var tables: [StateTable] { [left.table, right.table] }
-    override var stateEntries: Int { left.rows.count + right.rows.count }
-    override var stateBytes: Int { left.byteCount + right.byteCount + times.byteCount + batchBytes }
+    override var stateEntries: Int { left.rows.store.count + right.rows.store.count }
+    override var stateBytes: Int { left.byteCount + right.byteCount + batchBytes }
 }

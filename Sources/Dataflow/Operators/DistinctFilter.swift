@@ -19,10 +19,12 @@ final class DistinctFilter {
     /// The memory that a filter without values may keep for later ones.
     private static let emptyBytesMax = 1 << 20
     /// For each value slot and aggregate. A zero of the same scale stands for a wide number.
-    private var decimals = ContiguousArray<SortedBag<Decimal>>()
-    private var intervals = ContiguousArray<SortedBag<Interval>>()
+    private var decimals = ContiguousArray<Encodings<Decimal>>()
+    private var intervals = ContiguousArray<Encodings<Interval>>()
     /// For wide numerics: as arrays of one element, whose bytes include the whole number.
     private var wides: DistinctFilter?
+    /// Only a ``ColdOperator`` opens it. Its keys are those of the groups.
+    private var journal: RowJournal?
 
     /// The values of each group.
     private struct Lists {
@@ -96,6 +98,7 @@ final class DistinctFilter {
             }
             link(rows.slots, valueSlots)
             if values.isTracked { values.noteChanges(valueSlots) }
+            copy(valueSlots, weight: -1)
             for (aggregate, filter) in filters.enumerated() {
                 Self.withCounted(rows, filter) { counted in
                     switch type {
@@ -105,6 +108,7 @@ final class DistinctFilter {
                     }
                 }
             }
+            copy(valueSlots, weight: 1)
             // If every row counts for some aggregate and none is retracted, no value can be dropped.
             if !isAppendOnly || rows.argument.validity != nil || !filters.contains(where: { $0 == nil }) {
                 for slot in valueSlots where values.isLive(slot) && isEmpty(Int(slot)) { remove(slot) }
@@ -186,10 +190,10 @@ final class DistinctFilter {
     /// Counts values with several encodings: the least one with a positive weight stands for all.
     private func choose<Value: DistinctValue>(
         _ aggregate: Int, _ rows: Rows, _ valueSlots: UnsafeBufferPointer<Int32>,
-        _ counted: UnsafeBufferPointer<Int32>?, _ bags: inout ContiguousArray<SortedBag<Value>>,
+        _ counted: UnsafeBufferPointer<Int32>?, _ bags: inout ContiguousArray<Encodings<Value>>,
         _ body: (Int, Rows) -> Void
     ) {
-        while bags.count < weights.count { bags.append(SortedBag()) }
+        while bags.count < weights.count { bags.append(Encodings()) }
         let result = ColumnBuilder(type: type)
         var changedSlots: [Int32] = []
         var signs: [Int64] = []
@@ -204,10 +208,10 @@ final class DistinctFilter {
                     let row = counted.map { Int($0[index]) } ?? index
                     let place = Int(valueSlots[row]) * aggregates + aggregate
                     let weight = rows.weights?[row] ?? 1
-                    let before = Self.least(bags[place])
+                    let before = bags[place].least
                     weights[place] += weight
-                    _ = bags[place].add(values[row].encoding, weight: weight, order: Value.encodingOrder)
-                    let after = Self.least(bags[place])
+                    bags[place].add(values[row].encoding, weight: weight)
+                    let after = bags[place].least
                     if let before, let after, Value.encodingOrder(before, after) == 0 { continue }
                     if let before { note(values[row].encoded(as: before), rows.slots[row], -1) }
                     if let after { note(values[row].encoded(as: after), rows.slots[row], 1) }
@@ -221,20 +225,11 @@ final class DistinctFilter {
         }
     }
 
-    private static func least<Value>(_ bag: SortedBag<Value>) -> Value? {
-        var found: Value?
-        bag.forEach { value, weight in
-            if weight > 0 { found = value }
-            return found == nil
-        }
-        return found
-    }
-
     private func isEmpty(_ slot: Int) -> Bool {
         for place in slot * aggregates..<(slot + 1) * aggregates {
             if weights[place] != 0 { return false }
-            if place < decimals.count, decimals[place].count > 0 { return false }
-            if place < intervals.count, intervals[place].count > 0 { return false }
+            if place < decimals.count, !decimals[place].isEmpty { return false }
+            if place < intervals.count, !intervals[place].isEmpty { return false }
         }
         return true
     }
@@ -242,8 +237,8 @@ final class DistinctFilter {
     private func remove(_ slot: Int32) {
         for place in Int(slot) * aggregates..<(Int(slot) + 1) * aggregates {
             weights[place] = 0
-            if place < decimals.count { decimals[place] = SortedBag() }
-            if place < intervals.count { intervals[place] = SortedBag() }
+            if place < decimals.count { decimals[place] = Encodings() }
+            if place < intervals.count { intervals[place] = Encodings() }
         }
         unlink(slot)
         values.remove(slot)
@@ -300,10 +295,10 @@ final class DistinctFilter {
         let (types, values) = (groups.encoder.types + [keyType], values)
         var table = StateTable(
             keys: values, key: Array(types.indices), types: types + [.bytea],
-            write: { [self] slots, body in
-                let counts = StateBytes.column(slots) { pass(Int($0), &$1) }
-                body(0, Delta(columns: Self.named(slots, values, groups) + [counts], count: slots.count))
-            }, read: { [self] (rows, _) throws(StateError) in try read(rows, groups) })
+            write: { [self] slots, body in body(0, rows(of: slots, values, groups)) },
+            read: { [self] (rows, _) throws(StateError) in try read(rows, groups) })
+        journal = journal ?? RowJournal(groups)
+        table.copied = journal
         table.isKeyedByColumns = false
         table.decode = { Self.named($0, values, groups) }
         table.encode = { columns, count in
@@ -311,6 +306,20 @@ final class DistinctFilter {
             return values.encoder.encode([owners, columns[columns.count - 1]], count: count)
         }
         return table
+    }
+
+    private func rows(of slots: UnsafeBufferPointer<Int32>, _ values: KeyTable, _ groups: KeyTable) -> Delta {
+        let counts: Column = StateBytes.column(slots) { pass(Int($0), &$1) }
+        return Delta(columns: Self.named(slots, values, groups) + [counts], count: slots.count)
+    }
+
+    /// Gives the journal these values as they are now.
+    private func copy(_ slots: some Sequence<Int32>, weight: Int64) {
+        guard let journal, journal.isCopying else { return }
+        let kept: [Int32] = Set(slots).filter { !isEmpty(Int($0)) }.sorted()
+        guard !kept.isEmpty else { return }
+        let rows: Delta = kept.withUnsafeBufferPointer { self.rows(of: $0, values, journal.keys) }
+        journal.add((0, weight < 0 ? rows.negated() : rows, []))
     }
 
     /// The keys of values, with those of their groups for the groups' slots.
@@ -356,18 +365,21 @@ final class DistinctFilter {
 
     /// Of one value the weights that it has for each aggregate, and its encodings where they matter.
     private func pass(_ slot: Int, _ bytes: inout StateBytes) {
-        if type == .numeric { while decimals.count < weights.count { decimals.append(SortedBag()) } }
-        if type == .interval { while intervals.count < weights.count { intervals.append(SortedBag()) } }
+        if type == .numeric { while decimals.count < weights.count { decimals.append(Encodings()) } }
+        if type == .interval { while intervals.count < weights.count { intervals.append(Encodings()) } }
         for place in slot * aggregates..<(slot + 1) * aggregates {
             bytes.pass(&weights[place])
-            if type == .numeric { bytes.pass(&decimals[place]) }
-            if type == .interval { bytes.pass(&intervals[place]) }
+            if type == .numeric { decimals[place].pass(&bytes) }
+            if type == .interval { intervals[place].pass(&bytes) }
         }
     }
 
     /// Drops the values of a group that ends.
     func clear(_ group: Int32) {
         wides?.clear(group)
+        if journal?.isCopying == true, let first: Int32 = first(of: Int(group)), let links = lists?.links {
+            copy(sequence(first: first) { links[Int($0)].next }.prefix { $0 >= 0 }, weight: -1)
+        }
         while let first = first(of: Int(group)) { remove(first) }
     }
 

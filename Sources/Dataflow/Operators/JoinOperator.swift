@@ -56,6 +56,9 @@ final class JoinOperator: Operator {
             isTallied: spec.kind.tracksRight, spans: spans?.right)
     }
 
+    /// Whether it finds a row's partners in a large key without reading all.
+    var searches: Bool { left.hasSpans }
+
     /// Pairs of a row of the batch and a stored row, with the stored row's weight.
     private struct Pairs {
         var batch: UnsafeBufferPointer<Int32>

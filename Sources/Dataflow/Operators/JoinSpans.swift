@@ -111,7 +111,7 @@ struct JoinSpans {
 
     /// Narrows the search for a boundary that moves. If the weights of a key's rows add up to zero, then a stored row
     /// beyond all their values keeps its number of partners.
-    func narrow(_ probes: inout ContiguousArray<RangeIndex.Probe>, of batch: Delta) {
+    func narrow(_ probes: inout ContiguousArray<SpanIndex.Probe>, of batch: Delta) {
         probes.sort { $0.slot < $1.slot }
         var start: Int = 0
         while start < probes.count {

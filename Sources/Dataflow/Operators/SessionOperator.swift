@@ -4,41 +4,29 @@ final class SessionOperator: Operator {
     private let spec: OperatorKind.Session
     private let types: [DataType]
     private let keys: KeyTable
-    private let rows: RowStore
+    /// By time, then all columns.
+    private let rows: OrderedRows
+    /// Those of each key, as emitted at the last barrier. An entry's place is the start, and its value the last time.
+    private let sessions = RowLists()
     private let encoded = EncodedKeys()
-    private var partitions = ContiguousArray<Partition>()
+    /// By key: the number of its last change in this epoch; −1 for none.
+    private var lastChanges = StateArray<Int32>()
     /// Changes of this epoch, in the order of arrival. Those of one partition are linked.
     private var changes: ContiguousArray<Change> = []
     /// The partitions with changes.
     private var touched: [Int32] = []
     /// The changes of the current partition, by time.
     private var chain: ContiguousArray<Change> = []
-    /// Rows that were removed in this epoch. They are kept until the barrier, since they have to be retracted.
-    private var leaving: [Int32] = []
     /// During a barrier: the net change of each row, by row number.
-    private var net = ContiguousArray<Int64>()
+    private var net = StateArray<Int64>()
     private var pace = ExpiryPace()
-
-    private struct Partition {
-        /// By time, then all columns.
-        var bag = SortedBag<Stamped>()
-        /// As emitted at the last barrier, ascending.
-        var sessions: [Session] = []
-        /// The numbers of its first and last change in this epoch; −1 for none.
-        var firstChange: Int32 = -1
-        var lastChange: Int32 = -1
-    }
-
-    /// A row's number and its first time, so that most comparisons need not look the row up.
-    private struct Stamped {
-        var time: Int64
-        var row: Int32
-    }
 
     /// The times of a session's first and last row.
     private struct Session: Equatable {
         var start: Int64
         var last: Int64
+
+        var entry: RowLists.Entry { RowLists.Entry(place: start, value: last, row: 0) }
     }
 
     private struct Change {
@@ -46,8 +34,8 @@ final class SessionOperator: Operator {
         /// The last time of the row.
         var last: Int64
         var row: Int32
-        /// The number of the partition's next change.
-        var next: Int32
+        /// The number of the partition's change before it.
+        var previous: Int32
         var weight: Int64
     }
 
@@ -74,15 +62,18 @@ final class SessionOperator: Operator {
         self.spec = spec
         self.types = types
         keys = KeyTable(encoder: KeyEncoder(types: spec.partitionBy.map { types[$0] }, equality: .sql))
-        rows = RowStore(types: types)
+        let time = SortKey(column: spec.time, descending: false, nullsFirst: false)
+        rows = OrderedRows(types: types, order: [time], keys: keys)
     }
 
-    /// Compares by time, then by all columns from left to right, then by what they print.
-    private func order(_ a: Stamped, _ b: Stamped) -> Int {
-        a.time != b.time ? (a.time < b.time ? -1 : 1) : a.row == b.row ? 0 : rows.compareWhole(a.row, b.row)
+    private func last(_ entry: OrderedRows.Entry) -> Int64 {
+        spec.until.map { rows.store.timestamp(column: $0, row: entry.row) } ?? entry.place
     }
 
-    private func last(_ row: Int32) -> Int64 { rows.timestamp(column: spec.until ?? spec.time, row: row) }
+    private func session(_ slot: Int32, _ position: Int) -> Session {
+        let entry: RowLists.Entry = sessions[slot, position]
+        return Session(start: entry.place, last: entry.value)
+    }
 
     // MARK: input
 
@@ -103,115 +94,87 @@ final class SessionOperator: Operator {
     private func keep(_ delta: Delta) {
         if spec.expiry != nil { pace.note(delta.columns[spec.time]) }
         keys.encoder.encode(spec.partitionBy.map { delta.columns[$0] }, count: delta.count, into: encoded)
-        withUnsafeTemporaryAllocation(of: Int32.self, capacity: delta.count * 3) { memory in
-            let base = memory.baseAddress.unsafelyUnwrapped
-            let (slots, indices, numbers) = (base, base + delta.count, base + 2 * delta.count)
-            keys.findOrInsert(encoded, slots)
-            if partitions.count < Int(keys.slotEnd) {
-                partitions.append(
-                    contentsOf: repeatElement(
-                        Partition(), count: max(Int(keys.slotEnd) - partitions.count, partitions.count)))
-            }
-            for row in 0..<delta.count { indices[row] = Int32(row) }
-            rows.insert(delta.columns, rows: UnsafeBufferPointer(start: indices, count: delta.count), numbers: numbers)
-            delta.columns[spec.time].withValues(as: Int64.self) { times in
-                for row in 0..<delta.count {
-                    add(numbers[row], at: times[row], weight: delta.weight(at: row), to: slots[row])
-                }
-            }
-        }
-    }
-
-    private func add(_ number: Int32, at time: Int64, weight: Int64, to slot: Int32) {
-        func note(_ row: Int32) {
-            let number = Int32(truncatingIfNeeded: changes.count)
-            changes.append(Change(time: time, last: last(row), row: row, next: -1, weight: weight))
-            let previous = partitions[Int(slot)].lastChange
-            if previous >= 0 {
-                changes[Int(previous)].next = number
-            } else {
-                partitions[Int(slot)].firstChange = number
-                touched.append(slot)
-            }
-            partitions[Int(slot)].lastChange = number
-        }
-        guard weight != 0 else {
-            // The key may be new. If it has no rows, the barrier drops it.
-            note(number)
-            leaving.append(number)
-            return
-        }
-        keys.noteChange(slot)
-        switch partitions[Int(slot)].bag.add(Stamped(time: time, row: number), weight: weight, order: order) {
-        case .inserted: note(number)
-        case .merged(let stored):
-            note(stored.row)
-            rows.remove(number)
-        case .removed(let stored):
-            note(stored.row)
-            leaving.append(stored.row)
-            if stored.row != number { rows.remove(number) }
+        var slots = [Int32](repeating: 0, count: delta.count)
+        keys.findOrInsert(encoded, &slots)
+        rows.lists.grow(to: Int(keys.slotEnd))
+        sessions.grow(to: Int(keys.slotEnd))
+        lastChanges.grow(to: Int(keys.slotEnd), with: -1)
+        slots.withUnsafeBufferPointer { rows.lists.prefetch($0) }
+        for (entry, slot) in zip(rows.store(delta), slots) {
+            let previous: Int32 = exchange(&lastChanges[Int(slot)], with: Int32(truncatingIfNeeded: changes.count))
+            if previous < 0 { touched.append(slot) }
+            let last: Int64 = last(entry)
+            let row: Int32 = rows.add(entry, to: slot)
+            changes.append(Change(time: entry.place, last: last, row: row, previous: previous, weight: entry.value))
         }
     }
 
     // MARK: barrier
 
-    override func flush(_ emit: (Delta) -> Void) {
-        guard !changes.isEmpty else { return }
-        if net.count < Int(rows.rowEnd) {
-            net.append(contentsOf: repeatElement(0, count: max(Int(rows.rowEnd) - net.count, net.count)))
-        }
+    override func flush(_ emit: (Delta) -> Void) { applyChanges(telling: true, emit) }
+
+    override func takeBack(_ rows: Delta) {
+        process(rows, port: 0) { _ in }
+        applyChanges(telling: false) { _ in }
+    }
+
+    private func applyChanges(telling: Bool, _ emit: (Delta) -> Void) {
         var output = Output()
-        for slot in touched {
-            collect(Int(slot))
-            if !extend(Int(slot), &output) { settle(Int(slot), &output) }
+        for (index, slot) in touched.enumerated() {
+            if index % 256 == 0 { touched[index...].prefix(256).withUnsafeBufferPointer { sessions.prefetch($0) } }
+            collect(slot)
+            if !extend(slot, &output) { settle(slot, telling: telling, &output) }
             if output.rows.count >= Delta.rowsMax { pass(&output, emit) }
         }
         pass(&output, emit)
-        for row in leaving { rows.remove(row) }
-        leaving.removeAll(keepingCapacity: true)
-        for slot in touched where partitions[Int(slot)].bag.count == 0 { remove(slot) }
+        rows.tidy()
+        sessions.tidy()
+        for slot in touched where rows.count(of: slot) == 0 { remove(slot) }
         touched.removeAll(keepingCapacity: true)
         changes.removeAll(keepingCapacity: true)
     }
 
     /// Puts a partition's changes into ``chain``, by time; changes of the same time stay in the order of arrival.
-    private func collect(_ slot: Int) {
+    private func collect(_ slot: Int32) {
         chain.removeAll(keepingCapacity: true)
-        var next = partitions[slot].firstChange
+        var next: Int32 = exchange(&lastChanges[Int(slot)], with: -1)
         var isOrdered = true
         while next >= 0 {
             let change = changes[Int(next)]
-            if let last = chain.last, change.time < last.time { isOrdered = false }
+            if let later = chain.last, change.time > later.time { isOrdered = false }
             chain.append(change)
-            next = change.next
+            next = change.previous
         }
-        (partitions[slot].firstChange, partitions[slot].lastChange) = (-1, -1)
+        chain.reverse()
         // The standard library's sort is stable.
         if !isOrdered { chain.sort { $0.time < $1.time } }
     }
 
     /// Handles the usual case: rows at the end of a partition that do not change another row's session. Returns false
     /// for any other case.
-    private func extend(_ slot: Int, _ output: inout Output) -> Bool {
+    private func extend(_ slot: Int32, _ output: inout Output) -> Bool {
         guard !spec.emitsEnd, chain.allSatisfy({ $0.weight > 0 }) else { return false }
-        if let newest = partitions[slot].sessions.last, chain[0].time < newest.start { return false }
+        var count: Int = sessions.count(of: slot)
+        var newest: Session? = count > 0 ? session(slot, count - 1) : nil
+        if let newest, chain[0].time < newest.start { return false }
         for change in chain {
-            let newest = partitions[slot].sessions.count - 1
-            if newest >= 0, change.time <= end(of: partitions[slot].sessions[newest].last) {
-                let last = partitions[slot].sessions[newest].last
-                partitions[slot].sessions[newest].last = max(last, change.last)
+            var own = Session(start: change.time, last: change.last)
+            if let newest, change.time <= end(of: newest.last) {
+                own = Session(start: newest.start, last: max(newest.last, change.last))
+                sessions.add(own.last &- newest.last, at: count - 1, in: slot)
             } else {
-                partitions[slot].sessions.append(Session(start: change.time, last: change.last))
+                sessions.insert(own.entry, at: count, in: slot)
+                count += 1
             }
-            output.append(change.row, partitions[slot].sessions[partitions[slot].sessions.count - 1], change.weight)
+            output.append(change.row, own, change.weight)
+            newest = own
         }
         return true
     }
 
     private func pass(_ output: inout Output, _ emit: (Delta) -> Void) {
         guard !output.rows.isEmpty else { return }
-        var columns = output.rows.withUnsafeBufferPointer { rows.gather($0) }
+        var columns = output.rows.withUnsafeBufferPointer { rows.store.gather($0) }
         columns.append(timestamps(output.starts))
         if spec.emitsEnd { columns.append(timestamps(output.ends.map { end(of: $0) })) }
         Delta(columns: columns, weights: Column.bigints(output.weights), count: output.rows.count).forEachBatch(emit)
@@ -233,34 +196,40 @@ final class SessionOperator: Operator {
     }
 
     /// Finds the sessions of one partition again near its changes, and emits the rows whose session changed.
-    private func settle(_ slot: Int, _ output: inout Output) {
-        let changes = chain[...]
-        guard let first = changes.first else { return }
-        for change in changes { net[Int(change.row)] += change.weight }
-        defer { for change in changes { net[Int(change.row)] = 0 } }
-        let old = partitions[slot].sessions
-        // A change can only affect sessions that are at most a gap away.
-        let (from, to) = (first.time, changes.reduce(first.last) { max($0, $1.last) })
-        let lower = Self.lowerBound(old) { end(of: $0.last) < from }
-        let upper = Self.lowerBound(old) { $0.start <= end(of: to) }
-        let touched = Array(old[lower..<max(lower, upper)])
-        let now = sessions(slot, touched, changes)
-        partitions[slot].sessions.replaceSubrange(lower..<max(lower, upper), with: now)
-        tell(slot, touched, now, changes, &output)
+    private func settle(_ slot: Int32, telling: Bool, _ output: inout Output) {
+        net.grow(to: Int(rows.store.rowEnd), with: 0)
+        for change in chain { net[Int(change.row)] += change.weight }
+        var rest: Changes = chain[...]
+        while let first: Change = rest.first {
+            // A change can only affect sessions that are at most a gap away. Changes that share one go together.
+            let lower: Int = firstSession(slot) { end(of: $0) >= first.time }
+            var upper: Int = lower
+            var reach: Int64 = first.time
+            let near: Changes = rest.prefix { change in
+                guard change.time <= reach else { return false }
+                upper = max(upper, sessions.search(slot) { $0.place <= end(of: change.last) })
+                reach = max(
+                    reach, end(of: upper > lower ? max(change.last, session(slot, upper - 1).last) : change.last))
+                return true
+            }
+            rest = rest[near.endIndex...]
+            let old: [Session] = (lower..<upper).map { session(slot, $0) }
+            let now: [Session] = sessions(slot, old, near)
+            sessions.remove(lower..<upper, in: slot)
+            for (index, session) in now.enumerated() { sessions.insert(session.entry, at: lower + index, in: slot) }
+            if telling { tell(slot, old, now, near, &output) }
+        }
+        for change in chain { net[Int(change.row)] = 0 }
     }
 
-    /// The number of sessions at the start for which `isBefore` holds.
-    private static func lowerBound(_ sessions: [Session], _ isBefore: (Session) -> Bool) -> Int {
-        var (low, high) = (0, sessions.count)
-        while low < high {
-            let middle = (low + high) / 2
-            if isBefore(sessions[middle]) { low = middle + 1 } else { high = middle }
-        }
-        return low
+    /// The position of the first session whose last time passes a test. Later times must pass it too.
+    private func firstSession(_ slot: Int32, endingIn passes: (Int64) -> Bool) -> Int {
+        let later: Int = sessions.search(slot) { !passes($0.place) }
+        return later > 0 && passes(session(slot, later - 1).last) ? later - 1 : later
     }
 
     /// The sessions of the rows that are in these sessions or have changed.
-    private func sessions(_ slot: Int, _ touched: [Session], _ changes: Changes) -> [Session] {
+    private func sessions(_ slot: Int32, _ touched: [Session], _ changes: Changes) -> [Session] {
         var pieces: [Session] = []
         var removed = changes.filter { net[Int($0.row)] < 0 }.map(\.time)[...]
         for session in touched {
@@ -269,14 +238,13 @@ final class SessionOperator: Operator {
                 pieces.append(session)
                 continue
             }
-            // A row was removed, so there may be a gap between the others.
-            walk(slot, session.start, session.last) { row, first, _ in
-                let final = last(row)
-                if let piece = pieces.last, piece.start >= session.start, first <= end(of: piece.last) {
-                    pieces[pieces.count - 1].last = max(piece.last, final)
-                } else {
-                    pieces.append(Session(start: first, last: final))
-                }
+            // A gap can only be where a row was removed.
+            var first: Int = rows.lists.search(slot) { $0.place < session.start }
+            for time in removed.prefix(while: { $0 <= session.last }) + [session.last] {
+                let end: Int = rows.lists.search(slot) { $0.place <= time }
+                guard end > first else { continue }
+                pieces.append(Session(start: rows.lists[slot, first].place, last: last(rows.lists[slot, end - 1])))
+                first = end
             }
         }
         for change in changes where net[Int(change.row)] > 0 {
@@ -295,10 +263,10 @@ final class SessionOperator: Operator {
     }
 
     /// Visits the rows in a span of time, with their first times and weights.
-    private func walk(_ slot: Int, _ from: Int64, _ to: Int64, _ body: (Int32, Int64, Int64) -> Void) {
-        partitions[slot].bag.forEach(from: { $0.time < from }) { stamped, weight in
-            guard stamped.time <= to else { return false }
-            body(stamped.row, stamped.time, weight)
+    private func walk(_ slot: Int32, _ from: Int64, _ to: Int64, _ body: (Int32, Int64, Int64) -> Void) {
+        rows.lists.forEach(slot, rows.lists.search(slot) { $0.place < from }..<Int.max) { entry in
+            guard entry.place <= to else { return false }
+            body(entry.row, entry.place, entry.value)
             return true
         }
     }
@@ -306,7 +274,7 @@ final class SessionOperator: Operator {
     /// Sessions with the same start (and the same end, if it is emitted) are the same session: only their changed rows
     /// are emitted.
     private func tell(
-        _ slot: Int, _ old: [Session], _ now: [Session], _ changes: Changes, _ output: inout Output
+        _ slot: Int32, _ old: [Session], _ now: [Session], _ changes: Changes, _ output: inout Output
     ) {
         var (i, j) = (0, 0)
         while i < old.count || j < now.count {
@@ -338,26 +306,22 @@ final class SessionOperator: Operator {
 
     /// Retracts the emitted rows of a session from a time on.
     private func retract(
-        _ slot: Int, _ session: Session, from start: Int64, _ changes: Changes, _ output: inout Output
+        _ slot: Int32, _ session: Session, from start: Int64, _ changes: Changes, _ output: inout Output
     ) {
         walk(slot, start, session.last) { output.append($0, session, net[Int($0)] - $2) }
         // Retracts removed rows too, with their full weight.
         var previous: Int32 = -1
         for change in within(changes, start, session.last).sorted(by: { $0.row < $1.row })
-        where change.row != previous && isGone(change.row, slot) {
+        where change.row != previous && isGone(change, slot) {
             output.append(change.row, session, net[Int(change.row)])
             previous = change.row
         }
     }
 
-    private func isGone(_ row: Int32, _ slot: Int) -> Bool {
-        var isThere = false
-        let wanted = Stamped(time: rows.timestamp(column: spec.time, row: row), row: row)
-        partitions[slot].bag.forEach(from: { order($0, wanted) < 0 }) { found, _ in
-            isThere = found.row == row
-            return false
-        }
-        return !isThere
+    private func isGone(_ change: Change, _ slot: Int32) -> Bool {
+        let wanted = OrderedRows.Entry(place: change.time, value: 0, row: change.row)
+        let position: Int = rows.lists.search(slot) { rows.compare($0, wanted) < 0 }
+        return position == rows.count(of: slot) || rows.lists[slot, position].row != change.row
     }
 
     private func within(_ changes: Changes, _ from: Int64, _ to: Int64) -> Changes {
@@ -374,52 +338,37 @@ final class SessionOperator: Operator {
     // MARK: expiry
 
     private func remove(_ slot: Int32) {
-        partitions[Int(slot)] = Partition()
+        rows.removeAll(of: slot)
+        sessions.remove(0..<sessions.count(of: slot), in: slot)
         keys.remove(slot)
     }
 
     override func beginEpoch(watermarks: [RelationID: Int64]) {
-        guard let limit = Self.expiryLimit(spec.expiry, watermarks), pace.isDue(limit: limit, entries: rows.count)
-        else {
-            return
-        }
+        guard let limit = Self.expiryLimit(spec.expiry, watermarks), pace.isDue(limit: limit, entries: keys.count)
+        else { return }
         pace.begin()
         let live = keys.liveSlots()
         for (index, slot) in live.enumerated() {
             if index + 8 < live.count { keys.prepareRemoval(of: live[index + 8]) }
-            let partition = Int(slot)
             // No new row can come near a session whose last row is this old.
-            let closed = Self.lowerBound(partitions[partition].sessions) { $0.last <= limit }
-            if closed > 0 {
-                let end = partitions[partition].sessions[closed - 1].last
-                var gone: [Int32] = []
-                partitions[partition].bag.forEach { stamped, _ in
-                    guard stamped.time <= end else { return false }
-                    gone.append(stamped.row)
-                    return true
-                }
-                partitions[partition].bag.removeFirst(gone.count)
-                partitions[partition].sessions.removeFirst(closed)
-                for row in gone { rows.remove(row) }
+            let closed: Int = firstSession(slot) { $0 > limit }
+            guard closed < sessions.count(of: slot) else {
+                remove(slot)
+                continue
             }
-            if let oldest = partitions[partition].sessions.first { pace.keep(oldest.last) } else { remove(slot) }
+            let oldest: Session = session(slot, closed)
+            pace.keep(oldest.last)
+            guard closed > 0 else { continue }
+            rows.expire(0..<rows.lists.search(slot) { $0.place < oldest.start }, of: slot)
+            sessions.remove(0..<closed, in: slot)
         }
+        rows.freeRows()
     }
 
-    override var tables: [StateTable] {
-        [
-            StateTable(rows, keys: keys, key: spec.partitionBy, of: self) { [self] slot, add in
-                partitions[slot].bag.forEach { stamped, weight in
-                    add(stamped.row, weight)
-                    return true
-                }
-            }
-        ]
-    }
+    override var tables: [StateTable] { [rows.table(key: spec.partitionBy, read: takeBack)] }
 
-    override var stateEntries: Int { rows.count }
+    override var stateEntries: Int { rows.store.count }
     override var stateBytes: Int {
-        rows.byteCount + keys.byteCount + partitions.capacity * MemoryLayout<Partition>.stride + rows.count
-            * MemoryLayout<Stamped>.stride
+        rows.byteCount + keys.byteCount + sessions.byteCount + lastChanges.capacity * 4 + net.capacity * 8
     }
 }

@@ -5,32 +5,22 @@
 final class TemporalOperator: Operator {
     private let spec: OperatorKind.Temporal
     private let types: [DataType]
-    private let rows: RowStore
-    /// Future changes, the next one first (a binary heap by time, then by arrival).
-    private var agenda: [Change] = []
-    private var arrivals: UInt64 = 0
-    /// How many of them have negative weight: these may cancel others.
-    private var retractions = 0
+    /// Future changes, each with the first clock time at which it applies as a last column. All have one empty key.
+    private let agenda: OrderedRows
+    private let keys = KeyTable(encoder: KeyEncoder(types: [], equality: .sql))
+    /// That key's, while there is a change.
+    private var slot: Int32?
     /// The last tick below the epoch's frontier. Before the first tick nothing is visible.
     private var now = Int64.min
     /// nil for a filter by the clock.
     private var gate: OperatorKind.Gate.Kind?
     private var tally: WatermarkTally = WatermarkTally()
 
-    private struct Change {
-        /// The first clock time at which the change applies.
-        var time: Int64
-        var arrival: UInt64
-        var row: Int32
-        var weight: Int64
-
-        static func < (a: Change, b: Change) -> Bool { a.time != b.time ? a.time < b.time : a.arrival < b.arrival }
-    }
-
     init(_ spec: OperatorKind.Temporal, types: [DataType]) {
         self.spec = spec
         self.types = types
-        rows = RowStore(types: types)
+        let time = SortKey(column: types.count, descending: false, nullsFirst: false)
+        agenda = OrderedRows(types: types + [.bigint], order: [time], keys: keys)
     }
 
     convenience init(_ gate: OperatorKind.Gate, types: [DataType]) {
@@ -102,23 +92,30 @@ final class TemporalOperator: Operator {
     }
 
     private func keep(_ later: [Int32], _ delta: Delta, _ starts: [Int64], _ ends: [Int64]) {
-        func note(_ comes: Bool) {
-            let chosen = later.filter { comes ? starts[Int($0)] > now : ends[Int($0)] != .max }
-            var numbers = [Int32](repeating: 0, count: chosen.count)
-            chosen.withUnsafeBufferPointer { rows.insert(delta.columns, rows: $0, numbers: &numbers) }
-            for (row, number) in zip(chosen, numbers) {
-                let weight = delta.weight(at: Int(row))
-                push(
-                    Change(
-                        time: comes ? starts[Int(row)] : ends[Int(row)], arrival: arrivals, row: number,
-                        weight: comes ? weight : -weight))
-                arrivals += 1
-                if weight < 0 { retractions += 1 }
-            }
+        for comes in [true, false] {
+            let chosen: [Int32] = later.filter { comes ? starts[Int($0)] > now : ends[Int($0)] != .max }
+            guard !chosen.isEmpty else { continue }
+            var changes: Delta =
+                chosen.count == delta.count ? delta : chosen.withUnsafeBufferPointer { delta.gather($0) }
+            changes.columns.append(Column.bigints(chosen.map { comes ? starts[Int($0)] : ends[Int($0)] }))
+            add(comes ? changes : changes.negated())
         }
-        note(true)
-        note(false)
-        if retractions > 1024, retractions * 4 > agenda.count { consolidate() }
+    }
+
+    private func add(_ changes: Delta) {
+        var found: Int32 = 0
+        keys.findOrInsert(keys.encoder.encode([], count: 1), &found)
+        slot = found
+        agenda.lists.grow(to: Int(keys.slotEnd))
+        for entry in agenda.store(changes) { agenda.add(entry, to: found) }
+        tidy()
+    }
+
+    private func tidy() {
+        agenda.tidy()
+        guard let own: Int32 = slot, agenda.count(of: own) == 0 else { return }
+        keys.remove(own)
+        slot = nil
     }
 
     // MARK: the clock
@@ -133,128 +130,35 @@ final class TemporalOperator: Operator {
     }
 
     private func passDue(_ emit: (Delta) -> Void) {
-        var due: [Int32] = []
-        var weights: [Int64] = []
-        while let first = agenda.first, first.time <= now {
-            pop()
-            due.append(first.row)
-            weights.append(first.weight)
-            // Changes that are emitted are no longer kept; a full batch is emitted at once.
-            if due.count == Delta.rowsMax { pass(&due, &weights, emit) }
-        }
-        pass(&due, &weights, emit)
-    }
-
-    private func pass(_ due: inout [Int32], _ weights: inout [Int64], _ emit: (Delta) -> Void) {
-        guard !due.isEmpty else { return }
-        let columns = due.withUnsafeBufferPointer { rows.gather($0) }
-        for row in due { rows.remove(row) }
-        emit(Delta(columns: columns, weights: Column.bigints(weights), count: due.count))
-        due.removeAll(keepingCapacity: true)
-        weights.removeAll(keepingCapacity: true)
-    }
-
-    // MARK: the agenda
-
-    private func push(_ change: Change) {
-        agenda.append(change)
-        var index = agenda.count - 1
-        while index > 0 {
-            let parent = (index - 1) / 2
-            guard agenda[index] < agenda[parent] else { break }
-            agenda.swapAt(index, parent)
-            index = parent
-        }
-    }
-
-    private func pop() {
-        agenda.swapAt(0, agenda.count - 1)
-        agenda.removeLast()
-        var index = 0
-        while true {
-            var least = index
-            for child in [2 * index + 1, 2 * index + 2] where child < agenda.count && agenda[child] < agenda[least] {
-                least = child
+        while let slot, case let count = agenda.lists.search(slot, passing: { $0.place <= now }), count > 0 {
+            let batch: Range<Int> = 0..<min(count, Delta.rowsMax)
+            var due: [Int32] = []
+            var weights: [Int64] = []
+            agenda.lists.forEach(slot, batch) { change in
+                due.append(change.row)
+                weights.append(change.value)
+                return true
             }
-            if least == index { return }
-            agenda.swapAt(index, least)
-            index = least
+            let columns: [Column] = due.withUnsafeBufferPointer { due in
+                types.indices.map { agenda.store.gather(column: $0, due) }
+            }
+            agenda.expire(batch, of: slot)
+            tidy()
+            emit(Delta(columns: columns, weights: Column.bigints(weights), count: due.count))
         }
     }
 
-    /// Drops changes that cancel each other: those of a row that was inserted and retracted.
-    private func consolidate() {
-        let table = KeyTable(encoder: KeyEncoder(types: types + [.bigint], equality: .exact))
-        var sums: [Int64] = []
-        var firsts: [Int] = []
-        for start in stride(from: 0, to: agenda.count, by: Delta.rowsMax) {
-            let part = agenda[start..<min(start + Delta.rowsMax, agenda.count)]
-            let columns = part.map(\.row).withUnsafeBufferPointer { rows.gather($0) }
-            var slots = [Int32](repeating: 0, count: part.count)
-            table.findOrInsert(
-                table.encoder.encode(columns + [Column.bigints(part.map(\.time))], count: part.count), &slots)
-            while sums.count < Int(table.slotEnd) {
-                sums.append(0)
-                firsts.append(-1)
-            }
-            for (index, slot) in zip(part.indices, slots) {
-                sums[Int(slot)] += agenda[index].weight
-                if firsts[Int(slot)] < 0 { firsts[Int(slot)] = index } else { rows.remove(agenda[index].row) }
-            }
-        }
-        let old = agenda
-        agenda = []
-        retractions = 0
-        for (first, sum) in zip(firsts, sums) {
-            guard sum != 0 else {
-                rows.remove(old[first].row)
-                continue
-            }
-            var change = old[first]
-            change.weight = sum
-            push(change)
-        }
-    }
-
-    /// The changes to come, each with its time as a last column.
     override var tables: [StateTable] {
-        [
-            StateTable(
-                name: "", place: .unmovable, types: types,
-                write: { [self] body in
-                    var times: [Int64] = []
-                    rows.batches { add in
-                        for change in agenda {
-                            times.append(change.time)
-                            add(change.row, change.weight)
-                        }
-                    } _: { _, delta in
-                        var delta = delta
-                        delta.columns.append(Column.bigints(times))
-                        times.removeAll(keepingCapacity: true)
-                        body(0, delta)
-                    }
-                }, read: { [self] (rows, _) throws(StateError) in try read(rows) })
-        ]
-    }
-
-    private func read(_ changes: Delta) throws(StateError) {
-        guard changes.columns.count == types.count + 1, changes.columns[types.count].type == .bigint else {
-            throw StateError("changes to come have no times")
-        }
-        let indices = (0..<Int32(changes.count)).map { $0 }
-        var numbers = [Int32](repeating: 0, count: changes.count)
-        indices.withUnsafeBufferPointer {
-            rows.insert(Array(changes.columns.dropLast()), rows: $0, numbers: &numbers)
-        }
-        changes.columns[types.count].withValues(as: Int64.self) { times in
-            for (row, number) in numbers.enumerated() {
-                push(Change(time: times[row], arrival: arrivals, row: number, weight: changes.weight(at: row)))
-                arrivals += 1
+        var table: StateTable = agenda.table(key: [], types: types) { [self] (changes) throws(StateError) in
+            guard changes.columns.map(\.type) == agenda.store.types else {
+                throw StateError("changes to come have no times")
             }
+            add(changes)
         }
+        table.wasKeyless = true
+        return [table]
     }
 
-    override var stateEntries: Int { agenda.count }
-    override var stateBytes: Int { rows.byteCount + agenda.capacity * MemoryLayout<Change>.stride }
+    override var stateEntries: Int { agenda.store.count }
+    override var stateBytes: Int { agenda.byteCount }
 }

@@ -1,7 +1,8 @@
 /// Takes back what workers have written of their state, whatever their number was.
 ///
 /// One former worker after the other, each from its newest file on: a key that a newer file has, or says is gone, is
-/// passed over in older ones. Of each row ``StatePlace`` says whether it is for this worker.
+/// passed over in older ones. Changed rows of large keys wait until all files are read. Of each row ``StatePlace`` says
+/// whether it is for this worker.
 package final class StateLoader {
     private let worker: Int
     private let workerCount: Int
@@ -26,6 +27,9 @@ package final class StateLoader {
         /// Older files do not count; nor do they once this one has been read.
         var isWhole = false
         var isWholeHere = false
+        /// The changed rows of this file by list, and those that count of newer files.
+        var changedHere: [Int: [Delta]] = [:]
+        var changed: [[Int: [Delta]]] = []
         var placed: KeyEncoder?
         /// The table's keys when this file began.
         var keysBefore = 0
@@ -58,6 +62,42 @@ package final class StateLoader {
                 }
             }
             (goneHere, isWholeHere) = ([], false)
+            guard !changedHere.isEmpty else { return }
+            changed.append(exchange(&changedHere, with: [:]).mapValues { $0.map { unknown($0, marks: false) } })
+        }
+
+        /// The rows of keys that no newer file of the same worker speaks of. If it `marks` them, they count as changed
+        /// by this file.
+        func unknown(_ rows: Delta, marks: Bool) -> Delta {
+            guard let keys = table.keys else { return rows }
+            let encoded = table.encode(table.key.map { rows.columns[$0] }, rows.count)
+            var slots = [Int32](repeating: -1, count: rows.count)
+            keys.find(encoded, &slots)
+            var goneSlots = slots
+            gone?.find(encoded, &goneSlots)
+            return rows.kept { row in
+                if gone != nil, goneSlots[row] >= 0 { return false }
+                guard slots[row] >= 0 else { return true }
+                let mark = keys.mark(of: slots[row])
+                if mark >= first, mark < current { return false }
+                if marks { keys.noteChange(slots[row]) }
+                return true
+            }
+        }
+
+        /// The oldest file comes first, and in each what goes: so no row is ever there twice, or less than never.
+        func applyChanges() throws(StateError) {
+            for (list, batches) in exchange(&changed, with: []).reversed().flatMap({ $0.sorted { $0.key < $1.key } }) {
+                let scratch: Int = DecimalScratch.count
+                defer { DecimalScratch.release(to: scratch) }
+                let net: [Delta] = Consolidation.consolidate(batches, types: batches[0].columns.map(\.type))
+                for sign: Int64 in [-1, 1] {
+                    for rows in net {
+                        let own: Delta = rows.kept { rows.weight(at: $0).signum() == sign }
+                        if own.count > 0 { try table.read(own, list) }
+                    }
+                }
+            }
         }
     }
 
@@ -85,6 +125,14 @@ package final class StateLoader {
 
     /// The next older file of the same worker follows.
     package func beginFile() { for entry in entries.values { entry.turn() } }
+
+    /// The worker has no older file.
+    package func endFiles() throws(StateError) {
+        for entry in entries.values {
+            entry.turn()
+            try entry.applyChanges()
+        }
+    }
 
     /// The file has `times` as much for a table as was read of it so far. Growing step by step would take longer.
     package func expect(times: Int, of table: String) {
@@ -118,13 +166,17 @@ package final class StateLoader {
         case .derived: throw StateError("it leaves out the rows of \(block.table), and this build cannot compute them")
         case .cold: if let version: ColdVersion = block.cold { try take(version, of: block, entry) }
         case .gone: entry.goneHere.append(block.rows.columns)
-        case .rows, .added:
+        case .rows, .added, .changed:
             let types = entry.table.types
             let count = block.list == 0 ? types.count : entry.table.key.count
             guard block.rows.columns.prefix(count).map(\.type) == Array(types.prefix(count)) else {
                 throw StateError("rows of \(block.table) have other columns")
             }
             let own = placed(entry, block.rows, of: block.vnodes)
+            guard block.kind != .changed else {
+                if own.count > 0 { entry.changedHere[block.list, default: []].append(own) }
+                return
+            }
             if block.kind == .rows, own.count < block.rows.count, !entry.isPlacedByKey, entry.table.keys != nil {
                 // Older files say nothing of these keys any more, even if all their rows go to other workers.
                 entry.goneHere.append(entry.table.key.map { block.rows.columns[$0] })
@@ -188,27 +240,14 @@ package final class StateLoader {
 
     /// The rows of keys that no newer file of the same worker speaks of. They count as changed by this file.
     private func older(_ entry: Entry, _ rows: Delta) -> Delta? {
-        guard let keys = entry.table.keys, rows.count > 0 else { return rows }
+        guard rows.count > 0 else { return rows }
         // No other worker had these keys, and no newer file has been read.
         if entry.first == entry.current, entry.isPlacedByKey, isSame || entry.missing != nil,
             entry.table.placeInKey != nil
         {
             return rows
         }
-        let encoded = entry.table.encode(entry.table.key.map { rows.columns[$0] }, rows.count)
-        var slots = [Int32](repeating: -1, count: rows.count)
-        keys.find(encoded, &slots)
-        var goneSlots = slots
-        if let gone = entry.gone { gone.find(encoded, &goneSlots) }
-        let kept = rows.kept { row in
-            if entry.gone != nil, goneSlots[row] >= 0 { return false }
-            guard slots[row] >= 0 else { return true }
-            let mark = keys.mark(of: slots[row])
-            if mark >= entry.first, mark < entry.current { return false }
-            keys.noteChange(slots[row])
-            return true
-        }
-        return kept
+        return entry.unknown(rows, marks: true)
     }
 }
 

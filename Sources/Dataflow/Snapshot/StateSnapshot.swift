@@ -56,11 +56,16 @@ package final class StateSnapshot {
     /// The keys of a run, and those from which on a band has blocks of its own.
     private static let (runKeys, bandKeysMin) = (1 << 14, 256)
 
+    /// Of a key with more rows, only the changes are written.
+    package static var largeRows: Int { 128 }
+
     /// Between two epochs. `worker` is the number of the worker; `put` is called by ``advance()`` and whenever a table
     /// changes. Unless it `isCompact`, it has no blocks that are ``StateBlock/Kind/added`` or
-    /// ``StateBlock/Kind/derived``, which older builds cannot read.
+    /// ``StateBlock/Kind/derived``, which older builds cannot read. Without `largeRows`, it has none that are
+    /// ``StateBlock/Kind/changed``.
     package init(
         _ tables: [StateTable], worker: Int, isCompact: Bool = true, cold: ColdState = .shared,
+        largeRows: Int? = largeRows,
         put: @escaping (StateBlock) -> Void
     ) {
         (self.put, self.isCompact) = (put, isCompact)
@@ -85,6 +90,11 @@ package final class StateSnapshot {
                 begin(table)
                 [].withUnsafeBufferPointer { write(table, $0) }
                 continue
+            }
+            if largeRows == nil, table.wasKeyless { table.forgetSnapshots() }
+            for (list, rows) in table.journal?.beginSnapshot(largeRows: largeRows) ?? [] {
+                rowCount += rows.count
+                put(StateBlock(table: table.name, kind: .changed, list: list, rows: rows))
             }
             let part = Part(table, keys)
             parts.append(part)

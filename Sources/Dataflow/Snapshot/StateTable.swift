@@ -1,8 +1,9 @@
 /// What is kept from epoch to epoch, as rows by key: so a snapshot writes it, and so any number of workers takes it
 /// back.
 ///
-/// Once anything of a key has changed, all that is kept of the key is written anew. Rows that go in order into the same
-/// operator of another worker, while nobody listens to what comes out, leave it with the same state.
+/// Once anything of a key has changed, all that is kept of the key is written anew, unless a ``RowJournal`` has the
+/// change. Rows that go in order into the same operator of another worker, while nobody listens to what comes out, leave
+/// it with the same state.
 // SAFETY: it is made and used on the thread of the worker whose state it is. Actors that live there hand it to one
 // another.
 package struct StateTable: @unchecked Sendable {
@@ -31,6 +32,14 @@ package struct StateTable: @unchecked Sendable {
     var prefetch: ((UnsafeBufferPointer<Int32>) -> Void)?
     /// Has the rows, if a key may have several.
     var store: RowStore?
+    /// Of a table whose keys may be large: their changed rows, and the number of a key's rows. Counting may end
+    /// beyond `limit`.
+    var journal: RowJournal?
+    var rowCount: ((_ slot: Int32, _ limit: Int) -> Int)?
+    /// Of another table that a ``ColdOperator`` can keep in memory: a journal that only this one uses.
+    var copied: RowJournal?
+    /// Builds that know no journals expect it whole in each snapshot.
+    var wasKeyless: Bool = false
     /// The side of a join, as long as rows have only been added to it.
     var growing: Arrangement?
     /// It has the rows of a ``DerivedView``.
@@ -134,6 +143,8 @@ package struct StateBlock: Sendable {
         case derived = 4
         /// The table's rows are in files of their own: see ``ColdVersion/lists``.
         case cold = 5
+        /// Changes of what older snapshots have of their keys, with weights: see ``RowJournal``.
+        case changed = 6
 
         package var hasRows: Bool { self == .rows || self == .added }
     }

@@ -106,14 +106,18 @@ final class KeyUndo {
 
     var byteCount: Int { rowBytes + slots.capacity * 4 }
 
-    func rows(of slots: [Int32]) -> Rows {
+    /// nil if a key has too many.
+    func rows(of slots: [Int32], keys: Int) -> Rows? {
+        let most: Int = max(keys, Self.keysMin)
+        if let count = table.rowCount, slots.contains(where: { count($0, most) > most }) { return nil }
         var rows: Rows = []
         DecimalScratch.scoped { slots.withUnsafeBufferPointer { table.write($0) { rows.append(($0, $1)) } } }
         return rows
     }
 
-    func add(_ changed: [Int32], _ rows: Rows) {
+    func add(_ changed: [Int32], _ rows: Rows?) {
         slots += changed
+        guard let rows else { return rowBytes = .max / 2 }
         before += rows
         for (_, delta) in rows { rowBytes += delta.byteCount + delta.columns.count * Self.columnBytes }
     }

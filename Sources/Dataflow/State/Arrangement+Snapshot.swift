@@ -62,6 +62,8 @@ extension Arrangement {
                 }
             }, read: { [self] (rows, _) throws(StateError) in try read(rows) })
         table.store = rows
+        table.journal = notes.journal
+        table.rowCount = count(of:upTo:)
         table.growing = growth == nil ? nil : self
         return table
     }

@@ -20,7 +20,12 @@ final class Arrangement {
     private var index: ContentIndex?
     private var pace = ExpiryPace()
     /// For a join that compares by order. It has the rows of the keys that are ``isRanged(_:)``.
-    private let ranges: RangeIndex?
+    private let ranges: SpanIndex?
+    /// Rows that it is about to get.
+    private var unranged: [(number: Int32, slot: Int32)] = []
+    let notes: RowJournal.Notes
+    /// Rows that have gone, but that `notes` may name.
+    private var leaving: [Int32] = []
     /// For each key slot, how often its chain was long when it was followed. Slots beyond its end have never been.
     private var longWalks: ContiguousArray<UInt8> = []
     /// Whether a search has met a key with many rows.
@@ -66,9 +71,9 @@ final class Arrangement {
 
     init(
         types: [DataType], key: [Int], strict: [Int], expiry: Expiry?, isTallied: Bool,
-        spans: JoinSpans? = nil
+        spans: JoinSpans? = nil, journal: RowJournal? = nil
     ) {
-        ranges = spans.map { RangeIndex($0) }
+        ranges = spans.map { SpanIndex($0) }
         self.types = types
         self.key = key
         self.strict = strict
@@ -81,6 +86,8 @@ final class Arrangement {
         heads.initialize(repeating: -1, count: 64)
         links = StateMemory.allocate(64)
         keys = KeyTable(encoder: KeyEncoder(types: key.map { types[$0] }, equality: .sql))
+        journal?.keys = keys
+        notes = RowJournal.Notes(journal ?? RowJournal(keys), rows)
     }
 
     deinit {
@@ -100,7 +107,8 @@ final class Arrangement {
     /// A new arrangement without rows.
     func renewed() -> Arrangement {
         Arrangement(
-            types: types, key: key, strict: strict, expiry: expiry, isTallied: isTallied, spans: ranges?.spans)
+            types: types, key: key, strict: strict, expiry: expiry, isTallied: isTallied, spans: ranges?.spans,
+            journal: notes.journal)
     }
 
     /// Makes room for all slots and row numbers in use.
@@ -126,7 +134,7 @@ final class Arrangement {
         rows.byteCount + keys.byteCount + headCapacity * 4 + linkCapacity * MemoryLayout<Link>.stride
             + (isTallied ? linkCapacity * MemoryLayout<Tally>.stride : 0)
             + (index?.byteCount ?? 0)
-            + (ranges?.byteCount ?? 0) + longWalks.capacity
+            + (ranges?.byteCount ?? 0) + longWalks.capacity + notes.ownByteCount
     }
 
     /// The rows of a batch that can have partners.
@@ -205,7 +213,7 @@ final class Arrangement {
                     if length > Self.shortChainMax { noteLongWalk(slots[row]) }
                 }
                 if !searched.isEmpty {
-                    ranges?.search(side.probes(searched, of: batch, slots), in: rows) { place, row in
+                    ranges?.search(side.probes(searched, of: batch, slots)) { place, row in
                         (batchRows[count], stored[count], weights[count]) = (place, row, links[Int(row)].weight)
                         count &+= 1
                         guard count == Delta.rowsMax else { return true }
@@ -220,30 +228,36 @@ final class Arrangement {
 
     // MARK: ranges
 
+    var hasSpans: Bool { ranges != nil }
+
     private func isRanged(_ slot: Int32) -> Bool {
         ranges?.spans.isPlanned == true || Int(slot) < longWalks.count && longWalks[Int(slot)] == Self.longWalksMax
     }
 
     private func noteLongWalk(_ slot: Int32) {
         hasLargeKeys = true
-        guard let ranges else { return }
+        guard ranges != nil else { return }
         while longWalks.count <= Int(slot) { longWalks.append(0) }
         longWalks[Int(slot)] += 1
         var current: Int32 = isRanged(slot) ? heads[Int(slot)] : -1
         while current >= 0 {
-            ranges.insert(current, slot: slot)
+            unranged.append((current, slot))
+            if unranged.count == Delta.rowsMax { addRanges() }
             current = links[Int(current)].next
         }
+        addRanges()
     }
+
+    private func addRanges() { if !unranged.isEmpty { ranges?.insert(exchange(&unranged, with: []), of: rows) } }
 
     /// What these rows of a batch of this side search for. `slots` has the other side's slot for each row of the batch.
     private func probes(_ places: [Int32], of batch: Delta, _ slots: UnsafePointer<Int32>)
-        -> ContiguousArray<RangeIndex.Probe>
+        -> ContiguousArray<SpanIndex.Probe>
     {
         guard let own: JoinSpans = ranges?.spans else { return [] }
         let spans: ContiguousArray<JoinSpans.Span> = own.spans(batch.columns, count: batch.count, isStored: false)
-        var probes: ContiguousArray<RangeIndex.Probe> = ContiguousArray(
-            places.lazy.map { RangeIndex.Probe(place: $0, slot: slots[Int($0)], span: spans[Int($0)]) })
+        var probes: ContiguousArray<SpanIndex.Probe> = ContiguousArray(
+            places.lazy.map { SpanIndex.Probe(place: $0, slot: slots[Int($0)], span: spans[Int($0)]) })
         if own.isBoundary, batch.weights != nil { own.narrow(&probes, of: batch) }
         return probes
     }
@@ -272,7 +286,7 @@ final class Arrangement {
                 grow()
                 if let ranges, ranges.spans.isPlanned || hasLargeKeys {
                     for row in 0..<delta.count where isRanged(slots[row]) {
-                        ranges.insert(numbers[row], slot: slots[row])
+                        unranged.append((numbers[row], slots[row]))
                     }
                 }
                 chain(numbers, slots, delta.count)
@@ -282,6 +296,10 @@ final class Arrangement {
                         shown[row] = partners[row] > 0 ? 1 : 0
                     }
                 }
+                guard notes.journal.isOpen else {
+                    return keys.noteChanges(UnsafeBufferPointer(start: slots, count: delta.count))
+                }
+                for row in 0..<delta.count { note(numbers[row], weight: 1) }
                 return
             }
             merge(delta, slots, indices, numbers, partners, shown)
@@ -324,7 +342,7 @@ final class Arrangement {
             if stored >= 0 {
                 if let shown { shown[row] = tallies[Int(stored)].isShown ? 1 : 0 }
                 links[Int(stored)].weight += weight
-                keys.noteChange(links[Int(stored)].slot)
+                note(stored, weight: weight)
                 guard links[Int(stored)].weight == 0 else { continue }
                 unlink(stored)
                 drop(stored)
@@ -337,12 +355,13 @@ final class Arrangement {
                     delta.columns, rows: UnsafeBufferPointer(start: indices + row, count: 1), numbers: numbers + row)
                 grow()
             }
-            if isRanged(slots[row]) { ranges?.insert(numbers[row], slot: slots[row]) }
+            if isRanged(slots[row]) { unranged.append((numbers[row], slots[row])) }
             link(numbers[row], to: slots[row], weight: weight)
             if let partners, let shown {
                 tallies[Int(numbers[row])] = Tally(partners: partners[row])
                 shown[row] = partners[row] > 0 ? 1 : 0
             }
+            note(numbers[row], weight: weight)
             index.insert(numbers[row], hash: found.hashes[group])
             found.stored[group] = numbers[row]
         }
@@ -381,8 +400,11 @@ final class Arrangement {
         return numbers
     }
 
-    /// Removes the keys that have lost their last row.
+    /// Ends a change: removes the keys that have lost their last row.
     private func removeEmptied() {
+        addRanges()
+        notes.flush()
+        if !leaving.isEmpty { rows.remove(all: exchange(&leaving, with: [])) }
         for (index, slot) in emptied.enumerated() {
             if index + 8 < emptied.count { keys.prepareRemoval(of: emptied[index + 8]) }
             guard keys.isLive(slot), heads[Int(slot)] < 0 else { continue }
@@ -397,13 +419,36 @@ final class Arrangement {
         links[Int(number)] = Link(next: head, previous: -1, slot: slot, weight: weight)
         if head >= 0 { links[Int(head)].previous = number }
         heads[Int(slot)] = number
-        keys.noteChange(slot)
     }
 
     /// Drops a row that has been unlinked.
     private func drop(_ number: Int32) {
-        rows.remove(number)
-        if isRanged(links[Int(number)].slot) { ranges?.remove(number) }
+        if isRanged(links[Int(number)].slot) {
+            addRanges()
+            ranges?.remove(number, slot: links[Int(number)].slot)
+        }
+        if notes.isEmpty { rows.remove(number) } else { leaving.append(number) }
+    }
+
+    /// Tells snapshots of a row's change. While its tally is touched, the journal has taken the whole row back.
+    @inline(__always)
+    private func note(_ number: Int32, weight: Int64) {
+        let slot: Int32 = links[Int(number)].slot
+        guard notes.takes(slot, rows: count(of: slot, upTo: notes.journal.largeRows)) else { return }
+        guard isTallied else { return notes.add(number, weight: weight, of: slot) }
+        let tally: Tally = tallies[Int(number)]
+        if !tally.isTouched { notes.add(number, weight: weight, of: slot, tally: tally.partners) }
+    }
+
+    /// The rows of a key. It stops counting beyond `limit`.
+    func count(of slot: Int32, upTo limit: Int) -> Int {
+        var count: Int = 0
+        var current: Int32 = heads[Int(slot)]
+        while current >= 0, count <= limit {
+            count += 1
+            current = links[Int(current)].next
+        }
+        return count
     }
 
     /// Links rows of weight 1.
@@ -420,7 +465,6 @@ final class Arrangement {
             if head >= 0 { links[Int(head)].previous = number }
             heads[Int(slot)] = number
         }
-        keys.noteChanges(UnsafeBufferPointer(start: slots, count: count))
     }
 
     private func unlink(_ number: Int32) {
@@ -435,13 +479,15 @@ final class Arrangement {
 
     /// Counts new partners of stored rows; `weight` gives the weight of the partner at a position of the list.
     func tally(_ stored: UnsafeBufferPointer<Int32>, weight: (Int) -> Int64) {
+        let isNoted: Bool = isNoted
         for index in 0..<stored.count {
             let number = Int(stored[index])
-            tallies[number].partners += weight(index)
             if !tallies[number].isTouched {
+                if isNoted { note(stored[index], weight: -links[number].weight) }
                 tallies[number].isTouched = true
                 touched.append(stored[index])
             }
+            tallies[number].partners += weight(index)
         }
     }
 
@@ -450,16 +496,21 @@ final class Arrangement {
         guard !touched.isEmpty else { return }
         var changed: [Int32] = []
         var appeared: [Bool] = []
+        let isNoted: Bool = isNoted
         for number in touched {
             let hasPartner = tallies[Int(number)].hasPartner
-            tallies[Int(number)].isTouched = false
+            let weight: Int64 = links[Int(number)].weight
+            if exchange(&tallies[Int(number)].isTouched, with: false), isNoted, weight != 0 {
+                note(number, weight: weight)
+            }
             // A removed row has weight zero, and a row that reuses its number already shows what it should.
-            guard tallies[Int(number)].isShown != hasPartner, links[Int(number)].weight != 0 else { continue }
+            guard tallies[Int(number)].isShown != hasPartner, weight != 0 else { continue }
             tallies[Int(number)].isShown = hasPartner
             changed.append(number)
             appeared.append(hasPartner)
         }
         touched.removeAll(keepingCapacity: true)
+        notes.flush()
         for start in stride(from: 0, to: changed.count, by: Delta.rowsMax) {
             let end = min(start + Delta.rowsMax, changed.count)
             let columns = changed[start..<end].withUnsafeBufferPointer { rows.gather($0) }
@@ -480,10 +531,10 @@ final class Arrangement {
     /// Rows of these keys may get or lose partners, or expire, which snapshots must know; −1 stands for no key.
     private func willChange(_ slots: UnsafeBufferPointer<Int32>) {
         if growth != nil, slots.contains(where: { $0 >= 0 }) { endGrowth() }
-        guard keys.isTracked else { return }
-        keys.willChange(slots)
-        for slot in slots where slot >= 0 { keys.noteChange(slot) }
+        if keys.isTracked { keys.willChange(slots) }
     }
+
+    private var isNoted: Bool { keys.isTracked || notes.journal.isCopying }
 
     /// Drops the rows whose expiry column is at most `limit`.
     func expire(through limit: Int64) {
@@ -498,6 +549,7 @@ final class Arrangement {
         // Backwards, so that the numbers are used again in ascending order.
         for place in expired.indices.reversed() {
             if place >= 8 { index?.prepareRemoval(of: expired[place - 8]) }
+            if isNoted { note(expired[place], weight: -links[Int(expired[place])].weight) }
             remove(expired[place])
         }
         removeEmptied()

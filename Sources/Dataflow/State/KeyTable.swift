@@ -169,6 +169,7 @@ package final class KeyTable {
     /// Writes the slot of each key; new keys get new slots.
     package func findOrInsert(_ keys: EncodedKeys, _ slots: UnsafeMutablePointer<Int32>) {
         if !keys.wides.isEmpty { keep(keys.wides) }
+        WorkCount.add(keys.count)
         var row = 0
         while row < keys.count {
             // Growing moves everything, so it happens only between rows that surely fit.
@@ -399,12 +400,14 @@ package final class KeyTable {
 
     /// The keys of slots in use, as columns.
     package func decode(_ slots: UnsafeBufferPointer<Int32>, needed: Set<Int>? = nil) -> [Column] {
-        encoder.decode(slots.count, needed: needed, wides: wides) { bytes(of: slots[$0]) }
+        WorkCount.add(slots.count)
+        return encoder.decode(slots.count, needed: needed, wides: wides) { bytes(of: slots[$0]) }
     }
 
     /// All slots in use, or those in a range; ascending.
     package func liveSlots(in range: Range<Int32>? = nil) -> [Int32] {
         let range = range.map { $0.clamped(to: 0..<slotEnd) } ?? 0..<slotEnd
+        WorkCount.add(range.count)
         if range.count <= 2 * count { return Self.select(range) { entries[Int($0)].isLive } }
         var slots: [Int32] = []
         slots.reserveCapacity(min(count, range.count))
@@ -432,6 +435,10 @@ package final class KeyTable {
     /// Some keys may count as written: whoever changes what is kept of a key without looking it up must note it.
     @inline(__always)
     var isTracked: Bool { !isUnsaved || snapshotMark != 0 || undoBits != 0 }
+
+    /// Whether snapshots have the key as it is, but for the changes in a ``RowJournal``.
+    @inline(__always)
+    func isSaved(_ slot: Int32) -> Bool { entries[Int(slot)].changed == 0 && entries[Int(slot)].savedIn == chain }
 
     /// It is less to write all keys anew than to name those that have gone.
     var hasMostlyGone: Bool { snapshotMark == 0 && gone.count > max(count, Self.goneMin) }
@@ -576,7 +583,7 @@ package final class KeyTable {
                 return true
             }
             guard !first.isEmpty else { continue }
-            let rows = undo.rows(of: first)
+            let rows: KeyUndo.Rows? = undo.rows(of: first, keys: count)
             for later in undos[index...] { later.add(first, rows) }
         }
         for undo in undos where undo.isTooLarge(keys: count) {

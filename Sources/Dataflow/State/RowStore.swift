@@ -147,6 +147,7 @@ package final class RowStore {
             }
         }
         count += rows.count
+        WorkCount.add(rows.count)
         for (index, column) in batch.enumerated() {
             let valid = columns[index].valid
             if column.validity != nil, !columns[index].mayHaveNulls {
@@ -404,6 +405,7 @@ package final class RowStore {
     }
 
     package func gather(column index: Int, _ numbers: UnsafeBufferPointer<Int32>) -> Column {
+        WorkCount.add(numbers.count)
         let storage = columns[index]
         let allValid = !storage.mayHaveNulls || numbers.allSatisfy { storage.valid[Int($0)] != 0 }
         let validity = allValid ? nil : Validity(count: numbers.count) { storage.valid[Int(numbers[$0])] != 0 }
@@ -549,11 +551,12 @@ package final class RowStore {
         columns[index].isNull(number) ? .max : columns[index].word(number)
     }
 
-    /// A value of a column of integers or times. nil for NULL.
+    /// A value of a column of booleans, integers or times. nil for NULL.
     @inline(__always)
     func integer(column index: Int, row number: Int32) -> Int64? {
         guard !columns[index].isNull(number) else { return nil }
         switch columns[index].type.storage {
+        case .uint8: return Int64(load(columns[index], number, UInt8.self))
         case .int16: return Int64(load(columns[index], number, Int16.self))
         case .int32: return Int64(load(columns[index], number, Int32.self))
         default: return columns[index].word(number)
@@ -562,25 +565,34 @@ package final class RowStore {
 
     /// Compares two rows' values in a column by SQL's order; NULL comes last.
     package func compare(column index: Int, _ a: Int32, _ b: Int32) -> Int {
-        let storage = columns[index]
-        let (aValid, bValid) = (!storage.isNull(a), !storage.isNull(b))
+        compare(columns[index], a, columns[index], b)
+    }
+
+    /// The same with a row of another store, in a column of the same type.
+    func compare(column index: Int, _ a: Int32, with other: RowStore, column: Int, _ b: Int32) -> Int {
+        compare(columns[index], a, other.columns[column], b)
+    }
+
+    @inline(__always)
+    private func compare(_ first: Storage, _ a: Int32, _ second: Storage, _ b: Int32) -> Int {
+        let (aValid, bValid) = (!first.isNull(a), !second.isNull(b))
         if !aValid || !bValid { return aValid == bValid ? 0 : aValid ? -1 : 1 }
-        switch storage.type.storage {
-        case .uint8: return order(storage, a, b, UInt8.self)
-        case .int16: return order(storage, a, b, Int16.self)
-        case .int32: return order(storage, a, b, Int32.self)
-        case .int64: return storage.word(a) < storage.word(b) ? -1 : storage.word(a) > storage.word(b) ? 1 : 0
-        case .float32: return RowOrder.compare(load(storage, a, Float.self), load(storage, b, Float.self))
-        case .float64: return RowOrder.compare(load(storage, a, Double.self), load(storage, b, Double.self))
-        case .decimal: return Decimal.compare(storage.decimal(a), storage.decimal(b))
-        case .interval: return RowOrder.compare(load(storage, a, Interval.self), load(storage, b, Interval.self))
-        case .uuid: return order(storage, a, b, UUIDValue.self)
+        switch first.type.storage {
+        case .uint8: return order(load(first, a, UInt8.self), load(second, b, UInt8.self))
+        case .int16: return order(load(first, a, Int16.self), load(second, b, Int16.self))
+        case .int32: return order(load(first, a, Int32.self), load(second, b, Int32.self))
+        case .int64: return order(first.word(a), second.word(b))
+        case .float32: return RowOrder.compare(load(first, a, Float.self), load(second, b, Float.self))
+        case .float64: return RowOrder.compare(load(first, a, Double.self), load(second, b, Double.self))
+        case .decimal: return Decimal.compare(first.decimal(a), second.decimal(b))
+        case .interval: return RowOrder.compare(load(first, a, Interval.self), load(second, b, Interval.self))
+        case .uuid: return order(load(first, a, UUIDValue.self), load(second, b, UUIDValue.self))
         case .bytes:
-            guard storage.type == .text || storage.type == .bytea else {
-                return ValueBytes.compare(storage.type, raw(storage, a), raw(storage, b))
+            guard first.type == .text || first.type == .bytea else {
+                return ValueBytes.compare(first.type, raw(first, a), raw(second, b))
             }
-            let (x, y) = (storage.place(a), storage.place(b))
-            let result = memcmp(storage.heap + x.offset, storage.heap + y.offset, min(x.length, y.length))
+            let (x, y) = (first.place(a), second.place(b))
+            let result = memcmp(first.heap + x.offset, second.heap + y.offset, min(x.length, y.length))
             return result != 0 ? (result < 0 ? -1 : 1) : (x.length - y.length).signum()
         }
     }
@@ -643,10 +655,5 @@ package final class RowStore {
     }
 
     @inline(__always)
-    private func order<Value: FixedWidthValue & Comparable>(_ storage: Storage, _ a: Int32, _ b: Int32, _: Value.Type)
-        -> Int
-    {
-        let (x, y) = (load(storage, a, Value.self), load(storage, b, Value.self))
-        return x < y ? -1 : x > y ? 1 : 0
-    }
+    private func order<Value: Comparable>(_ x: Value, _ y: Value) -> Int { x < y ? -1 : x > y ? 1 : 0 }
 }

@@ -47,6 +47,13 @@ struct StateArray<Element>: ~Copyable {
         return base + index
     }
 
+    /// It is valid until the array grows.
+    @inline(__always)
+    func address(unchecked index: Int) -> UnsafeMutablePointer<Element> { base + index }
+
+    @inline(__always)
+    func prefetch(_ index: Int) { memory_touch(base + index, MemoryLayout<Element>.size) }
+
     /// These elements will be read soon. The processor waits for many of them at once here.
     @inline(__always)
     func prefetch(_ slots: UnsafeBufferPointer<Int32>) {

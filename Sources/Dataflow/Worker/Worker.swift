@@ -476,6 +476,7 @@ package final class Worker {
         let delta: Delta = node.sieves.isEmpty ? delta : node.sieves[port].rows(of: delta)
         if delta.count == 0, !node.sieves.isEmpty { return }
         node.rowsIn += Int64(delta.count)
+        WorkCount.add(delta.count)
         if node.spill != nil, !node.hasRetractions || node.operation is UpsertOperator { node.spill.take()?() }
         if !node.hasRetractions, let weights: Column = delta.weights {
             node.hasRetractions = weights.withValues(as: Int64.self) { $0.reduce(0, |) < 0 }

@@ -27,6 +27,7 @@ enum Metrics {
         metrics.gauge("state_disk_index_bytes", "The memory that finds keys on disk.", cold.indexBytes)
         metrics.gauge("state_compactions", "Compactions of that state that run now.", cold.compactions)
         for (name, help, count) in [
+            ("work_rows_total", "Rows that operators have taken, or read and written in their state.", WorkCount.total),
             ("state_disk_reads_total", "Reads for keys on disk.", cold.reads),
             ("state_disk_written_bytes_total", "What was written to the files of state.", cold.writtenBytes),
             ("state_compacted_bytes_total", "The part of it that compactions have written.", cold.compactedBytes),

@@ -185,8 +185,20 @@ extension OverCall {
     fileprivate func dependsOnAllRows(isSorted: Bool) -> Bool {
         switch function {
         case .percentRank, .cumeDist, .ntile: true
-        case .aggregate, .lastValue: frame.end == .unboundedFollowing || !isSorted && frame.unit != .rows
+        case .aggregate(let call) where [.min, .max].contains(call.function) && frame.exclusion == .none: hasMonths
+        case .aggregate, .lastValue: frame.end == .unboundedFollowing || !isSorted && frame.unit != .rows || hasMonths
+        case .firstValue, .nthValue: hasMonths
         default: false
+        }
+    }
+
+    /// Months have different lengths, so each frame depends on those before it.
+    private var hasMonths: Bool {
+        [frame.start, frame.end].contains { bound in
+            switch bound {
+            case .preceding(.interval(let offset)), .following(.interval(let offset)): offset.months != 0
+            default: false
+            }
         }
     }
 }

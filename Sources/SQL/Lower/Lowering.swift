@@ -25,6 +25,8 @@ final class Lowering {
     /// How many operations lie between the one that is being lowered and the result.
     private var depth: Int = 0
     private var standIns: [OperatorID: Lowered] = [:]
+    /// Set within ``lower(rewritten:)``.
+    var isRewriting: Bool = false
     /// Nodes deployed before: an equal one that keeps state is read instead of made again.
     private var deployed = KnownNodes()
 
@@ -110,6 +112,7 @@ final class Lowering {
                 first, second, join, isOneRow: (left.isAtMostOneRow, right.isAtMostOneRow),
                 isConstant: (left.isConstant, right.isConstant),
                 isLeftSmaller: Cardinality.rows(left) < Cardinality.rows(right))
+            if let other: Lowered = try cheaper(left, right, join, over: first, second, than: joined) { return other }
             if let cost: String = join.cost(left, right) { note(cost: cost, of: joined.id) }
             return joined
         case .asOf(let left, let right, let join): return try asOf(try lower(left), try lower(right), join)
@@ -117,6 +120,7 @@ final class Lowering {
         case .shared(let input, _): return try lower(input)
         case .aggregate(let input, let groupBy, let calls):
             if let sessions = try combinedSessions(input, groupBy, calls) { return sessions }
+            if let hops: Lowered = try distinctHops(input, groupBy, calls) { return hops }
             return aggregate(try paned(input, groupBy, calls), groupBy, calls)
         case .rowNumber(_, _, _, let location): throw .unsupported("row_number() without a bound", at: location)
         case .topN(let input, let partitionBy, let orderBy, let limit, let emitsRowNumber):
@@ -132,7 +136,7 @@ final class Lowering {
     // MARK: Leaves
 
     /// A plan that stands for an operator that is already there.
-    private func standIn(_ lowered: Lowered) -> Plan {
+    func standIn(_ lowered: Lowered) -> Plan {
         standIns[lowered.id] = lowered
         return .leaf(
             Plan.Leaf(

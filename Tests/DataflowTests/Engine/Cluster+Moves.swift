@@ -36,15 +36,18 @@ extension Cluster {
             return runEpoch(input, watermarks: watermarks, clock: clock)
         }
         let files = workers.map { _ in File() }
+        let largeRows = rng.pick([nil, 0, 0, 0, 0, 3, 3, StateSnapshot.largeRows])
         let snapshots = workers.enumerated().map { index, worker in
             let file = files[index]
-            return StateSnapshot(worker.stateTables, worker: index) { file.blocks.append(Self.copy($0)) }
+            return StateSnapshot(worker.stateTables, worker: index, largeRows: largeRows) {
+                file.blocks.append(Self.copy($0))
+            }
         }
         let before = outlets.map { (views: $0.views, errors: $0.errors) }
         moves?.running = snapshots
         let undos = (moves?.undos.suffix(1) ?? []) + [workers.map { StateUndo($0.stateTables, of: $0) }]
         moves?.undos = Array(undos)
-        let isMoving = rng.chance(60)
+        let isMoving = rng.chance(40)
         if isMoving, rng.chance(50) { moves?.stepsLeft = rng.below(60) }
         runEpoch(input, watermarks: watermarks, clock: clock)
         moves?.running = nil
@@ -109,6 +112,7 @@ extension Cluster {
                                 for block in blocks where block.table == table.name { try loader.take(block) }
                             }
                         }
+                        try loader.endFiles()
                     }
                 }
             }

@@ -7,7 +7,7 @@ import Testing
     /// key, time, value, distance.
     private static let types: [DataType] = [.integer, .timestamp, .bigint, .integer]
 
-    private static func graph(_ spec: OperatorKind.Over) -> [GraphNode] {
+    private static func graph(_ spec: OperatorKind.Over, _ types: [DataType] = types) -> [GraphNode] {
         let output = types + spec.calls.map(\.type)
         return [
             WorkerTests.node(1, .source(table: "t"), [], types, "t"),
@@ -185,6 +185,54 @@ import Testing
         #expect(
             expiring.rows("v") == whole.rows("v"), "\(spec): \(expiring.rows("v").difference(from: whole.rows("v")))")
         #expect(expiring.workers.flatMap { $0.statistics() }.map(\.stateEntries).reduce(0, +) < 350)
+    }
+
+    /// Most changes here must leave most results as they are.
+    @Test(arguments: 1...40 as ClosedRange<UInt64>)
+    func updatesUnderLongFrames(seed: UInt64) throws {
+        var rng = EngineRandom(seed: seed)
+        let type = rng.pick([DataType.bigint, .bigint, .numeric, .double])
+        let types: [DataType] = [.integer, .timestamp, type, .integer]
+        let long = WindowFrame.Bound.preceding(.interval(Interval(microseconds: 200)))
+        let frames: [WindowFrame] = [
+            .standard, .init(unit: .range, start: long, end: .currentRow),
+            .init(unit: .rows, start: .unboundedPreceding, end: .preceding(.bigint(1))),
+            .init(unit: .rows, start: .currentRow, end: .unboundedFollowing),
+            .init(unit: .rows, start: .preceding(.bigint(150)), end: .following(.bigint(2))),
+            .init(unit: .range, start: .unboundedPreceding, end: .unboundedFollowing),
+        ]
+        let function = rng.pick([AggregateCall.Function.sum, .sum, .count, .min, .max])
+        let result = function == .count ? .bigint : function == .sum && type == .bigint ? .numeric : type
+        let call = OverCall(
+            function: .aggregate(AggregateCall(function: function, argument: 2, type: result)), arguments: [2],
+            frame: rng.pick(frames), type: result)
+        let spec = OperatorKind.Over(
+            partitionBy: [0], orderBy: [SortKey(column: 1, descending: rng.chance(30), nullsFirst: false)],
+            calls: [call])
+        let (stepwise, atOnce) = (Cluster(workers: 1, seed: seed), Cluster(workers: 1, seed: seed))
+        for cluster in [stepwise, atOnce] { try cluster.install(Self.graph(spec, types)) }
+        func value() -> Datum {
+            if rng.chance(type == .double ? 1 : 30) { return Values.random(type, using: &rng) }
+            let number = rng.below(2000) - 1000
+            if type == .double { return .double(Double(number) / 7) }
+            return type == .bigint ? .bigint(Int64(number)) : .numeric(Decimal(mantissa: Int128(number), scale: 1))
+        }
+        var rows: [Row] = (0..<400).map { _ in [.integer(0), .timestamp(Int64(rng.below(400))), value(), .integer(0)] }
+        stepwise.run([OperatorID(1): rows.map { ($0, 1) }])
+        for _ in 0..<25 {
+            var changes: [(row: Row, weight: Int64)] = []
+            for place in Set((0...rng.below(3)).map { _ in rng.below(rows.count) }).sorted() {
+                changes.append((rows[place], -1))
+                let column = 1 + rng.below(3)
+                rows[place][column] =
+                    [.timestamp(Int64(rng.below(400))), value(), .integer(Int32(rng.below(9)))][column - 1]
+                changes.append((rows[place], 1))
+            }
+            stepwise.run([OperatorID(1): changes])
+        }
+        atOnce.run([OperatorID(1): rows.map { ($0, 1) }])
+        #expect(
+            stepwise.rows("v") == atOnce.rows("v"), "\(spec): \(stepwise.rows("v").difference(from: atOnce.rows("v")))")
     }
 
     /// Its list has three levels.

@@ -29,7 +29,7 @@ enum StateCases {
             ], sources: [OperatorID(1): (types, isAppendOnly)])
     }
 
-    static let all: [Case] = aggregates + ordered + others + joins + partials
+    static let all: [Case] = aggregates + ordered + others + joins + nearest + partials
 
     // MARK: aggregates
 
@@ -187,6 +187,22 @@ enum StateCases {
                     ], sources: [OperatorID(1): (left, isAppendOnly), OperatorID(2): (right, isAppendOnly)])
             }
         }
+    }
+
+    private static let nearest: [Case] = [DataType.timestamp, .numeric].map { time in
+        let types: [DataType] = [.boolean, time, .bigint]
+        let join = OperatorKind.AsOf(
+            leftKeys: [0], rightKeys: [0], leftTime: 1, rightTime: 1,
+            comparison: time == .numeric ? .before : .atOrAfter,
+            isOuter: true, waits: false)
+        return Case(
+            description: "a join with the nearest \(time.name)",
+            nodes: [
+                node(1, .source(table: "l"), [], types), node(2, .source(table: "r"), [], types),
+                node(3, .exchange(key: [0]), [1], types), node(4, .exchange(key: [0]), [2], types),
+                node(5, .asOf(join), [3, 4], types + types),
+                node(6, .view(.init(id: "v", key: [])), [5], types + types),
+            ], sources: [OperatorID(1): (types, false), OperatorID(2): (types, false)])
     }
 
     // MARK: comparison

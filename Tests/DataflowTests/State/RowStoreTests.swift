@@ -100,38 +100,4 @@ import Testing
         numbers.forEach(store.remove)
         #expect(read(Array(kept.prefix(100))) == Array(first.prefix(100)) && read(last) == Array(later.prefix(100)))
     }
-
-    @Test func anOrderedMultisetIsAnOrderedMultiset() {
-        var bag = SortedBag<Int>()
-        var weights: [Int: Int64] = [:]
-        var rng = EngineRandom(seed: 8)
-        for step in 0..<20_000 {
-            let value = rng.below(step < 10_000 ? 3000 : 40)
-            let weight = Int64(rng.pick([1, 1, -1, 2]))
-            let old = weights[value] ?? 0
-            weights[value] = old + weight == 0 ? nil : old + weight
-            switch bag.add(value, weight: weight, order: { $0 - $1 }) {
-            case .inserted: #expect(old == 0)
-            case .merged(let found): #expect(found == value && old + weight != 0)
-            case .removed(let found): #expect(found == value && old + weight == 0)
-            }
-        }
-        var seen: [(Int, Int64)] = []
-        bag.forEach { value, weight in
-            seen.append((value, weight))
-            return true
-        }
-        let expected = weights.sorted { $0.key < $1.key }
-        #expect(
-            seen.map(\.0) == expected.map(\.key) && seen.map(\.1) == expected.map(\.value)
-                && bag.count == expected.count)
-        var reversed: [Int] = []
-        bag.forEachReversed { value, _ in
-            reversed.append(value)
-            return reversed.count < 5
-        }
-        #expect(reversed == Array(expected.suffix(5).map(\.key).reversed()))
-        bag.removeLast()
-        #expect(bag.last?.element == expected[expected.count - 2].key && bag.first?.element == expected.first?.key)
-    }
 }

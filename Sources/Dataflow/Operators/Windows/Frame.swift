@@ -1,5 +1,7 @@
 /// The frame of a window function: which rows it has for a row, and whose frames have a row.
 struct Frame {
+    typealias Entry = WindowPartition.Entry
+
     private let spec: WindowFrame
     private let start: Edge
     private let end: Edge
@@ -12,6 +14,8 @@ struct Frame {
         let distance: Int
         /// For RANGE with an offset.
         var offset: RangeEdge?
+        /// That offset, as a difference of places.
+        var step: Int64?
     }
 
     /// More rows than any partition has.
@@ -30,7 +34,7 @@ struct Frame {
                 }
                 let key: SortKey = orderBy[0]
                 let own = RangeEdge(offset, isPreceding: sign < 0, isStart: isStart, key: key, type: types[key.column])
-                return Edge(bound: bound, isStart: isStart, distance: sign, offset: own)
+                return Edge(bound: bound, isStart: isStart, distance: sign, offset: own, step: own.step)
             }
         }
         self.spec = spec
@@ -50,6 +54,19 @@ struct Frame {
     var excludes: Bool { spec.exclusion != .none }
     /// Whether each row is in its own frame.
     var hasCurrentRow: Bool { !excludes && start.distance <= 0 && end.distance >= 0 }
+    var isOpenBefore: Bool { start.distance == -Self.unbounded }
+    var isOpenAfter: Bool { end.distance == Self.unbounded }
+
+    /// Whether a row that comes or goes moves no other row into a frame or out of one.
+    var isSteady: Bool {
+        guard !excludes, spec.unit != .groups else { return false }
+        guard spec.unit == .rows else { return start.offset?.hasMonths != true && end.offset?.hasMonths != true }
+        return isOpenBefore
+            ? isOpenAfter || (-1...0).contains(end.distance) : isOpenAfter && (0...1).contains(start.distance)
+    }
+
+    /// Of a steady one: whether it has the row, or ends beside it.
+    var touchesRow: Bool { hasCurrentRow || spec.unit == .rows }
 
     // MARK: The rows of a frame
 
@@ -77,21 +94,26 @@ struct Frame {
         if abs(edge.distance) == Self.unbounded { return edge.distance < 0 ? 0 : partition.count }
         let distance: Int = edge.distance + (edge.isStart ? 0 : 1)
         if spec.unit == .rows { return min(max(position + distance, 0), partition.count) }
-        let row: Int32 = partition.rows.row(at: position)
+        let row: Entry = partition.rows.entry(at: position)
         if spec.unit == .groups { return partition.start(ofGroup: partition.group(of: row) + distance, near: guess) }
         guard edge.offset?.hasMonths == true else {
             return partition.rows.search(near: guess) { isBefore($0, edge, of: row, partition) }
         }
         // A month before a later time may be an earlier time. As in PostgreSQL, the edge never moves back.
         var found: Int = guess
-        while found < partition.count, isBefore(partition.rows.row(at: found), edge, of: row, partition) { found += 1 }
+        while found < partition.count, isBefore(partition.rows.entry(at: found), edge, of: row, partition) {
+            found += 1
+        }
         return found
     }
 
     /// For RANGE: whether `other` comes before this edge of a row's frame.
     @inline(__always)
-    private func isBefore(_ other: Int32, _ edge: Edge, of row: Int32, _ partition: WindowPartition) -> Bool {
-        if let isBefore: Bool = edge.offset?.isBefore(other, edgeOf: row, partition.store) { return isBefore }
+    private func isBefore(_ other: Entry, _ edge: Edge, of row: Entry, _ partition: WindowPartition) -> Bool {
+        if let step: Int64 = edge.step, RangeEdge.small.contains(row.place) {
+            return other.place < row.place &+ step &+ (edge.isStart ? 0 : 1)
+        }
+        if let isBefore: Bool = edge.offset?.isBefore(other.row, edgeOf: row.row, partition.store) { return isBefore }
         if edge.distance != 0 { return edge.distance > 0 }
         return partition.compareKeys(other, row) < (edge.isStart ? 0 : 1)
     }
@@ -113,17 +135,17 @@ struct Frame {
         switch spec.unit {
         case .rows: return change.position - after..<change.removed.upperBound + before
         case .groups:
-            let group: Int = partition.group(of: change.row)
-            let exists: Bool = !partition.peers(ofRow: change.row, near: change.position).isEmpty
+            let group: Int = partition.group(of: change.entry)
+            let exists: Bool = !partition.peers(of: change.entry, near: change.position).isEmpty
             let first: Int = partition.start(ofGroup: group - after, near: change.position)
             return first..<partition.start(ofGroup: group + (exists ? 1 : 0) + before, near: change.position)
         case .range:
             if start.offset?.hasMonths == true || end.offset?.hasMonths == true { return 0..<partition.count }
             let first: Int = partition.rows.search(near: change.position) {
-                !isBefore(change.row, end, of: $0, partition)
+                !isBefore(change.entry, end, of: $0, partition)
             }
             let last: Int = partition.rows.search(near: change.position) {
-                !isBefore(change.row, start, of: $0, partition)
+                !isBefore(change.entry, start, of: $0, partition)
             }
             return first..<max(first, last)
         }
@@ -138,11 +160,11 @@ private struct RangeEdge {
     /// In descending order, everything is mirrored.
     private let subtracts: Bool
     private let isUpper: Bool
-    /// What is added to the key, if both are integers or times and no sum can overflow.
-    private var step: Int64?
+    /// What is added to a row's place, if the key and the offset are integers or times and no sum can overflow.
+    private(set) var step: Int64?
     private(set) var hasMonths: Bool = false
 
-    private static var small: Range<Int64> { -(1 << 55)..<1 << 55 }
+    static var small: Range<Int64> { -(1 << 55)..<1 << 55 }
 
     init(_ offset: Datum, isPreceding: Bool, isStart: Bool, key: SortKey, type: DataType) {
         self.offset = offset
@@ -160,21 +182,13 @@ private struct RangeEdge {
         default: break
         }
         let isWhole: Bool = [.smallint, .integer, .bigint, .timestamp, .timestamptz].contains(type)
-        step = step.flatMap { isWhole && Self.small.contains($0) ? (subtracts ? -$0 : $0) : nil }
+        step = step.flatMap { isWhole && Self.small.contains($0) ? (isPreceding ? -$0 : $0) : nil }
     }
 
     /// Whether `other` comes before this edge of a row's frame.
-    @inline(__always)
+    @inline(never)
     func isBefore(_ other: Int32, edgeOf row: Int32, _ store: RowStore) -> Bool {
-        if let step, let base: Int64 = store.integer(column: key.column, row: row), Self.small.contains(base),
-            let value: Int64 = store.integer(column: key.column, row: other)
-        {
-            return isStart != (isUpper ? value <= base + step : value >= base + step)
-        }
-        return isBefore(in: [other, row].withUnsafeBufferPointer { store.gather(column: key.column, $0) })
-    }
-
-    private func isBefore(in pair: Column) -> Bool {
+        let pair: Column = [other, row].withUnsafeBufferPointer { store.gather(column: key.column, $0) }
         // NULLs are peers only of each other, and come before or after all values.
         if pair.isNull(0), pair.isNull(1) { return !isStart }
         if pair.isNull(0) || pair.isNull(1) { return pair.isNull(0) == key.nullsFirst }

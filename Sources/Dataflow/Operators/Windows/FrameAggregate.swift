@@ -2,7 +2,8 @@
 ///
 /// An accumulator slides from frame to frame: it takes the rows that enter, and takes back those that leave. Many slide
 /// side by side, in rounds, so that each update has a whole column. One with a large frame is kept until its key changes
-/// again. So a running total costs what its new rows do.
+/// again. So a running total costs what its new rows do. A large frame elsewhere is the sum of a few partial aggregates,
+/// which are kept for the nodes of the partition's tree.
 final class FrameAggregate: WindowCall {
     private struct Accumulator {
         let slot: Int32
@@ -24,7 +25,10 @@ final class FrameAggregate: WindowCall {
     private let aggregate: AggregateCall
     private let frame: Frame
     private let state: AggregateState
+    private let input: FrameInput
     private var current: Accumulator?
+    /// By ``RowLists/Child/id``: the slot with that node's rows, as it was with this stamp.
+    private var partials = StateArray<(stamp: UInt64, slot: Int32)>()
     /// By key.
     private var kept: [Int32: Accumulator] = [:]
     private var steps: [Step] = []
@@ -47,6 +51,9 @@ final class FrameAggregate: WindowCall {
     /// A smaller frame is computed anew when its key changes.
     private static var keptRowsMin: Int { 32 }
 
+    /// Fewer rows are added one by one.
+    private static var partialRowsMin: Int { 128 }
+
     init(_ spec: OverCall, _ call: AggregateCall, _ frame: Frame, _ partition: WindowPartition) throws(GraphError) {
         let types: [DataType] = partition.store.types
         var call: AggregateCall = call
@@ -56,12 +63,13 @@ final class FrameAggregate: WindowCall {
         }
         aggregate = call
         self.frame = frame
+        input = FrameInput(call, partition.store)
         state = try AggregateState.make(call, inputTypes: types + [.bigint], isAppendOnly: false)
         super.init(spec, partition)
     }
 
     override func reach(of changes: [Change], _ ranges: inout [Range<Int>]) {
-        for change in changes { ranges.append(frame.reach(of: change, in: partition)) }
+        input.reach(of: changes, frame, partition, &ranges)
     }
 
     // MARK: Noting steps
@@ -97,8 +105,10 @@ final class FrameAggregate: WindowCall {
 
     /// A new accumulator takes over if that is less work, or if it shortens the rounds for little more.
     private func slide(to rows: Range<Int>) -> Accumulator {
+        let hasPartials: Bool = rows.count >= Self.partialRowsMin && state.merges
         if var own: Accumulator = current, own.round < max(8, 2 * rows.count),
-            abs(rows.lowerBound - own.rows.lowerBound) + abs(rows.upperBound - own.rows.upperBound) <= rows.count
+            abs(rows.lowerBound - own.rows.lowerBound) + abs(rows.upperBound - own.rows.upperBound)
+                <= (hasPartials ? Self.partialRowsMin : rows.count)
         {
             let old: Range<Int> = exchange(&own.rows, with: rows)
             if rows.upperBound > old.upperBound { note(old.upperBound..<rows.upperBound, 1, own) }
@@ -108,13 +118,43 @@ final class FrameAggregate: WindowCall {
             return own
         }
         release()
-        if freeSlots.isEmpty {
-            freeSlots.append(slotEnd)
-            slotEnd += 1
+        let own = Accumulator(slot: makeSlot(), rows: rows)
+        if hasPartials {
+            add(rows, below: partition.rows.lists.root(of: partition.rows.slot), to: own.slot)
+        } else {
+            note(rows, 1, own)
         }
-        let own = Accumulator(slot: freeSlots.removeLast(), rows: rows)
-        note(rows, 1, own)
         return own
+    }
+
+    private func makeSlot() -> Int32 {
+        if let slot: Int32 = freeSlots.popLast() { return slot }
+        slotEnd += 1
+        return slotEnd - 1
+    }
+
+    /// Adds some of a node's rows at once, before all steps that wait.
+    private func add(_ positions: Range<Int>, below node: RowLists.Node, to slot: Int32) {
+        state.grow(to: Int(slotEnd))
+        partition.rows.lists.cover(positions, of: node) { entries, _ in
+            let rows: [Int32] = entries.map(\.row).filter(input.counts)
+            let columns: [Column] = rows.withUnsafeBufferPointer { rows in
+                aggregate.arguments.map { partition.store.gather(column: $0, rows) }
+            }
+            [Int32](repeating: slot, count: rows.count).withUnsafeBufferPointer { state.update($0, columns, nil) }
+        } children: { child, _ in
+            if !state.merge(partial(of: child), into: slot) { add(child.node.all, below: child.node, to: slot) }
+        }
+    }
+
+    private func partial(of child: RowLists.Child) -> Int32 {
+        partials.grow(to: child.id + 1, with: (0, -1))
+        var known: (stamp: UInt64, slot: Int32) = partials[child.id]
+        guard known.stamp != child.stamp else { return known.slot }
+        if known.slot < 0 { known.slot = makeSlot() } else { state.clear(known.slot) }
+        partials[child.id] = (child.stamp, known.slot)
+        add(child.node.all, below: child.node, to: known.slot)
+        return known.slot
     }
 
     private func note(_ positions: Range<Int>, _ weight: Int32, _ own: Accumulator) {
@@ -141,7 +181,7 @@ final class FrameAggregate: WindowCall {
                 start += change.weight
             } else if change.position < own.rows.upperBound {
                 let weight = Int32(change.weight)
-                steps.append(Step(round: own.round, slot: own.slot, row: change.row, position: 0, weight: weight))
+                steps.append(Step(round: own.round, slot: own.slot, row: change.entry.row, position: 0, weight: weight))
                 count += change.weight
             }
         }
@@ -247,7 +287,9 @@ final class FrameAggregate: WindowCall {
         current?.round = 0
     }
 
-    override var byteCount: Int { kept.isEmpty ? 0 : state.byteCount + kept.capacity * 40 }
+    override var byteCount: Int {
+        kept.isEmpty && partials.count == 0 ? 0 : state.byteCount + kept.capacity * 40 + partials.capacity * 16
+    }
 }
 
 /// Numbers, sorted by their rounds. Within a round, they keep their order.

@@ -1,78 +1,58 @@
 /// Window functions. Changes wait for the barrier. Then only the rows that they reach are computed: see ``WindowResults``.
 final class OverOperator: Operator {
-    /// A row that has come or gone.
+    /// A row that has come or gone. Its entry's value is the weight.
     private struct Arrival {
-        var row: Int32
+        var entry: RowLists.Entry
         /// The arrival before it with the same key, or −1.
         var previous: Int32
-        var weight: Int64
     }
 
     private let spec: OperatorKind.Over
     private let keys: KeyTable
-    private let rows: RowStore
+    private let rows: OrderedRows
     private let encoded = EncodedKeys()
     private let partition: WindowPartition
     private let results: WindowResults
-    /// By key: the lists that ``partition`` takes, and the last of `arrivals`.
-    private var lists: [RowList] = []
-    private var groupLists: [RowList] = []
-    private var lastArrivals: [Int32] = []
+    /// By key: the last of `arrivals`.
+    private var lastArrivals = StateArray<Int32>()
     private var arrivals: [Arrival] = []
     private var touched: [Int32] = []
     /// By key: rows that were taken back before they came. They wait for that.
-    private var owed: [Int32: [Arrival]] = [:]
+    private var owed: [Int32: [RowLists.Entry]] = [:]
     /// These are only used while one key is changed.
-    private var sorted: [Arrival] = []
+    private var sorted: [RowLists.Entry] = []
     private var changes: [WindowPartition.Change] = []
-    /// Rows that are no longer needed, once their results are computed.
-    private var leaving: [Int32] = []
     private var pace = ExpiryPace()
+
+    /// So many keys are brought into the processor's cache at once.
+    private static var keysAhead: Int { 64 }
 
     init(_ spec: OperatorKind.Over, types: [DataType]) throws(GraphError) {
         self.spec = spec
         keys = KeyTable(encoder: KeyEncoder(types: spec.partitionBy.map { types[$0] }, equality: .sql))
-        rows = RowStore(types: types)
-        partition = WindowPartition(spec, store: rows)
+        partition = WindowPartition(spec, types: types, keys: keys)
+        rows = partition.ordered
         results = try WindowResults(spec, partition)
     }
 
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
         if let expiry: Expiry = spec.anyExpiry { pace.note(delta.columns[expiry.column]) }
         keys.encoder.encode(spec.partitionBy.map { delta.columns[$0] }, count: delta.count, into: encoded)
-        withUnsafeTemporaryAllocation(of: Int32.self, capacity: delta.count * 3) { memory in
-            let base = memory.baseAddress.unsafelyUnwrapped
-            let (slots, indices, numbers) = (base, base + delta.count, base + 2 * delta.count)
-            keys.findOrInsert(encoded, slots)
-            let extra: Int = max(Int(keys.slotEnd) - lists.count, 0)
-            lists += repeatElement(RowList(), count: extra)
-            lastArrivals += repeatElement(-1, count: extra)
-            if partition.countsGroups { groupLists += repeatElement(RowList(), count: extra) }
-            for row in 0..<delta.count { indices[row] = Int32(row) }
-            rows.insert(delta.columns, rows: UnsafeBufferPointer(start: indices, count: delta.count), numbers: numbers)
-            for call in results.calls { call.note(UnsafeBufferPointer(start: numbers, count: delta.count)) }
-            for row in 0..<delta.count {
-                let previous: Int32 = exchange(&lastArrivals[Int(slots[row])], with: Int32(arrivals.count))
-                arrivals.append(Arrival(row: numbers[row], previous: previous, weight: delta.weight(at: row)))
-                guard previous < 0 else { continue }
-                touched.append(slots[row])
-                keys.noteChange(slots[row])
-            }
+        var slots = [Int32](repeating: 0, count: delta.count)
+        keys.findOrInsert(encoded, &slots)
+        rows.lists.grow(to: Int(keys.slotEnd))
+        lastArrivals.grow(to: Int(keys.slotEnd), with: -1)
+        if partition.countsGroups { partition.groupLists.grow(to: Int(keys.slotEnd)) }
+        let entries: [RowLists.Entry] = rows.store(delta)
+        for call in results.calls { call.note(entries) }
+        for (entry, slot) in zip(entries, slots) {
+            let previous: Int32 = exchange(&lastArrivals[Int(slot)], with: Int32(arrivals.count))
+            arrivals.append(Arrival(entry: entry, previous: previous))
+            if previous < 0 { touched.append(slot) }
         }
     }
 
-    /// Lends a key's rows to ``partition``. The key goes if it has none afterwards.
-    private func withPartition(_ slot: Int32, _ body: () -> Void) {
-        func exchangeLists() {
-            partition.rows.exchange(with: &lists[Int(slot)])
-            if partition.countsGroups { partition.groups.exchange(with: &groupLists[Int(slot)]) }
-        }
-        exchangeLists()
-        partition.forgetPositions()
-        body()
-        exchangeLists()
-        if lists[Int(slot)].count == 0, owed[slot] == nil { keys.remove(slot) }
-    }
+    private func removeIfEmpty(_ slot: Int32) { if rows.count(of: slot) == 0, owed[slot] == nil { keys.remove(slot) } }
 
     // MARK: The barrier
 
@@ -88,21 +68,26 @@ final class OverOperator: Operator {
 
     private func applyArrivals(telling: Bool, _ emit: (Delta) -> Void) {
         var tells: Bool = telling
-        for slot in touched {
-            withPartition(slot) {
-                findChanges(of: slot)
-                guard !changes.isEmpty else { return }
-                if tells { return results.apply(changes, key: slot) { leaving.append($0) } }
-                for call in results.calls { call.forget(key: slot) }
-                partition.apply(changes) { leaving.append($0) }
+        for (index, slot) in touched.enumerated() {
+            if index % Self.keysAhead == 0 {
+                touched[index...].prefix(Self.keysAhead).withUnsafeBufferPointer { rows.lists.prefetch($0) }
             }
+            partition.move(to: slot)
+            findChanges(of: slot)
+            if tells, !changes.isEmpty {
+                results.apply(changes, key: slot)
+            } else if !changes.isEmpty {
+                for call in results.calls { call.forget(key: slot) }
+                partition.apply(changes)
+            }
+            removeIfEmpty(slot)
             guard results.isFull else { continue }
             results.finish(emit: emit) { report($0, of: $1) }
             if stop?.endsWork() == true { tells = false }
         }
         results.finish(emit: emit) { report($0, of: $1) }
-        for row in leaving { rows.remove(row) }
-        leaving = []
+        rows.tidy()
+        partition.groupLists.tidy()
         touched = []
         arrivals = []
         sorted = []
@@ -115,22 +100,23 @@ final class OverOperator: Operator {
         changes.removeAll(keepingCapacity: true)
         var next: Int32 = exchange(&lastArrivals[Int(slot)], with: -1)
         while next >= 0 {
-            sorted.append(arrivals[Int(next)])
+            sorted.append(arrivals[Int(next)].entry)
             next = arrivals[Int(next)].previous
         }
         sorted.reverse()
-        if !owed.isEmpty { sorted += owed.removeValue(forKey: slot) ?? [] }
-        let isAscending: Bool = (1..<sorted.count).allSatisfy {
-            partition.compare(sorted[$0 - 1].row, sorted[$0].row) < 0
+        if !owed.isEmpty, let waiting: [RowLists.Entry] = owed.removeValue(forKey: slot) {
+            sorted += waiting
+            keys.noteChange(slot)
         }
-        if !isAscending { sorted.sort { [partition] in partition.compare($0.row, $1.row) < 0 } }
+        let isAscending: Bool = (1..<sorted.count).allSatisfy { rows.compare(sorted[$0 - 1], sorted[$0]) < 0 }
+        if !isAscending { sorted.sort { [rows] in rows.compare($0, $1) < 0 } }
         var index: Int = 0
         while index < sorted.count {
-            var sum: Arrival = sorted[index]
+            var sum: RowLists.Entry = sorted[index]
             index += 1
-            while !isAscending, index < sorted.count, partition.compare(sorted[index].row, sum.row) == 0 {
-                sum.weight += sorted[index].weight
-                leaving.append(sorted[index].row)
+            while !isAscending, index < sorted.count, rows.compare(sorted[index], sum) == 0 {
+                sum.value += sorted[index].value
+                rows.release(sorted[index].row)
                 index += 1
             }
             place(sum, of: slot)
@@ -138,23 +124,24 @@ final class OverOperator: Operator {
     }
 
     /// All copies of a row have one number. They come and go at the end of their run.
-    private func place(_ arrival: Arrival, of slot: Int32) {
+    private func place(_ arrival: RowLists.Entry, of slot: Int32) {
         let end: Int = partition.rows.search(near: changes.last?.position ?? partition.count) {
-            partition.compare($0, arrival.row) <= 0
+            rows.compare($0, arrival) <= 0
         }
-        var row: Int32 = arrival.row
+        var entry = RowLists.Entry(place: arrival.place, value: 1, row: arrival.row)
         var copies: Int = 0
-        if end > 0, partition.compare(partition.rows.row(at: end - 1), row) == 0 {
-            row = partition.rows.row(at: end - 1)
-            copies = end - partition.rows.search(near: end - 1) { partition.compare($0, row) < 0 }
+        if end > 0, rows.compare(partition.rows.entry(at: end - 1), arrival) == 0 {
+            entry = partition.rows.entry(at: end - 1)
+            copies = end - partition.rows.search(near: end - 1) { rows.compare($0, entry) < 0 }
         }
-        let weight: Int = max(Int(arrival.weight), -copies)
-        if weight != 0 { changes.append(.init(row: row, position: end + min(weight, 0), weight: weight)) }
-        if weight != arrival.weight {
+        let weight: Int = max(Int(arrival.value), -copies)
+        if weight != 0 { changes.append(.init(entry: entry, position: end + min(weight, 0), weight: weight)) }
+        if weight != arrival.value {
             owed[slot, default: []].append(
-                Arrival(row: arrival.row, previous: -1, weight: arrival.weight - Int64(weight)))
-        } else if weight == 0 || row != arrival.row {
-            leaving.append(arrival.row)
+                RowLists.Entry(place: arrival.place, value: arrival.value - Int64(weight), row: arrival.row))
+            keys.noteChange(slot)
+        } else if weight == 0 || entry.row != arrival.row {
+            rows.release(arrival.row)
         }
     }
 
@@ -166,28 +153,37 @@ final class OverOperator: Operator {
         else { return }
         pace.begin()
         let reach: OperatorKind.Over.Reach? = spec.expiry == nil ? spec.reach : nil
-        for slot in keys.liveSlots() where lists[Int(slot)].count > 0 {
-            var count: Int = 0
-            withPartition(slot) { count = expiredCount(by: expiry.column, through: limit, reach) }
+        let live: [Int32] = keys.liveSlots()
+        for (index, slot) in live.enumerated() where rows.count(of: slot) > 0 {
+            if index % Self.keysAhead == 0 {
+                live[index...].prefix(Self.keysAhead).withUnsafeBufferPointer { rows.lists.prefetch($0) }
+            }
+            partition.move(to: slot)
+            let count: Int =
+                reach.map { expiredCount(through: limit, $0) } ?? expiredCount(by: expiry.column, through: limit)
             guard count > 0 else { continue }
-            [slot].withUnsafeBufferPointer { keys.willChange($0) }
-            keys.noteChange(slot)
-            withPartition(slot) { dropFirst(count, of: slot) }
+            rows.expire(0..<count, of: slot)
+            forgetFirst(count, of: slot)
         }
+        rows.freeRows()
+    }
+
+    /// For a column of the key: all rows, or none.
+    private func expiredCount(by column: Int, through limit: Int64) -> Int {
+        let time: Int64 = rows.store.timestamp(column: column, row: partition.rows.row(at: 0))
+        if time > limit { pace.keep(time) }
+        return time > limit ? 0 : partition.count
     }
 
     /// How many of the partition's first rows no change can need. Only rows with a time after `limit` can still change.
-    ///
-    /// - Parameter reach: nil if the column is part of the key.
-    private func expiredCount(by column: Int, through limit: Int64, _ reach: OperatorKind.Over.Reach?) -> Int {
-        func time(at position: Int) -> Int64 { rows.timestamp(column: column, row: partition.rows.row(at: position)) }
+    /// That time is the first sort key, so it is an entry's place.
+    private func expiredCount(through limit: Int64, _ reach: OperatorKind.Over.Reach) -> Int {
+        func time(at position: Int) -> Int64 { partition.rows.entry(at: position).place }
         func first(after time: Int64, less length: Int64) -> Int {
-            guard time > .min + length else { return 0 }
-            return partition.rows.search(near: 0) { rows.timestamp(column: column, row: $0) <= time - length }
+            time > .min + length ? partition.rows.search(near: 0) { $0.place <= time - length } : 0
         }
         let open: Int = first(after: limit, less: 0)
         if open < partition.count { pace.keep(time(at: open)) }
-        guard let reach else { return open }
         // From here on, results can change. So the rows that their frames have must stay.
         let changing: Int = max(min(open - reach.rowsAfter, first(after: limit, less: reach.timeAfter)), 0)
         var count: Int = min(changing - reach.rowsBefore, first(after: limit, less: reach.timeBefore))
@@ -200,45 +196,38 @@ final class OverOperator: Operator {
         return count
     }
 
-    private func dropFirst(_ count: Int, of slot: Int32) {
+    /// A key's first rows have gone.
+    private func forgetFirst(_ count: Int, of slot: Int32) {
         for call in results.calls { call.dropFirst(count, key: slot) }
-        for position in 0..<count
-        where position == 0 || partition.rows.row(at: position - 1) != partition.rows.row(at: position) {
-            rows.remove(partition.rows.row(at: position))
-        }
-        partition.rows.remove(0..<count)
         // Partitions with groups go only as a whole.
-        partition.groups.remove(0..<partition.groups.count)
+        if partition.countsGroups { partition.groupLists.remove(0..<partition.groupLists.count(of: slot), in: slot) }
+        removeIfEmpty(slot)
     }
 
     private func drop(_ slot: Int32) {
-        for arrival in owed.removeValue(forKey: slot) ?? [] { rows.remove(arrival.row) }
-        withPartition(slot) { dropFirst(partition.count, of: slot) }
+        let count: Int = rows.count(of: slot)
+        for entry in owed.removeValue(forKey: slot) ?? [] { rows.release(entry.row) }
+        rows.removeAll(of: slot)
+        rows.freeRows()
+        forgetFirst(count, of: slot)
     }
 
     override var tables: [StateTable] {
-        [
-            StateTable(rows, keys: keys, key: spec.partitionBy, of: self, drop: drop) { [self] slot, add in
-                var last: Int32 = -1
-                var copies: Int64 = 0
-                lists[slot].forEach { row in
-                    if row != last, copies > 0 { add(last, exchange(&copies, with: 0)) }
-                    last = row
-                    copies += 1
-                }
-                if copies > 0 { add(last, copies) }
-                for arrival in owed[Int32(slot)] ?? [] { add(arrival.row, arrival.weight) }
-            }
-        ]
+        var table: StateTable = rows.table(
+            key: spec.partitionBy,
+            extra: { [self] slot, add in for entry in owed[slot] ?? [] { add(entry.row, entry.value) } },
+            read: takeBack)
+        table.drop = drop
+        return [table]
     }
 
-    override var stateEntries: Int { rows.count }
+    override var stateEntries: Int { rows.store.count }
 
     override var stateBytes: Int {
-        let ofKeys: Int = (lists.capacity + groupLists.capacity) * MemoryLayout<RowList>.stride + keys.count * 48
-        let ofRows: Int =
-            rows.count * (partition.countsGroups ? 12 : 6) + arrivals.capacity * MemoryLayout<Arrival>.stride
-        return results.calls.reduce(rows.byteCount + keys.byteCount + ofKeys + ofRows) { $0 + $1.byteCount }
+        let own: Int = lastArrivals.capacity * 4 + arrivals.capacity * MemoryLayout<Arrival>.stride
+        return results.calls.reduce(rows.byteCount + keys.byteCount + partition.groupLists.byteCount + own) {
+            $0 + $1.byteCount
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 /// It notes row numbers, so a partition may change in between. Subclasses override what they need.
 class WindowCall {
     typealias Change = WindowPartition.Change
+    typealias Entry = WindowPartition.Entry
 
     let spec: OverCall
     let partition: WindowPartition
@@ -18,14 +19,16 @@ class WindowCall {
         return switch call.function {
         case .rowNumber, .rank, .denseRank: RankCall(call, partition)
         case .percentRank, .cumeDist, .ntile: ShareCall(call, partition)
-        case .lag, .lead: NeighbourCall(call, partition)
+        case .lag, .lead: NeighbourCall(call, partition, column: call.arguments[0])
         case .firstValue, .lastValue, .nthValue: PickCall(call, frame, partition)
+        case .aggregate(let aggregate) where aggregate.function == .min || aggregate.function == .max:
+            FrameExtreme(call, aggregate, frame, partition)
         case .aggregate(let aggregate): try FrameAggregate(call, aggregate, frame, partition)
         }
     }
 
     /// Rows have come into the store.
-    func note(_ rows: UnsafeBufferPointer<Int32>) {}
+    func note(_ rows: [Entry]) {}
 
     /// Adds the positions of the rows whose results the changes may alter. They may lie beyond the partition's ends.
     func reach(of changes: [Change], _ ranges: inout [Range<Int>]) { ranges.append(0..<partition.count) }
@@ -69,11 +72,11 @@ private final class RankCall: WindowCall {
             var weight: Int = change.weight
             next += 1
             if spec.function != .rowNumber {
-                while next < changes.count, partition.compareKeys(changes[next].row, change.row) == 0 {
+                while next < changes.count, partition.compareKeys(changes[next].entry, change.entry) == 0 {
                     weight += changes[next].weight
                     next += 1
                 }
-                let peers: Range<Int> = partition.peers(ofRow: change.row, near: change.position)
+                let peers: Range<Int> = partition.peers(of: change.entry, near: change.position)
                 end = peers.upperBound
                 if spec.function == .denseRank { weight = min(peers.count + weight, 1) - min(peers.count, 1) }
             }
@@ -89,7 +92,7 @@ private final class RankCall: WindowCall {
             switch spec.function {
             case .rowNumber: ranks.append(Int64(position + 1))
             case .rank: ranks.append(Int64(partition.peers(of: position).lowerBound + 1))
-            default: ranks.append(Int64(partition.group(of: partition.rows.row(at: position)) + 1))
+            default: ranks.append(Int64(partition.group(of: partition.rows.entry(at: position)) + 1))
             }
         }
     }
@@ -149,8 +152,9 @@ private final class ShareCall: WindowCall {
     }
 }
 
-/// A function whose result is its first argument, of another row.
-private class ValueCall: WindowCall {
+/// A function whose result is a column of another row.
+class ValueCall: WindowCall {
+    private let column: Int
     /// For each result, that row, or one of the marks below.
     var picks: [Int32] = []
 
@@ -159,10 +163,15 @@ private class ValueCall: WindowCall {
     static var standard: Int32 { -2 }
     static var failure: Int32 { -3 }
 
+    init(_ spec: OverCall, _ partition: WindowPartition, column: Int) {
+        self.column = column
+        super.init(spec, partition)
+    }
+
     override func results(for rows: [Int32], _ failures: inout [RowError]) -> Column {
         let picks: [Int32] = exchange(&self.picks, with: [])
         let found: [Int32] = picks.filter { $0 >= 0 }
-        var parts: [Column] = [found.withUnsafeBufferPointer { partition.store.gather(column: spec.arguments[0], $0) }]
+        var parts: [Column] = [found.withUnsafeBufferPointer { partition.store.gather(column: column, $0) }]
         if found.count == picks.count { return parts[0] }
         parts.append(Column.repeating(.null, type: parts[0].type, count: 1))
         if spec.arguments.count > 2 {
@@ -194,9 +203,9 @@ private final class NeighbourCall: ValueCall {
         return given.map { min(max(Int($0), -Frame.unbounded), Frame.unbounded) * (spec.function == .lag ? -1 : 1) }
     }
 
-    override func note(_ rows: UnsafeBufferPointer<Int32>) {
-        for row in rows.prefix(spec.arguments.count > 1 ? rows.count : 1) {
-            guard let distance: Int = distance(of: row) else { continue }
+    override func note(_ rows: [Entry]) {
+        for entry in rows.prefix(spec.arguments.count > 1 ? rows.count : 1) {
+            guard let distance: Int = distance(of: entry.row) else { continue }
             before = max(before, -distance)
             after = max(after, distance)
         }
@@ -222,7 +231,7 @@ private final class PickCall: ValueCall {
 
     init(_ spec: OverCall, _ frame: Frame, _ partition: WindowPartition) {
         self.frame = frame
-        super.init(spec, partition)
+        super.init(spec, partition, column: spec.arguments[0])
     }
 
     override func reach(of changes: [Change], _ ranges: inout [Range<Int>]) {

@@ -1,8 +1,10 @@
 /// The partition that a window operator works on: its rows in order, each as often as it occurs.
 final class WindowPartition {
+    typealias Entry = RowLists.Entry
+
     /// Copies of one row that come or go.
     struct Change {
-        var row: Int32
+        var entry: Entry
         /// Where they come, or where the first one is that goes. It counts the rows before any change.
         var position: Int
         var weight: Int
@@ -11,98 +13,108 @@ final class WindowPartition {
         var removed: Range<Int> { position..<position + max(-weight, 0) }
     }
 
+    /// Of all keys. Each copy of a row is an entry.
+    let ordered: OrderedRows
     let store: RowStore
+    /// Of all keys: one row of each group of peers.
+    let groupLists = RowLists()
     private let orderBy: [SortKey]
-    private let tieBy: [SortKey]
+    /// Whether entries with the same place are peers, unless that is the least or the greatest one.
+    private let isExact: Bool
     /// Whether it has `groups`.
     let countsGroups: Bool
-    var rows = RowCursor()
-    /// One row of each group of peers.
-    var groups = RowCursor()
+    var rows: RowCursor
+    var groups: RowCursor
     /// The last answers of ``peers(of:)`` and ``group(of:)``.
     private var lastPeers: Range<Int> = 0..<0
     private var lastGroup: Int = .max
 
-    init(_ spec: OperatorKind.Over, store: RowStore) {
-        self.store = store
+    init(_ spec: OperatorKind.Over, types: [DataType], keys: KeyTable) {
+        ordered = OrderedRows(types: types, order: spec.orderBy + (spec.tieBy ?? []), keys: keys)
+        store = ordered.store
         orderBy = spec.orderBy
-        tieBy = spec.tieBy ?? []
+        isExact = orderBy.count == 1 && RangeKeys.isExact(types[orderBy[0].column])
         countsGroups = spec.calls.contains { $0.function == .denseRank || $0.frame.unit == .groups }
+        rows = RowCursor(ordered.lists)
+        groups = RowCursor(groupLists)
     }
 
     var count: Int { rows.count }
 
-    /// Call it when it has got other rows.
-    func forgetPositions() {
+    /// From now on, it has the rows of this key.
+    func move(to slot: Int32) {
+        rows.move(to: slot)
+        if countsGroups { groups.move(to: slot) }
+        forgetPositions()
+    }
+
+    private func forgetPositions() {
         lastPeers = 0..<0
         lastGroup = .max
     }
 
     /// By the sort keys alone. Peers are equal.
     @inline(__always)
-    func compareKeys(_ a: Int32, _ b: Int32) -> Int { a == b ? 0 : store.compare(by: orderBy, a, b) }
-
-    /// By the sort keys, then by those that break ties, then by all columns. Only identical rows are equal.
-    func compare(_ a: Int32, _ b: Int32) -> Int {
-        if a == b { return 0 }
-        var result: Int = store.compare(by: orderBy, a, b)
-        if result == 0 { result = store.compare(by: tieBy, a, b) }
-        return result != 0 ? result : store.compareWhole(a, b)
+    func compareKeys(_ a: Entry, _ b: Entry) -> Int {
+        if a.place != b.place { return orderBy.isEmpty ? 0 : a.place < b.place ? -1 : 1 }
+        if a.row == b.row || isExact && a.place != .min && a.place != .max { return 0 }
+        return store.compare(by: orderBy, a.row, b.row)
     }
 
     // MARK: Peers
 
     /// The positions of the peers of any row of the store.
-    func peers(ofRow row: Int32, near guess: Int) -> Range<Int> {
-        let start: Int = rows.search(near: guess) { compareKeys($0, row) < 0 }
-        return start..<rows.search(near: guess) { compareKeys($0, row) <= 0 }
+    func peers(of entry: Entry, near guess: Int) -> Range<Int> {
+        let start: Int = rows.search(near: guess) { compareKeys($0, entry) < 0 }
+        return start..<rows.search(near: guess) { compareKeys($0, entry) <= 0 }
     }
 
     func peers(of position: Int) -> Range<Int> {
-        if !lastPeers.contains(position) { lastPeers = peers(ofRow: rows.row(at: position), near: position) }
+        if !lastPeers.contains(position) { lastPeers = peers(of: rows.entry(at: position), near: position) }
         return lastPeers
     }
 
     /// How many groups come before a row of the store.
-    func group(of row: Int32) -> Int {
-        lastGroup = groups.search(near: lastGroup) { compareKeys($0, row) < 0 }
+    func group(of entry: Entry) -> Int {
+        lastGroup = groups.search(near: lastGroup) { compareKeys($0, entry) < 0 }
         return lastGroup
     }
 
     /// The position of a group's first row. The group may be beyond either end.
     func start(ofGroup group: Int, near guess: Int) -> Int {
         guard group > 0, group < groups.count else { return group <= 0 ? 0 : count }
-        let member: Int32 = groups.row(at: group)
+        let member: Entry = groups.entry(at: group)
         return rows.search(near: guess) { compareKeys($0, member) < 0 }
     }
 
     // MARK: Changing
 
-    /// The changes are in order. Calls `gone` with each row of which no copy is left.
-    func apply(_ changes: [Change], gone: (Int32) -> Void) {
+    /// The changes are in order. A row of which no copy is left is released.
+    func apply(_ changes: [Change]) {
         var shift: Int = 0
         for change in changes {
             let position: Int = change.position + shift
             shift += change.weight
+            ordered.note(change.entry.row, weight: Int64(change.weight), of: rows.slot)
             if change.weight > 0 {
-                for copy in 0..<change.weight { rows.insert(change.row, at: position + copy) }
+                for copy in 0..<change.weight { rows.insert(change.entry, at: position + copy) }
             } else {
                 rows.remove(position..<position - change.weight)
-                if position > 0, rows.row(at: position - 1) == change.row { continue }
-                gone(change.row)
+                if position > 0, rows.row(at: position - 1) == change.entry.row { continue }
+                ordered.release(change.entry.row)
             }
-            if countsGroups { updateGroup(of: change.row, at: position) }
+            if countsGroups { updateGroup(of: change.entry, at: position) }
         }
         forgetPositions()
     }
 
     /// After a row has come or gone there, one of its peers that are left stands for the group.
-    private func updateGroup(of row: Int32, at position: Int) {
-        let place: Int = group(of: row)
-        if place < groups.count, compareKeys(groups.row(at: place), row) == 0 { groups.remove(place..<place + 1) }
+    private func updateGroup(of entry: Entry, at position: Int) {
+        let place: Int = group(of: entry)
+        if place < groups.count, compareKeys(groups.entry(at: place), entry) == 0 { groups.remove(place..<place + 1) }
         for neighbour in max(position - 1, 0)..<min(position + 1, count)
-        where compareKeys(rows.row(at: neighbour), row) == 0 {
-            return groups.insert(rows.row(at: neighbour), at: place)
+        where compareKeys(rows.entry(at: neighbour), entry) == 0 {
+            return groups.insert(rows.entry(at: neighbour), at: place)
         }
     }
 }

@@ -16,15 +16,15 @@ final class WindowResults {
 
     var isFull: Bool { asked.count >= Delta.rowsMax }
 
-    /// Changes the partition, which has the rows of this key. Rows that are `gone` must stay in the store until
+    /// Changes the partition, which has the rows of this key. Rows that go must stay in the store until
     /// ``finish(emit:report:)``.
-    func apply(_ changes: [WindowPartition.Change], key: Int32, gone: (Int32) -> Void) {
+    func apply(_ changes: [WindowPartition.Change], key: Int32) {
         findRanges(changes)
         var old = Int32(asked.count)
         for call in calls { call.begin(key: key) }
         for range in ranges { ask(range) }
         for call in calls { call.follow(changes) }
-        partition.apply(changes, gone: gone)
+        partition.apply(changes)
         var next: Int = 0
         var shift: Int = 0
         for range in ranges {

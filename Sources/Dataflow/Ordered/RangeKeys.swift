@@ -3,6 +3,21 @@
 ///
 /// Different values may have the same number, so a search must check what it finds.
 enum RangeKeys {
+    /// The same in the order of a sort key, also for NULL. Values of a type that has no such numbers all get 0.
+    static func encode(_ column: Column, as key: SortKey) -> ContiguousArray<Int64> {
+        var places: ContiguousArray<Int64> =
+            OperatorKind.Join.Range.serves(column.type) ? encode(column) : .init(repeating: 0, count: column.count)
+        if key.descending { for row in places.indices { places[row] = ~places[row] } }
+        guard column.validity != nil else { return places }
+        for row in places.indices where column.isNull(row) { places[row] = key.nullsFirst ? .min : .max }
+        return places
+    }
+
+    /// Whether different values never have the same number.
+    static func isExact(_ type: DataType) -> Bool {
+        [.uint8, .int16, .int32, .int64, .float32, .float64].contains(type.storage)
+    }
+
     /// The number of each row; for NULL it has no meaning.
     static func encode(_ column: Column) -> ContiguousArray<Int64> {
         switch column.type.storage {

@@ -1,0 +1,175 @@
+/// The rows of each key, in order, with weights that are not zero. Within an epoch, a weight may be negative.
+///
+/// All operators that keep rows in order use it. See docs/decisions/0095-ordered-state.md.
+final class OrderedRows {
+    /// Its value is the row's weight.
+    typealias Entry = RowLists.Entry
+
+    let store: RowStore
+    let lists = RowLists()
+    private let order: [SortKey]
+    /// These columns break the ties that `order` leaves. Rows that are identical in them are one.
+    private let whole: Range<Int>
+    /// Tells snapshots of the changes. nil if the rows are in none.
+    private(set) var notes: RowJournal.Notes?
+    /// Rows that are in no list any more. They can be read until ``tidy()``.
+    private var leaving: [Int32] = []
+
+    init(types: [DataType], order: [SortKey], whole: Range<Int>? = nil) {
+        store = RowStore(types: types)
+        self.order = order
+        self.whole = whole ?? types.indices
+    }
+
+    convenience init(types: [DataType], order: [SortKey], keys: KeyTable) {
+        self.init(types: types, order: order)
+        note(in: RowJournal(keys))
+    }
+
+    /// With a `list`, they are a further list of the journal's table, whose owner decides which keys are large.
+    func note(in journal: RowJournal, list: Int? = nil) { notes = RowJournal.Notes(journal, store, list: list) }
+
+    var byteCount: Int { store.byteCount + lists.byteCount + (notes?.ownByteCount ?? 0) }
+
+    @inline(__always)
+    func count(of slot: Int32) -> Int { lists.count(of: slot) }
+
+    /// Only identical rows are equal.
+    @inline(__always)
+    func compare(_ a: Entry, _ b: Entry) -> Int {
+        a.place != b.place ? (a.place < b.place ? -1 : 1) : a.row == b.row ? 0 : compare(rows: a.row, b.row)
+    }
+
+    private func compare(rows a: Int32, _ b: Int32) -> Int {
+        let result: Int = store.compare(by: order, a, b)
+        return result != 0 ? result : store.compareWhole(a, b, columns: whole)
+    }
+
+    // MARK: Changing
+
+    /// Stores the rows of a batch. Each must then be added to a list, or be released.
+    func store(_ columns: [Column], count: Int, weights: UnsafeBufferPointer<Int64>?) -> [Entry] {
+        let key: SortKey = order.first ?? SortKey(column: 0, descending: false, nullsFirst: false)
+        let places: ContiguousArray<Int64> =
+            columns.isEmpty
+            ? ContiguousArray(repeating: 0, count: count) : RangeKeys.encode(columns[key.column], as: key)
+        return withUnsafeTemporaryAllocation(of: Int32.self, capacity: 2 * count) { memory in
+            guard let indices: UnsafeMutablePointer<Int32> = memory.baseAddress else { return [] }
+            for row in 0..<count { indices[row] = Int32(truncatingIfNeeded: row) }
+            store.insert(columns, rows: UnsafeBufferPointer(start: indices, count: count), numbers: indices + count)
+            return (0..<count).map { Entry(place: places[$0], value: weights?[$0] ?? 1, row: indices[count + $0]) }
+        }
+    }
+
+    func store(_ rows: Delta) -> [Entry] {
+        guard let weights: Column = rows.weights else { return store(rows.columns, count: rows.count, weights: nil) }
+        return weights.withValues(as: Int64.self) { store(rows.columns, count: rows.count, weights: $0) }
+    }
+
+    /// A row is no longer needed after the next ``tidy()``.
+    func release(_ row: Int32) { leaving.append(row) }
+
+    /// Adds a stored row to a list. Returns the number under which it can be read until ``tidy()``.
+    @discardableResult
+    func add(_ entry: Entry, to slot: Int32) -> Int32 {
+        let end: Int = lists.search(slot) { compare($0, entry) <= 0 }
+        var row: Int32 = entry.row
+        if end > 0, case let stored = lists[slot, end - 1], compare(stored, entry) == 0 {
+            store.remove(exchange(&row, with: stored.row))
+            if stored.value &+ entry.value == 0 {
+                lists.remove(end - 1..<end, in: slot)
+                release(row)
+            } else {
+                lists.add(entry.value, at: end - 1, in: slot)
+            }
+        } else if entry.value == 0 {
+            release(row)
+        } else {
+            lists.insert(entry, at: end, in: slot)
+        }
+        note(row, weight: entry.value, of: slot)
+        return row
+    }
+
+    /// For an owner that changes the lists itself.
+    @inline(__always)
+    func note(_ row: Int32, weight: Int64, of slot: Int32) {
+        if notes?.takes(slot, rows: count(of: slot)) == true { notes?.add(row, weight: weight, of: slot) }
+    }
+
+    /// Removes rows of a key that was not looked up in this epoch.
+    func expire(_ range: Range<Int>, of slot: Int32) {
+        withUnsafePointer(to: slot) { notes?.journal.keys.willChange(UnsafeBufferPointer(start: $0, count: 1)) }
+        remove(range, of: slot)
+    }
+
+    func remove(_ range: Range<Int>, of slot: Int32) {
+        remove(range, of: slot, isNoted: notes?.takes(slot, rows: count(of: slot) - range.count) == true)
+    }
+
+    /// The key goes too.
+    func removeAll(of slot: Int32) { remove(0..<count(of: slot), of: slot, isNoted: notes?.journal.isCopying == true) }
+
+    private func remove(_ range: Range<Int>, of slot: Int32, isNoted: Bool) {
+        var last: Int32 = -1
+        lists.forEach(slot, range) { entry in
+            if isNoted { notes?.add(entry.row, weight: -entry.value, of: slot) }
+            // Copies of a row may be entries of their own.
+            if exchange(&last, with: entry.row) != entry.row { release(entry.row) }
+            return true
+        }
+        lists.remove(range, in: slot)
+    }
+
+    /// Frees the rows that have gone.
+    func freeRows() {
+        notes?.flush()
+        guard !leaving.isEmpty else { return }
+        store.remove(all: leaving)
+        leaving.removeAll(keepingCapacity: leaving.count <= Delta.rowsMax)
+    }
+
+    /// The same, and it gives unused memory back.
+    func tidy() {
+        freeRows()
+        lists.tidy()
+    }
+
+    // MARK: Snapshots
+
+    /// Passes on the rows of a key with their weights.
+    func forEachRow(of slot: Int32, _ body: (Int32, Int64) -> Void) {
+        var last: Int32 = -1
+        var weight: Int64 = 0
+        lists.forEach(slot) { entry in
+            if entry.row != last, last >= 0 { body(last, exchange(&weight, with: 0)) }
+            last = entry.row
+            weight += entry.value
+            return true
+        }
+        if last >= 0 { body(last, weight) }
+    }
+
+    /// - Parameter extra: names further rows of a key.
+    func table(
+        key: [Int], types: [DataType]? = nil, extra: ((Int32, (Int32, Int64) -> Void) -> Void)? = nil,
+        read: @escaping (Delta) throws(StateError) -> Void
+    ) -> StateTable {
+        var table = StateTable(
+            keys: notes?.journal.keys, key: key, types: types ?? store.types,
+            write: { [self] slots, body in
+                store.batches { add in
+                    for slot in slots {
+                        forEachRow(of: slot, add)
+                        extra?(slot, add)
+                    }
+                } _: { _, rows in
+                    body(0, rows)
+                }
+            }, read: { (rows, _) throws(StateError) in try read(rows) })
+        table.store = store
+        table.journal = notes?.journal
+        table.rowCount = { [lists] slot, _ in lists.count(of: slot) }
+        return table
+    }
+}

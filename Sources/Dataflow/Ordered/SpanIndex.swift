@@ -1,0 +1,74 @@
+/// Finds the stored rows of a key that can match a row by inequalities: those whose spans (``JoinSpans``) overlap its own.
+final class SpanIndex {
+    typealias Span = JoinSpans.Span
+
+    /// A search for one row of a batch.
+    struct Probe: BitwiseCopyable {
+        var place: Int32
+        var slot: Int32
+        var span: Span
+    }
+
+    let spans: JoinSpans
+    /// An entry has a span's low end as its place, and the high one as its value.
+    private let lists = RowLists()
+    private let highest: BestEntries
+    /// By row number.
+    private var lows = StateArray<Int64>()
+    /// No span was ever longer.
+    private var widest: UInt64 = 0
+
+    init(_ spans: JoinSpans) {
+        self.spans = spans
+        highest = BestEntries(lists) { $0.value > $1.value }
+    }
+
+    var byteCount: Int { lists.byteCount + highest.byteCount + lows.capacity * 8 }
+
+    /// Rows of the store, each with the slot of its key.
+    func insert(_ rows: [(number: Int32, slot: Int32)], of store: RowStore) {
+        lows.grow(to: Int(store.rowEnd), with: 0)
+        for start in stride(from: 0, to: rows.count, by: Delta.rowsMax) {
+            let part: ArraySlice<(number: Int32, slot: Int32)> = rows[start...].prefix(Delta.rowsMax)
+            // Only the span's columns are read.
+            var values: [Column] = Array(repeating: Column.bigints([]), count: store.types.count)
+            part.map(\.number).withUnsafeBufferPointer { numbers in
+                for column in spans.columns { values[column] = store.gather(column: column, numbers) }
+            }
+            for (span, (number, slot)) in zip(spans.spans(values, count: part.count, isStored: true), part) {
+                lists.grow(to: Int(slot) + 1)
+                lows[Int(number)] = span.low
+                if span.low < span.high { widest = max(widest, UInt64(bitPattern: span.high &- span.low)) }
+                let entry = RowLists.Entry(place: span.low, value: span.high, row: number)
+                lists.insert(entry, at: position(of: number, slot), in: slot)
+            }
+        }
+        lists.tidy()
+    }
+
+    private func position(of number: Int32, _ slot: Int32) -> Int {
+        let low: Int64 = lows[Int(number)]
+        return lists.search(slot) { $0.place != low ? $0.place < low : $0.row < number }
+    }
+
+    func remove(_ number: Int32, slot: Int32) {
+        let position: Int = position(of: number, slot)
+        lists.remove(position..<position + 1, in: slot)
+    }
+
+    /// Calls `body` with every pair of a probe and a stored row of its key whose spans overlap, until it returns false.
+    func search(_ probes: ContiguousArray<Probe>, _ body: (_ place: Int32, _ row: Int32) -> Bool) {
+        for probe in probes {
+            let room = UInt64(bitPattern: probe.span.low &- .min)
+            let least: Int64 = probe.span.low &- Int64(bitPattern: min(widest, room))
+            let start: Int = lists.search(probe.slot) { $0.place < least }
+            let end: Int = lists.search(probe.slot) { $0.place <= probe.span.high }
+            let goesOn: Bool = highest.forEach(probe.slot, start..<max(start, end)) {
+                $0.value >= probe.span.low
+            } while: { entry, _ in
+                body(probe.place, entry.row)
+            }
+            guard goesOn else { return }
+        }
+    }
+}

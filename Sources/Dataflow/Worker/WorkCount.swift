@@ -1,0 +1,13 @@
+internal import Synchronization
+
+/// Counts the rows that this process's operators have taken, and those of their state that they have read or written.
+///
+/// Unlike time, it does not depend on the machine. `chaos/cost` compares it. Add whole batches, not single rows.
+package enum WorkCount {
+    private static let count = Atomic<Int>(0)
+
+    package static var total: Int { count.load(ordering: .relaxed) }
+
+    @inline(__always)
+    static func add(_ rows: Int) { if rows > 0 { count.wrappingAdd(rows, ordering: .relaxed) } }
+}

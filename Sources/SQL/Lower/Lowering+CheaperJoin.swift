@@ -1,0 +1,46 @@
+internal import Dataflow
+
+/// Rule: in a view, a join that would compare a row with all of its key is done in another way, if one is known.
+extension Lowering {
+    /// `plain` is the join as it is written, of the sides `first` and `second`. nil if that is the best way.
+    func cheaper(
+        _ left: Plan, _ right: Plan, _ join: Plan.Join, over first: Lowered, _ second: Lowered, than plain: Lowered
+    ) throws(Failure) -> Lowered? {
+        guard mode == .maintained, !FormerRules.apply, !isRewriting, let condition: Expression = join.condition,
+            !Self.hasFew(left, by: join.leftKeys), !Self.hasFew(right, by: join.rightKeys)
+        else { return nil }
+        let (own, other) = (standIn(first), standIn(second))
+        let columns: [Expression] = Plan.cross(own, other, location: -1).columns
+        let equalities: [Expression] = join.leftKeys.indices.map { place in
+            let pair: [Expression] = [columns[join.leftKeys[place]], columns[own.types.count + join.rightKeys[place]]]
+            let types: String = "(\(pair[0].type.name),\(pair[1].type.name))"
+            return join.nullSafe.contains(place)
+                ? .not(.call("is_distinct" + types, pair, type: .boolean)) : .call("=" + types, pair, type: .boolean)
+        }
+        let keyless = Plan.Join(
+            kind: join.kind, condition: Plan.conjunction(equalities + condition.conjuncts), location: join.location)
+        let expiries = IntervalJoin.expiries(condition, first, second)
+        guard
+            let plan: Plan = AlternativeJoin.apply(own, other, keyless) ?? ArrayJoin.apply(own, other, keyless)
+                ?? (expiries.left == nil && expiries.right == nil ? ExtremePartner.apply(own, other, join) : nil)
+        else { return nil }
+        var result: Lowered = try lower(rewritten: plan)
+        // Sinks and further views may rely on all that is known of the rows.
+        guard result.isAppendOnly || !plain.isAppendOnly, plain.eventTimes.allSatisfy(result.eventTimes.contains)
+        else { return nil }
+        result.keys = plain.keys
+        result.isNullable = plain.isNullable
+        return result
+    }
+
+    private static func hasFew(_ side: Plan, by keys: [Int]) -> Bool {
+        side.isConstant || side.isAtMostOneRow || side.uniqueKeys.contains(where: Set(keys).isSuperset)
+    }
+
+    /// Of a plan over stand-ins. No such rule is applied to it again.
+    func lower(rewritten plan: Plan) throws(Failure) -> Lowered {
+        let wasRewriting: Bool = Swift.exchange(&isRewriting, with: true)
+        defer { isRewriting = wasRewriting }
+        return try lower(ProjectMerge.apply(ColumnPruning.apply(plan)))
+    }
+}

@@ -1,0 +1,38 @@
+internal import Dataflow
+
+/// Rule: whether any right row of a key is greater than a left one, smaller or different, depends only on the greatest
+/// and the least. So a new row need not count its partners.
+enum ExtremePartner {
+    /// nil unless it is a semi or anti join with one such comparison, and no other condition.
+    static func apply(_ left: Plan, _ right: Plan, _ join: Plan.Join) -> Plan? {
+        let width: Int = left.types.count
+        guard !join.kind.isWide, case .call(let key, let operands, _) = join.condition, operands.count == 2,
+            operands[0].type == operands[1].type, OperatorKind.Join.Range.serves(operands[0].type),
+            let place: Int = operands.firstIndex(where: { $0.columnsUsed.min() ?? 0 >= width }),
+            operands[1 - place].columnsUsed.allSatisfy({ $0 < width }), !operands[place].mayFail,
+            operands[place].readsRowAlone, !operands[place].isVolatile
+        else { return nil }
+        let functions: [AggregateCall.Function]
+        switch key.functionName {
+        case "<", "<=": functions = [place == 0 ? .min : .max]
+        case ">", ">=": functions = [place == 0 ? .max : .min]
+        case "<>": functions = [.min, .max]
+        default: return nil
+        }
+        let value: Expression = operands[place].mappingColumns { $0 - width }
+        let keys: [Int] = Array(join.rightKeys.indices)
+        let extremes: Plan = .aggregate(
+            .project(right, join.rightKeys.map { right.columns[$0] } + [value]), groupBy: keys,
+            calls: functions.map { AggregateCall(function: $0, argument: keys.count, type: value.type) })
+        let tests: [Expression] = functions.indices.map { index in
+            var compared: [Expression] = operands
+            compared[place] = .column(width + keys.count + index, type: value.type)
+            return .call(key, compared, type: .boolean)
+        }
+        var reduced: Plan.Join = join
+        reduced.rightKeys = keys
+        reduced.range = nil
+        reduced.condition = tests.count == 1 ? tests[0] : .or(tests)
+        return .join(left, extremes, reduced)
+    }
+}
