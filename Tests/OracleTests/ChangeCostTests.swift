@@ -11,7 +11,7 @@ struct ChangeCostTests {
         "SELECT id FROM t a WHERE NOT EXISTS (SELECT FROM t b WHERE a.k = b.k AND b.x > a.x AND b.x < a.x + 2)",
         "SELECT a.id, b.id AS b FROM t a JOIN t b ON b.x = ANY (ARRAY[a.x - 1, a.x - 2])",
         "SELECT a.id, b.id AS b FROM t a LEFT JOIN t b ON ARRAY[a.x, a.x + 1] && ARRAY[b.x, b.x - 3]",
-        "SELECT a.id, b.id AS b FROM t a JOIN t b ON a.k = b.k AND (a.x = b.x + 2 OR a.id = b.x)",
+        "SELECT a.id, b.id AS b FROM t a JOIN t b ON a.k = b.k AND (a.x = b.id OR a.id = b.x)",
         "SELECT id FROM t a WHERE NOT EXISTS (SELECT FROM t b WHERE a.k = b.k AND b.x > a.x)",
         "SELECT id FROM t WHERE x > (SELECT avg(x) FROM t)",
         "SELECT count(*) AS n FROM t WHERE x <= (SELECT max(x) - 50 FROM t)",

@@ -39,6 +39,10 @@ extension Statements {
         "SELECT x.id, y.id AS y FROM t x LEFT JOIN t y ON y.arr && x.arr AND x.id <> y.id",
         "SELECT t.id, u.id AS u FROM t JOIN u ON ARRAY[[t.n, t.a], [t.b, 1.0]] && ARRAY[u.a, u.c]::numeric[]",
         "SELECT x.id, y.id AS y FROM t x JOIN t y ON x.arr @> y.arr",
+        // Some of these arrays are too long to be copied for each element.
+        "SELECT x.id, y.id AS y FROM t x JOIN t y ON x.arr || array_fill(x.b, ARRAY[x.id % 2 * 600]) && (y.arr || array_fill(y.a, ARRAY[y.id % 3 * 600]))",
+        "SELECT x.id, y.id AS y FROM t x LEFT JOIN t y ON (x.arr || array_fill(x.a, ARRAY[x.id % 2 * 600])) @> y.arr",
+        "SELECT k, v FROM e WHERE NOT EXISTS (SELECT FROM t WHERE e.k = ANY (t.arr))",
         "SELECT x.id, y.id AS y FROM t x LEFT JOIN t y ON x.arr[1:x.a] <@ y.arr",
         "SELECT t.id, u.id AS u FROM u LEFT JOIN t ON t.arr @> ARRAY[u.a]",
         "SELECT t.id, u.id AS u FROM t JOIN u ON t.s = u.s AND (t.a = u.a OR t.b = u.c)",
@@ -50,8 +54,8 @@ extension Statements {
         "SELECT id FROM t WHERE EXISTS (SELECT FROM u WHERE u.a = t.a AND u.s <> t.s)",
         "SELECT k, v FROM e WHERE NOT EXISTS (SELECT FROM e y WHERE y.tag = e.tag AND y.d >= e.d + 1)",
         "SELECT window_start, count(DISTINCT v) FROM hop(e, ts, INTERVAL '1 second', INTERVAL '5 seconds') GROUP BY 1",
-        "SELECT tag, window_end, count(DISTINCT k) AS k, sum(v) AS v, count(DISTINCT v / 2) FILTER (WHERE d > 1) AS n FROM hop(e, ts, INTERVAL '2 seconds', INTERVAL '8 seconds') GROUP BY 1, 2",
-        "SELECT window_start, window_end, a % 2 AS odd, count(DISTINCT n) AS n, sum(DISTINCT b) AS b FROM hop(t, ts, INTERVAL '3 seconds', INTERVAL '12 seconds') GROUP BY 1, 2, 3",
+        "SELECT tag, window_end, count(DISTINCT k) AS k, sum(v) AS v, count(DISTINCT v) FILTER (WHERE d > 1) AS n FROM hop(e, ts, INTERVAL '2 seconds', INTERVAL '8 seconds') GROUP BY 1, 2",
+        "SELECT window_start, window_end, a > 1 AS many, count(DISTINCT n) AS n, sum(DISTINCT b) AS b FROM hop(t, ts, INTERVAL '3 seconds', INTERVAL '12 seconds') GROUP BY 1, 2, 3",
     ]
 
     /// What the planner makes an ASOF join or a semi join of, and what only looks like that.

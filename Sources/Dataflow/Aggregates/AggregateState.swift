@@ -561,6 +561,17 @@ final class IntervalSumState: AggregateState {
         return Interval(months: m, days: d, microseconds: u)
     }
 
+    override var merges: Bool { true }
+
+    override func merge(_ slot: Int32, into target: Int32) -> Bool {
+        let other: Accumulator = accumulators[Int(slot)]
+        accumulators[Int(target)].months += other.months
+        accumulators[Int(target)].days += other.days
+        accumulators[Int(target)].microseconds += other.microseconds
+        accumulators[Int(target)].count += other.count
+        return true
+    }
+
     override func clear(_ slot: Int32) { accumulators[Int(slot)] = Accumulator() }
     override func prefetch(_ slots: UnsafeBufferPointer<Int32>) { accumulators.prefetch(slots) }
     override func pass(_ slot: Int32, _ bytes: inout StateBytes) { bytes.pass(&accumulators[Int(slot)]) }

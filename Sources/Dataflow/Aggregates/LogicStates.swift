@@ -44,6 +44,14 @@ final class BooleanState: AggregateState {
         return builder.finish()
     }
 
+    override var merges: Bool { true }
+
+    override func merge(_ slot: Int32, into target: Int32) -> Bool {
+        counts[Int(target)].isTrue &+= counts[Int(slot)].isTrue
+        counts[Int(target)].isFalse &+= counts[Int(slot)].isFalse
+        return true
+    }
+
     override func clear(_ slot: Int32) { counts[Int(slot)] = Counts() }
     override func prefetch(_ slots: UnsafeBufferPointer<Int32>) { counts.prefetch(slots) }
     override func pass(_ slot: Int32, _ bytes: inout StateBytes) { bytes.pass(&counts[Int(slot)]) }
@@ -134,6 +142,13 @@ final class BitState: AggregateState {
             }
         }
         return builder.finish()
+    }
+
+    override var merges: Bool { true }
+
+    override func merge(_ slot: Int32, into target: Int32) -> Bool {
+        for index in 0...bits { counts[Int(target) * (bits + 1) + index] &+= counts[Int(slot) * (bits + 1) + index] }
+        return true
     }
 
     override func clear(_ slot: Int32) {

@@ -17,6 +17,26 @@ final class MomentState: AggregateState {
             addSquare(value.magnitude, weight)
         }
 
+        mutating func add(_ other: Part) {
+            count &+= other.count
+            Self.add(other.sum, to: &sum)
+            Self.add(other.squares, to: &squares)
+        }
+
+        private static func add<Words: BitwiseCopyable>(_ words: Words, to target: inout Words) {
+            withUnsafeBytes(of: words) { source in
+                withUnsafeMutableBytes(of: &target) { target in
+                    var sum: UInt128 = 0
+                    for offset in stride(from: 0, to: source.count, by: 8) {
+                        sum += UInt128(source.load(fromByteOffset: offset, as: UInt64.self))
+                        sum += UInt128(target.load(fromByteOffset: offset, as: UInt64.self))
+                        target.storeBytes(of: UInt64(truncatingIfNeeded: sum), toByteOffset: offset, as: UInt64.self)
+                        sum >>= 64
+                    }
+                }
+            }
+        }
+
         private mutating func add(_ low: UInt128, _ high: Int128) {
             var carry: UInt64 = 0
             func step(_ word: inout UInt64, _ part: UInt64) {
@@ -118,19 +138,30 @@ final class MomentState: AggregateState {
             if rests[slot]?.isEmpty == true { rests[slot] = nil }
             return
         }
-        if parts[Int(slot)].isEmpty, others[slot] == nil { parts[Int(slot)].scale = value.scale }
-        if parts[Int(slot)].scale == value.scale { return parts[Int(slot)].add(value.mantissa, weight) }
-        var list = others[slot] ?? []
-        if let index = list.firstIndex(where: { $0.scale == value.scale }) {
-            list[index].add(value.mantissa, weight)
-        } else {
-            var part = Part()
-            part.scale = value.scale
-            part.add(value.mantissa, weight)
-            list.append(part)
-        }
+        change(slot, scale: value.scale) { $0.add(value.mantissa, weight) }
+    }
+
+    /// Changes a slot's part of one scale.
+    @inline(__always)
+    private func change(_ slot: Int32, scale: Int32, _ body: (inout Part) -> Void) {
+        if parts[Int(slot)].isEmpty, others[slot] == nil { parts[Int(slot)].scale = scale }
+        if parts[Int(slot)].scale == scale { return body(&parts[Int(slot)]) }
+        var list: [Part] = others[slot] ?? []
+        let index: Int = list.firstIndex { $0.scale == scale } ?? list.count
+        if index == list.count { list.append(Part(scale: scale)) }
+        body(&list[index])
         list.removeAll(where: \.isEmpty)
         others[slot] = list.isEmpty ? nil : list
+    }
+
+    override var merges: Bool { true }
+
+    override func merge(_ slot: Int32, into target: Int32) -> Bool {
+        guard rests[slot] == nil else { return false }
+        for part in [parts[Int(slot)]] + (others[slot] ?? []) where !part.isEmpty {
+            change(target, scale: part.scale) { $0.add(part) }
+        }
+        return true
     }
 
     override func results(_ slots: UnsafeBufferPointer<Int32>, _ failures: inout [RowError]) -> Column {

@@ -139,20 +139,26 @@ final class ColdOperator: Operator {
             large.change(stores) { self.run($0, own, emit) }
             input = input.kept { !large.keys.contains($0) }
         }
-        if let large { run(in: large) }
+        if let own: LargeKeys = large {
+            run(in: own)
+            let touched: [UInt64] = all.batch.keys.filter(own.keys.contains)
+            if !own.isBusy(rows: all.batch.entries.count, keys: touched, on: disk) { large = nil }
+        }
         // A join reads only the other side.
         let read: [ColdVersion] = shape.join == nil ? versions : [versions[1 - all.port]]
         let keys: [UInt64] = input.batch.keys
         // A key that gets half of a batch is about to be large.
         let hashes: [UInt64] = input.batch.entries.map(\.hash)
         let growing: [UInt64] = zip(hashes, hashes.dropFirst(disk.batchRows / 2)).filter { $0 == $1 }.map(\.0)
-        for key in ColdCodec.keys(read.flatMap { $0.large(among: keys) } + growing) { run(in: admit(key)) }
+        for key in ColdCodec.keys(read.flatMap { $0.large(among: keys) } + growing) {
+            let own: LargeKeys = large.flatMap { $0.isWorthKeeping(on: disk) ? $0 : nil } ?? LargeKeys(shape.make())
+            large = own
+            run(in: admit(key, to: own))
+        }
         return input
     }
 
-    private func admit(_ key: UInt64) -> LargeKeys {
-        let own: LargeKeys = large.flatMap { $0.isWorthKeeping(on: disk) ? $0 : nil } ?? LargeKeys(shape.make())
-        large = own
+    private func admit(_ key: UInt64, to own: LargeKeys) -> LargeKeys {
         own.admit(key) { operation in
             for table in stores.indices {
                 versions[table].forEachBatch(key...key, on: disk) { load($0, table, into: operation) }
@@ -244,7 +250,7 @@ final class ColdOperator: Operator {
             if let first: UInt64 = next, first < key {
                 for table in stores.indices { change(table, first...key - 1, drop) }
             }
-            if large?.keys.contains(key) != true { admit(key).change(stores, drop) }
+            if large?.keys.contains(key) != true { admit(key, to: LargeKeys(shape.make())).change(stores, drop) }
             next = key < last ? key + 1 : nil
         }
         if let first: UInt64 = next { for table in stores.indices { change(table, first...last, drop) } }

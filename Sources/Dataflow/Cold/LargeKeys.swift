@@ -6,6 +6,9 @@ final class LargeKeys {
     let operation: Operator
     /// Their hashes.
     private(set) var keys: Set<UInt64> = []
+    /// Those that have got rows lately.
+    private var used: Set<UInt64> = []
+    private var rowsSinceCount: Int = 0
     /// One for each table.
     private let journals: [RowJournal]
 
@@ -24,7 +27,8 @@ final class LargeKeys {
     }
 
     func isWorthKeeping(on disk: ColdDisk) -> Bool {
-        operation.stateBytes <= disk.memoryMax / 8 || operation.stateBytes > keys.count * Self.keyBytesMin
+        operation.stateBytes <= disk.memoryMax / 8
+            || operation.stateBytes > keys.count * Self.keyBytesMin && StateDisk.shared.problem == nil
     }
 
     /// `load` gives the operator all that the stores have of the key.
@@ -35,11 +39,18 @@ final class LargeKeys {
 
     /// The stores get all that `body` changes.
     func change(_ stores: [ColdStore], _ body: (Operator) -> Void) {
-        for journal in journals { journal.isCopying = true }
+        for (journal, store) in zip(journals, stores) { journal.copy = { store.add($1, list: $0) } }
         DecimalScratch.scoped { body(operation) }
-        for (journal, store) in zip(journals, stores) {
-            journal.isCopying = false
-            for (list, rows, _) in journal.take() { store.add(rows, list: list) }
-        }
+        for journal in journals { journal.copy = nil }
+    }
+
+    /// Notes a batch of the ``ColdOperator``: its rows, and those of its keys that are here. Returns false if most keys
+    /// have been idle for so many rows that it costs less than these to read the others again.
+    func isBusy(rows: Int, keys touched: [UInt64], on disk: ColdDisk) -> Bool {
+        used.formUnion(touched)
+        rowsSinceCount += rows
+        guard rowsSinceCount > operation.stateEntries else { return true }
+        rowsSinceCount = 0
+        return exchange(&used, with: []).count * 2 > keys.count || operation.stateBytes <= disk.memoryMax / 8
     }
 }

@@ -6,11 +6,27 @@ enum RangeKeys {
     /// The same in the order of a sort key, also for NULL. Values of a type that has no such numbers all get 0.
     static func encode(_ column: Column, as key: SortKey) -> ContiguousArray<Int64> {
         var places: ContiguousArray<Int64> =
-            OperatorKind.Join.Range.serves(column.type) ? encode(column) : .init(repeating: 0, count: column.count)
+            switch column.type {
+            case .numeric: map(column, millionths)
+            case let type where OperatorKind.Join.Range.serves(type): encode(column)
+            default: ContiguousArray(repeating: 0, count: column.count)
+            }
         if key.descending { for row in places.indices { places[row] = ~places[row] } }
         guard column.validity != nil else { return places }
         for row in places.indices where column.isNull(row) { places[row] = key.nullsFirst ? .min : .max }
         return places
+    }
+
+    /// The nearest double of a long numeric would take much longer.
+    private static func millionths(_ value: Decimal) -> Int64 {
+        guard value.isNarrow else {
+            guard value.isWide else { return value.isNaN || value.mantissa > 0 ? .max : .min }
+            if let short: Decimal = value.truncated(to: 6), short.isNarrow { return millionths(short) }
+            return Decimal.compare(value, Decimal(0)) > 0 ? .max : .min
+        }
+        let scale = Int(value.scale)
+        guard scale <= 6 else { return Int64(clamping: value.mantissa / Decimal.powers[scale - 6]) }
+        return Int64(clamping: Int128(Int64(clamping: value.mantissa)) * Decimal.powers[6 - scale])
     }
 
     /// Whether different values never have the same number.

@@ -10,8 +10,8 @@ final class RowJournal {
     private(set) var largeRows: Int = .max
     /// Its operator has the large keys of a ``ColdOperator``, which copies all changes to the disk.
     var isResident: Bool = false
-    /// Set while it takes those: always, except when rows come from the disk.
-    var isCopying: Bool = false
+    /// Takes those. It is set except when rows come from the disk.
+    var copy: ((_ list: Int, Delta) -> Void)?
     private var changes: [Changes] = []
     /// So many of the last ones have few rows.
     private var smallCount: Int = 0
@@ -29,6 +29,8 @@ final class RowJournal {
 
     init(_ keys: KeyTable) { self.keys = keys }
 
+    var isCopying: Bool { copy != nil }
+
     /// false if it takes no key now.
     var isOpen: Bool { isCopying || largeRows < .max && keys.isTracked }
 
@@ -45,8 +47,8 @@ final class RowJournal {
     }
 
     func add(_ more: Changes, stateRows: Int = 0) {
+        if let copy { return copy(more.list, more.rows) }
         changes.append(more)
-        guard !isCopying else { return }
         rowCount += more.rows.count
         byteCount += more.rows.byteCount + more.rows.count * 4
         self.stateRows = max(self.stateRows, stateRows)
@@ -77,7 +79,7 @@ final class RowJournal {
         _ = take()
     }
 
-    func take() -> [Changes] {
+    private func take() -> [Changes] {
         slots = []
         lastSlot = -1
         rowCount = 0

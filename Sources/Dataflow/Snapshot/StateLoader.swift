@@ -63,13 +63,22 @@ package final class StateLoader {
             }
             (goneHere, isWholeHere) = ([], false)
             guard !changedHere.isEmpty else { return }
-            changed.append(exchange(&changedHere, with: [:]).mapValues { $0.map { unknown($0, marks: false) } })
+            changed.append(exchange(&changedHere, with: [:]))
+        }
+
+        func hold(_ changes: Delta, list: Int) {
+            let own: Delta = unknown(changes, marks: false)
+            guard own.count > 0 else { return }
+            changedHere[list, default: []].append(own)
+            // The next tables of this file know their keys by the slots of these.
+            guard let keys = table.keys, keys.isReferredTo, list == 0 else { return }
+            keys.expect(table.encode(table.key.map { own.columns[$0] }, own.count))
         }
 
         /// The rows of keys that no newer file of the same worker speaks of. If it `marks` them, they count as changed
         /// by this file.
         func unknown(_ rows: Delta, marks: Bool) -> Delta {
-            guard let keys = table.keys else { return rows }
+            guard let keys = table.keys, rows.count > 0 else { return rows }
             let encoded = table.encode(table.key.map { rows.columns[$0] }, rows.count)
             var slots = [Int32](repeating: -1, count: rows.count)
             keys.find(encoded, &slots)
@@ -173,10 +182,7 @@ package final class StateLoader {
                 throw StateError("rows of \(block.table) have other columns")
             }
             let own = placed(entry, block.rows, of: block.vnodes)
-            guard block.kind != .changed else {
-                if own.count > 0 { entry.changedHere[block.list, default: []].append(own) }
-                return
-            }
+            guard block.kind != .changed else { return entry.hold(own, list: block.list) }
             if block.kind == .rows, own.count < block.rows.count, !entry.isPlacedByKey, entry.table.keys != nil {
                 // Older files say nothing of these keys any more, even if all their rows go to other workers.
                 entry.goneHere.append(entry.table.key.map { block.rows.columns[$0] })
@@ -240,7 +246,6 @@ package final class StateLoader {
 
     /// The rows of keys that no newer file of the same worker speaks of. They count as changed by this file.
     private func older(_ entry: Entry, _ rows: Delta) -> Delta? {
-        guard rows.count > 0 else { return rows }
         // No other worker had these keys, and no newer file has been read.
         if entry.first == entry.current, entry.isPlacedByKey, isSame || entry.missing != nil,
             entry.table.placeInKey != nil

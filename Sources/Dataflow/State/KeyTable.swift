@@ -511,9 +511,7 @@ package final class KeyTable {
     }
 
     /// Everything that is kept is about to change.
-    func willChangeAll() {
-        if writeNow != nil { liveSlots().withUnsafeBufferPointer { willChange($0) } }
-    }
+    func willChangeAll() { if writeNow != nil { liveSlots().withUnsafeBufferPointer { willChange($0) } } }
 
     /// The snapshot has said that these keys are gone, so their slots can be used again.
     func release(_ told: ArraySlice<Int32>) { for slot in told { free(slot) } }
@@ -540,6 +538,13 @@ package final class KeyTable {
     func advanceMark() -> UInt32 {
         changeMark += 1
         return changeMark
+    }
+
+    /// Adds keys that an older file will fill. Until then, they have no mark.
+    func expect(_ keys: EncodedKeys) {
+        var slots = [Int32](repeating: -1, count: keys.count)
+        findOrInsert(keys, &slots)
+        for slot in slots { entries[Int(slot)].changed = 0 }
     }
 
     /// The number at the last change of a slot.
@@ -583,7 +588,7 @@ package final class KeyTable {
                 return true
             }
             guard !first.isEmpty else { continue }
-            let rows: KeyUndo.Rows? = undo.rows(of: first, keys: count)
+            let rows = undo.rows(of: first, keys: count)
             for later in undos[index...] { later.add(first, rows) }
         }
         for undo in undos where undo.isTooLarge(keys: count) {

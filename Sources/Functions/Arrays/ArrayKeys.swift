@@ -1,43 +1,56 @@
 /// The keys by which a join finds the partners of an array. Only plans call `array_keys`.
+///
+/// A key is a kind and an element. Kind 0 has each element that is not NULL, once. A row is copied for each of its keys,
+/// so a long array does not get these. It meets all rows of the other side, under kind 1 or 2.
 package enum ArrayKeys: Int32, Sendable {
-    /// Each element that is not NULL, once.
-    case elements = 0
-    /// The same. The second column has the elements that came before.
-    case overlaps = 1
-    /// The elements, and a NULL: the key of an empty ``part``.
-    case whole = 2
-    /// The first element unless that is NULL, or a NULL if there is none.
-    case part = 3
+    /// The two sides of `&&`. With each element, the first has those that came before.
+    case first = 0, second = 1
+    /// The two sides of `@>`. A part needs only its first element. An empty one meets all rows.
+    case whole = 2, part = 3
+
+    /// The copies of a longer array would take more.
+    private static var copiesBytesMax: Int { 1 << 20 }
 
     static let functions: [TableFunction] = DataType.scalars.map { element in
         let type = DataType.array(of: element)
         return SetFunctions.function(
-            "array_keys", [type, .integer], [.init("element", element), .init("earlier", type)],
+            "array_keys", [type, .integer],
+            [.init("kind", .integer), .init("element", element), .init("earlier", type)],
             "The keys of an array in a join.", state: {}
         ) { (row, _, output) throws(RowFailure) in
-            try ArrayKeys(rawValue: row.value(1))?.add(row.array(0, of: element), to: &output)
+            try ArrayKeys(rawValue: row.value(1))?.add(row.array(0, of: element), bytes: row.text(0).count, to: &output)
         }
     }
 
-    private func add(_ array: ArrayBytes, to output: inout SetFunctions.Output) throws(RowFailure) {
-        var keys: [UnsafeRawBufferPointer] = (0..<(self == .part ? min(array.count, 1) : array.count)).compactMap(
-            array.raw)
-        keys.sort { ValueBytes.compare(array.element, $0, $1) < 0 }
+    private func add(_ array: ArrayBytes, bytes: Int, to output: inout SetFunctions.Output) throws(RowFailure) {
         var earlier: [UnsafeRawBufferPointer] = []
-        for key in keys where earlier.last.map({ ValueBytes.compare(array.element, $0, key) }) != 0 {
-            var bytes: [UInt8] = []
-            if self == .overlaps {
-                var writer = ArrayBytes.Writer(element: array.element)
-                for other in earlier { writer.append(other) }
-                writer.finish(into: &bytes)
-            }
+        func add(kind: Int32, _ element: UnsafeRawBufferPointer?) throws(RowFailure) {
+            var writer = ArrayBytes.Writer(element: array.element)
+            for other in earlier where self == .first { writer.append(other) }
+            var written: [UInt8] = []
+            writer.finish(into: &written)
             try output.add { columns in
-                columns[0].append(raw: key)
-                bytes.withUnsafeBytes { columns[1].append(raw: self == .overlaps ? $0 : nil) }
+                columns[0].append(kind)
+                columns[1].append(raw: element)
+                written.withUnsafeBytes { columns[2].append(raw: $0) }
             }
-            earlier.append(key)
         }
-        guard self == .whole || self == .part && array.count == 0 else { return }
-        try output.add { columns in for column in columns { column.appendNull() } }
+        let isLong: Bool = self != .part && array.count * bytes > Self.copiesBytesMax
+        let kinds: [Int32] =
+            switch self {
+            case .first: isLong ? [1] : [2]
+            case .second: isLong ? [1, 2] : [1]
+            case .whole: isLong ? [2] : [1]
+            case .part: array.count == 0 ? [1, 2] : [2]
+            }
+        for kind in kinds { try add(kind: kind, nil) }
+        guard !isLong else { return }
+        let elements: [UnsafeRawBufferPointer] = (0..<(self == .part ? min(array.count, 1) : array.count)).compactMap(
+            array.raw)
+        for element in elements.sorted(by: { ValueBytes.compare(array.element, $0, $1) < 0 })
+        where earlier.last.map({ ValueBytes.compare(array.element, $0, element) }) != 0 {
+            try add(kind: 0, element)
+            earlier.append(element)
+        }
     }
 }

@@ -20,9 +20,14 @@ extension Lowering {
         let keyless = Plan.Join(
             kind: join.kind, condition: Plan.conjunction(equalities + condition.conjuncts), location: join.location)
         let expiries = IntervalJoin.expiries(condition, first, second)
+        // The steps that find rows without a partner would keep them for ever.
+        guard join.kind == .inner || expiries.left == nil && expiries.right == nil else { return nil }
+        // A key is computed for every row, also where the condition would not have been.
+        let alternatives: Plan? =
+            condition.conjuncts.contains(where: Self.mayFailInOr) ? nil : AlternativeJoin.apply(own, other, keyless)
         guard
-            let plan: Plan = AlternativeJoin.apply(own, other, keyless) ?? ArrayJoin.apply(own, other, keyless)
-                ?? (expiries.left == nil && expiries.right == nil ? ExtremePartner.apply(own, other, join) : nil)
+            let plan: Plan = alternatives ?? ArrayJoin.apply(own, other, keyless)
+                ?? ExtremePartner.apply(own, other, join)
         else { return nil }
         var result: Lowered = try lower(rewritten: plan)
         // Sinks and further views may rely on all that is known of the rows.
@@ -31,6 +36,10 @@ extension Lowering {
         result.keys = plain.keys
         result.isNullable = plain.isNullable
         return result
+    }
+
+    private static func mayFailInOr(_ condition: Expression) -> Bool {
+        if case .or = condition { condition.mayFail } else { false }
     }
 
     private static func hasFew(_ side: Plan, by keys: [Int]) -> Bool {

@@ -104,7 +104,9 @@ extension Lowering {
             let hops = DistinctHops(plan),
             groupBy.contains(where: { hops.bound($0) != nil }),
             case let keys = groupBy.filter({ hops.bound($0) == nil }),
-            keys.allSatisfy(hops.isOfRow)
+            keys.allSatisfy(hops.isOfRow),
+            // A row that fails must be missing from all results.
+            !hops.columns.contains(where: \.mayFail)
         else { return nil }
         let shared: [Int] = calls.indices.filter { place in
             let call: AggregateCall = calls[place]

@@ -22,6 +22,8 @@ extension Cluster {
         var stepsLeft: Int?
         /// Tables that new workers have taken over from former ones.
         var inherited = 0
+        /// Blocks with changed rows of large keys that were read.
+        var changesRead = 0
     }
 
     /// What one snapshot has got so far.
@@ -119,6 +121,7 @@ extension Cluster {
         } catch {
             preconditionFailure("a snapshot cannot be taken back: \(error)")
         }
+        moves.changesRead += moves.files.joined().joined().count { $0.kind == .changed }
         moves.files = []
         self.moves = moves
     }

@@ -188,7 +188,7 @@ import Testing
     }
 
     /// Most changes here must leave most results as they are.
-    @Test(arguments: 1...40 as ClosedRange<UInt64>)
+    @Test(arguments: 1...100 as ClosedRange<UInt64>)
     func updatesUnderLongFrames(seed: UInt64) throws {
         var rng = EngineRandom(seed: seed)
         let type = rng.pick([DataType.bigint, .bigint, .numeric, .double])
@@ -201,7 +201,9 @@ import Testing
             .init(unit: .rows, start: .preceding(.bigint(150)), end: .following(.bigint(2))),
             .init(unit: .range, start: .unboundedPreceding, end: .unboundedFollowing),
         ]
-        let function = rng.pick([AggregateCall.Function.sum, .sum, .count, .min, .max])
+        let function = rng.pick([
+            AggregateCall.Function.sum, .sum, .count, .min, .max, type == .bigint ? .bitXor : .varPop,
+        ])
         let result = function == .count ? .bigint : function == .sum && type == .bigint ? .numeric : type
         let call = OverCall(
             function: .aggregate(AggregateCall(function: function, argument: 2, type: result)), arguments: [2],

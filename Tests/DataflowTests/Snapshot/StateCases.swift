@@ -207,9 +207,10 @@ enum StateCases {
 
     // MARK: comparison
 
-    /// What is different after some epoch; nil if nothing is. Also how many rows the snapshots had, and how often it
-    /// moved.
-    static func difference(_ item: Case, seed: UInt64, epochs: Int = 8) throws -> String? {
+    /// What is different after some epoch; nil if nothing is. `seen` learns of the moves.
+    static func difference(_ item: Case, seed: UInt64, epochs: Int = 8, seen: (Cluster.Moves) -> Void = { _ in }) throws
+        -> String?
+    {
         let (moving, still) = (Cluster(workers: 2, seed: seed, moves: true), Cluster(workers: 2, seed: seed))
         // Weights would soon end the growth of a join.
         if seed % 2 == 0 { moving.needlessWeights = 0 }
@@ -227,6 +228,7 @@ enum StateCases {
             }
             if moving.errors != still.errors { return "\(item), seed \(seed), epoch \(epoch): other errors" }
         }
+        moving.moves.map(seen)
         return nil
     }
 }

@@ -18,6 +18,20 @@ import Testing
         for _ in 1...8 { cluster.run([:]) }
         #expect(cluster.moves?.inherited != 0)
     }
+
+    /// The first test would also pass if every changed key were written whole.
+    @Test(arguments: [
+        "aggregates of bigint by [0]", "aggregates of other", "top 20 by rank", "sessions", "window functions",
+        "the clock",
+        "left join, form 0", "the nearest",
+    ])
+    func largeKeysComeBackFromTheirChanges(_ kind: String) throws {
+        let item = try #require(
+            StateCases.all.first { $0.description.contains(kind) && !$0.description.hasSuffix("only") })
+        var changesRead = 0
+        #expect(try StateCases.difference(item, seed: 3, epochs: 24) { changesRead = $0.changesRead } == nil)
+        #expect(changesRead > 0)
+    }
 }
 
 @Suite struct StateSnapshotTests {
