@@ -93,6 +93,7 @@ else
 	@chaos/move_series.py --rounds 60
 	@chaos/snapshots.py --rounds 40 --cluster-rounds 12
 	@chaos/age
+	@chaos/cost
 endif
 
 oracle: setup ## compares everything with PostgreSQL at length: 100 000 expressions, 5 000 queries, TPC-H at scale 0.1

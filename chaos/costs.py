@@ -43,7 +43,8 @@ def cost(nodes: list[Node], step: Callable[[], object]) -> Cost:
 
 
 def show(lines: list[Line], base: str, other: str) -> None:
-    print(f"\n{'':<40}{base:>16}{other:>16}{'ratio':>8}{'at most':>9}")
+    width = max(40, *(len(line.name) for line in lines))
+    print(f"\n{'':<{width}}{base:>16}{other:>16}{'ratio':>8}{'at most':>9}")
     for line in lines:
         figures = "".join(f"{value:>16,.{0 if value >= 100 or isinstance(value, int) else 2}f}" for value in (line.base, line.other))
-        print(f"{line.name:<40}{figures}{line.ratio:>8.2f}{line.goal or '':>9}{'  MISSED' if line.is_missed else ''}".rstrip(), flush=True)
+        print(f"{line.name:<{width}}{figures}{line.ratio:>8.2f}{line.goal or '':>9}{'  MISSED' if line.is_missed else ''}".rstrip(), flush=True)
