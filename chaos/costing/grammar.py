@@ -20,6 +20,7 @@ WORDS: dict[str, list[str]] = {
     "direction": ["", "DESC"],
     "less": ["<", "<=", ">", ">="],
     "join": ["JOIN", "JOIN", "LEFT JOIN", "RIGHT JOIN"],
+    "quantifier": ["ALL", "ANY"],
     "exists": ["EXISTS", "NOT EXISTS"],
     "simple": ["count(*)", "sum({value})", "avg({value})", "min({compared})", "max({compared})", "count(*) FILTER (WHERE v > 90)",
                "bool_or(v > 98)", "bit_xor(v)", "stddev(n)"],
@@ -64,7 +65,7 @@ SHAPES = [
     "SELECT id, (SELECT {simple} FROM {b} b WHERE b.g = a.g) FROM {a} a",
     "SELECT id FROM {a} a WHERE {value} {less} (SELECT {total} FROM {b} b)",
     "SELECT id FROM {a} a WHERE {value} {less} (SELECT {total} FROM {b} b WHERE b.k = a.k)",
-    "SELECT id FROM {a} a WHERE {value} {less} ALL (SELECT {value} FROM {b} b)",
+    "SELECT id FROM {a} a WHERE {value} {less} {quantifier} (SELECT {value} FROM {b} b)",
     "SELECT id FROM {a} a WHERE {value} BETWEEN (SELECT avg({value}) FROM {b} b) AND (SELECT max({value}) FROM {b} b)",
     "SELECT id, {value} / (SELECT sum({value}) + 1 FROM {b} b) FROM {a} a",
     "SELECT id FROM {a} a WHERE x NOT IN (SELECT x + v % 2 FROM {b} b)",
@@ -109,4 +110,5 @@ def view(seed: int) -> View:
 
     shape = pick(SHAPES + ENDING)
     inner = " ".join(filled(shape).split())
-    return View(inner, pick(AROUND).format(inner), shape in ENDING)
+    around = pick(AROUND)
+    return View(inner, around.format(inner), shape in ENDING and "DISTINCT" not in around)

@@ -44,14 +44,6 @@ final class BooleanState: AggregateState {
         return builder.finish()
     }
 
-    override var merges: Bool { true }
-
-    override func merge(_ slot: Int32, into target: Int32) -> Bool {
-        counts[Int(target)].isTrue &+= counts[Int(slot)].isTrue
-        counts[Int(target)].isFalse &+= counts[Int(slot)].isFalse
-        return true
-    }
-
     override func clear(_ slot: Int32) { counts[Int(slot)] = Counts() }
     override func prefetch(_ slots: UnsafeBufferPointer<Int32>) { counts.prefetch(slots) }
     override func pass(_ slot: Int32, _ bytes: inout StateBytes) { bytes.pass(&counts[Int(slot)]) }

@@ -15,6 +15,9 @@ final class LargeKeys {
     /// It costs little to read a smaller key again.
     private static var keyBytesMin: Int { 256 << 10 }
 
+    /// About what a small row takes.
+    private static var rowBytes: Int { 32 }
+
     init(_ operation: Operator) {
         self.operation = operation
         journals = operation.tables.map { table in
@@ -49,7 +52,7 @@ final class LargeKeys {
     func isBusy(rows: Int, keys touched: [UInt64], on disk: ColdDisk) -> Bool {
         used.formUnion(touched)
         rowsSinceCount += rows
-        guard rowsSinceCount > operation.stateEntries else { return true }
+        guard rowsSinceCount * Self.rowBytes > operation.stateBytes else { return true }
         rowsSinceCount = 0
         return exchange(&used, with: []).count * 2 > keys.count || operation.stateBytes <= disk.memoryMax / 8
     }

@@ -146,9 +146,15 @@ final class AsOfOperator: Operator {
         let found: [Int32] = partners.filter { $0 >= 0 }
         if found.count < rows.count, spec.isOuter { showAlone(rows.kept { partners[$0] < 0 }, emit) }
         guard !found.isEmpty else { return }
-        var pairs: Delta = found.count == rows.count ? rows : rows.kept { partners[$0] >= 0 }
-        pairs.columns += found.withUnsafeBufferPointer { right.rows.store.gather($0) }
-        emit(pairs)
+        let matched: Delta = found.count == rows.count ? rows : rows.kept { partners[$0] >= 0 }
+        let store: RowStore = right.rows.store
+        Pieces.forEach(of: found.count, longest: store.longestText) {
+            store.textBytes(of: found[$0])
+        } _: { piece in
+            var pairs: Delta = piece.count == matched.count ? matched : matched.neighbours(piece)
+            pairs.columns += found[piece].withUnsafeBufferPointer { store.gather($0) }
+            emit(pairs)
+        }
     }
 
     private func showAlone(_ rows: Delta, _ emit: (Delta) -> Void) {

@@ -89,20 +89,33 @@ final class ExpandOperator: Operator {
         report(first, of: delta)
         if results.count == 1, failed.isEmpty, !spec.keepsEmpty, !spec.hasOrdinality {
             // The function's rows are the output as they are.
-            var rows: Delta = results[0].inputs.withUnsafeBufferPointer { partial.gather($0, of: delta, presentNeeds) }
-            rows.columns += results[0].columns
-            rows.forEachBatch(emit)
-            return rows.count
+            return copy(delta, to: results[0].inputs, beside: results[0].columns, emit)
         }
         let plan = arrange(results, delta.count, failed)
         guard !plan.inputs.isEmpty else { return 0 }
-        var rows: Delta = plan.inputs.withUnsafeBufferPointer { partial.gather($0, of: delta, presentNeeds) }
-        for (index, result) in results.enumerated() {
-            for column in result.columns { rows.columns.append(Self.pick(column, plan.places[index])) }
+        var made: [Column] = zip(results, plan.places).flatMap { result, places in
+            result.columns.map { Self.pick($0, places) }
         }
-        if spec.hasOrdinality { rows.columns.append(Self.ordinality(plan.numbers)) }
-        rows.forEachBatch(emit)
-        return plan.inputs.count
+        if spec.hasOrdinality { made.append(Self.ordinality(plan.numbers)) }
+        return copy(delta, to: plan.inputs, beside: made, emit)
+    }
+
+    /// Emits the functions' rows, each behind a copy of its input row. Returns their number.
+    private func copy(_ delta: Delta, to inputs: [Int32], beside made: [Column], _ emit: (Delta) -> Void) -> Int {
+        let needs: [Need]? = presentNeeds
+        let needed: [Column] = delta.columns.indices.compactMap { column in
+            if case .nothing? = needs?[column] { nil } else { delta.columns[column] }
+        }
+        let copied = Delta(columns: needed, count: delta.count)
+        Pieces.forEach(of: inputs.count, longest: copied.longestText) {
+            copied.textBytes(at: Int(inputs[$0]))
+        } _: { piece in
+            var rows: Delta = inputs[piece].withUnsafeBufferPointer { partial.gather($0, of: delta, needs) }
+            rows.columns +=
+                piece.count == inputs.count ? made : Delta(columns: made, count: inputs.count).neighbours(piece).columns
+            rows.forEachBatch(emit)
+        }
+        return inputs.count
     }
 
     /// The rows to emit: their input rows, their numbers within these (0 for a row that is kept although it gives

@@ -68,6 +68,12 @@ final class JoinOperator: Operator {
         let store: RowStore
         let columns: [Int]?
 
+        subscript(piece: Range<Int>) -> Pairs {
+            Pairs(
+                batch: .init(rebasing: batch[piece]), stored: .init(rebasing: stored[piece]),
+                weights: .init(rebasing: weights[piece]), store: store, columns: columns)
+        }
+
         func gather(column: Int) -> Column { store.gather(column: columns?[column] ?? column, stored) }
         func gather() -> [Column] { (columns?.indices ?? store.types.indices).map(gather(column:)) }
     }
@@ -169,7 +175,8 @@ final class JoinOperator: Operator {
         _ rows: Delta, _ mine: Arrangement, _ other: Arrangement, _ port: Int,
         _ partners: UnsafeMutablePointer<Int64>?, _ emit: (Delta) -> Void
     ) {
-        match(rows, mine, other, port) { all in
+        let longest: Int = rows.longestText
+        func take(_ all: Pairs) {
             matching(all, rows, port) { pairs in
                 if let partners {
                     for index in 0..<pairs.batch.count {
@@ -183,6 +190,13 @@ final class JoinOperator: Operator {
                 let product = Self.product(a, pairs.weights)
                 emit(
                     Delta(columns: port == 0 ? a.columns + b : b + a.columns, weights: product, count: a.count))
+            }
+        }
+        match(rows, mine, other, port) { all in
+            Pieces.forEach(of: all.batch.count, longest: longest + all.store.longestText) {
+                rows.textBytes(at: Int(all.batch[$0])) + all.store.textBytes(of: all.stored[$0])
+            } _: {
+                take(all[$0])
             }
         }
     }

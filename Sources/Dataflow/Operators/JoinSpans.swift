@@ -88,12 +88,12 @@ struct JoinSpans {
     /// The spans that rows are searched with, or stored with. A stored row with one limit is a point.
     ///
     /// A row whose limit fails meets all others, so that the condition reports that. One with a NULL meets only those.
-    func spans(_ batch: [Column], count: Int, isStored: Bool) -> ContiguousArray<Span> {
+    func spans(_ batch: [Column], count: Int, isStored: Bool, prefix: [UInt8]) -> ContiguousArray<Span> {
         var spans: ContiguousArray<Span> = ContiguousArray(repeating: Span(low: .min, high: .max), count: count)
         var (failures, nulls): ([RowError], [Int]) = ([], [])
         for (limit, isLow) in [(low, true), (high, false)] {
             guard let values: Column = limit?.evaluate(batch, count: count, errors: &failures) else { continue }
-            let keys: ContiguousArray<Int64> = RangeKeys.encode(values)
+            let keys: ContiguousArray<Int64> = RangeKeys.encode(values, prefix: prefix)
             let isPoint: Bool = isStored && (low == nil || high == nil)
             for row in 0..<count {
                 if values.isNull(row) {
@@ -108,6 +108,24 @@ struct JoinSpans {
         for failure in failures { spans[failure.row] = Span(low: .min, high: .max) }
         return spans
     }
+
+    /// What all texts among these rows' limits begin with, and `prefix` too. nil if there is neither.
+    func commonPrefix(_ batch: [Column], count: Int, with prefix: [UInt8]?) -> [UInt8]? {
+        var common: [UInt8]? = prefix
+        var failures: [RowError] = []
+        for case let limit? in [low, high] where limit.type.storage == .bytes && common?.isEmpty != true {
+            let values: Column = limit.evaluate(batch, count: count, errors: &failures)
+            for row in 0..<count where !values.isNull(row) {
+                RangeKeys.withText(values, row) { text in
+                    guard let known: [UInt8] = common else { return common = Array(text.prefix(Self.prefixBytesMax)) }
+                    if !text.starts(with: known) { common = zip(known, text).prefix { $0 == $1 }.map(\.0) }
+                }
+            }
+        }
+        return common
+    }
+
+    private static var prefixBytesMax: Int { 64 }
 
     /// Narrows the search for a boundary that moves. If the weights of a key's rows add up to zero, then a stored row
     /// beyond all their values keeps its number of partners.

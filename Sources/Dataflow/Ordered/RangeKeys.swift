@@ -34,8 +34,8 @@ enum RangeKeys {
         [.uint8, .int16, .int32, .int64, .float32, .float64].contains(type.storage)
     }
 
-    /// The number of each row; for NULL it has no meaning.
-    static func encode(_ column: Column) -> ContiguousArray<Int64> {
+    /// The number of each row; for NULL it has no meaning. Texts that begin with `prefix` are told apart by what follows.
+    static func encode(_ column: Column, prefix: [UInt8] = []) -> ContiguousArray<Int64> {
         switch column.type.storage {
         case .uint8: map(column) { (value: UInt8) in Int64(value) }
         case .int16: map(column) { (value: Int16) in Int64(value) }
@@ -49,7 +49,7 @@ enum RangeKeys {
         case .bytes:
             ContiguousArray(
                 (0..<column.count).map { row in
-                    column.isNull(row) ? 0 : column.withRaw(row) { beginning($0, isPadded: column.type == .character) }
+                    column.isNull(row) ? 0 : withText(column, row) { beginning($0, after: prefix) }
                 })
         }
     }
@@ -74,10 +74,19 @@ enum RangeKeys {
         return bits < 0 ? bits ^ .max : bits
     }
 
+    /// The bytes by which a value is compared.
+    static func withText<Result>(_ column: Column, _ row: Int, _ body: (UnsafeBufferPointer<UInt8>) -> Result) -> Result
+    {
+        column.withRaw(row) { raw in
+            let bytes: UnsafeBufferPointer<UInt8> = raw.bindMemory(to: UInt8.self)
+            return body(column.type == .character ? RowOrder.unpadded(bytes) : bytes)
+        }
+    }
+
     /// The first eight bytes, with zeros behind shorter texts.
-    private static func beginning(_ raw: UnsafeRawBufferPointer, isPadded: Bool) -> Int64 {
-        let bytes = raw.bindMemory(to: UInt8.self)
-        let text = isPadded ? RowOrder.unpadded(bytes) : bytes
+    private static func beginning(_ whole: UnsafeBufferPointer<UInt8>, after prefix: [UInt8]) -> Int64 {
+        guard whole.starts(with: prefix) else { return whole.lexicographicallyPrecedes(prefix) ? .min : .max }
+        let text = UnsafeBufferPointer(rebasing: whole[prefix.count...])
         var key: UInt64 = 0
         for index in 0..<8 { key = key << 8 | (index < text.count ? UInt64(text[index]) : 0) }
         return Int64(bitPattern: key ^ 1 << 63)

@@ -17,6 +17,9 @@ final class SpanIndex {
     private var lows = StateArray<Int64>()
     /// No span was ever longer.
     private var widest: UInt64 = 0
+    /// What all texts in the spans begin with, such as a year or an address. nil before the first.
+    private(set) var prefix: [UInt8]?
+    private var slotEnd: Int32 = 0
 
     init(_ spans: JoinSpans) {
         self.spans = spans
@@ -35,8 +38,15 @@ final class SpanIndex {
             part.map(\.number).withUnsafeBufferPointer { numbers in
                 for column in spans.columns { values[column] = store.gather(column: column, numbers) }
             }
-            for (span, (number, slot)) in zip(spans.spans(values, count: part.count, isStored: true), part) {
-                lists.grow(to: Int(slot) + 1)
+            let common: [UInt8]? = spans.commonPrefix(values, count: part.count, with: prefix)
+            if let former: [UInt8] = exchange(&prefix, with: common), former != common {
+                insert(removeAll(), of: store)
+            }
+            for (span, (number, slot)) in zip(
+                spans.spans(values, count: part.count, isStored: true, prefix: prefix ?? []), part)
+            {
+                slotEnd = max(slotEnd, slot + 1)
+                lists.grow(to: Int(slotEnd))
                 lows[Int(number)] = span.low
                 if span.low < span.high { widest = max(widest, UInt64(bitPattern: span.high &- span.low)) }
                 let entry = RowLists.Entry(place: span.low, value: span.high, row: number)
@@ -44,6 +54,19 @@ final class SpanIndex {
             }
         }
         lists.tidy()
+    }
+
+    private func removeAll() -> [(number: Int32, slot: Int32)] {
+        var rows: [(number: Int32, slot: Int32)] = []
+        for slot in 0..<slotEnd {
+            lists.forEach(slot) { entry in
+                rows.append((entry.row, slot))
+                return true
+            }
+            lists.remove(0..<lists.count(of: slot), in: slot)
+        }
+        widest = 0
+        return rows
     }
 
     private func position(of number: Int32, _ slot: Int32) -> Int {

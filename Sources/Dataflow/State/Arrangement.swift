@@ -213,7 +213,8 @@ final class Arrangement {
                     if length > Self.shortChainMax { noteLongWalk(slots[row]) }
                 }
                 if !searched.isEmpty {
-                    ranges?.search(side.probes(searched, of: batch, slots)) { place, row in
+                    ranges?.search(side.probes(searched, of: batch, slots, prefix: ranges?.prefix ?? [])) {
+                        place, row in
                         (batchRows[count], stored[count], weights[count]) = (place, row, links[Int(row)].weight)
                         count &+= 1
                         guard count == Delta.rowsMax else { return true }
@@ -251,11 +252,12 @@ final class Arrangement {
     private func addRanges() { if !unranged.isEmpty { ranges?.insert(exchange(&unranged, with: []), of: rows) } }
 
     /// What these rows of a batch of this side search for. `slots` has the other side's slot for each row of the batch.
-    private func probes(_ places: [Int32], of batch: Delta, _ slots: UnsafePointer<Int32>)
+    private func probes(_ places: [Int32], of batch: Delta, _ slots: UnsafePointer<Int32>, prefix: [UInt8])
         -> ContiguousArray<SpanIndex.Probe>
     {
         guard let own: JoinSpans = ranges?.spans else { return [] }
-        let spans: ContiguousArray<JoinSpans.Span> = own.spans(batch.columns, count: batch.count, isStored: false)
+        let spans: ContiguousArray<JoinSpans.Span> = own.spans(
+            batch.columns, count: batch.count, isStored: false, prefix: prefix)
         var probes: ContiguousArray<SpanIndex.Probe> = ContiguousArray(
             places.lazy.map { SpanIndex.Probe(place: $0, slot: slots[Int($0)], span: spans[Int($0)]) })
         if own.isBoundary, batch.weights != nil { own.narrow(&probes, of: batch) }

@@ -28,6 +28,8 @@ package final class RowStore {
         var heapCapacity = 0
         var heapUsed = 0
         var heapDead = 0
+        /// No value without a code was ever longer.
+        var longest: Int = 0
         /// From the first row on, until a text gets no code.
         var codes: TextCodes?
         /// The texts that had codes lie at the heap's start. They stay, because many rows may have each.
@@ -294,7 +296,13 @@ package final class RowStore {
     ) {
         column.withText { offsets, source in
             var needed = 0
-            for row in rows { needed += Int(offsets[Int(row) + 1] - offsets[Int(row)]) }
+            var longest: Int = columns[index].longest
+            for row in rows {
+                let length = Int(offsets[Int(row) + 1] - offsets[Int(row)])
+                needed += length
+                longest = max(longest, length)
+            }
+            columns[index].longest = longest
             reserveHeap(index, needed)
             let places = columns[index].values.assumingMemoryBound(to: TextPlace.self)
             let heap = columns[index].heap
@@ -543,6 +551,12 @@ package final class RowStore {
             total = count
         }
     }
+
+    /// As ``Delta/textBytes(at:)``.
+    func textBytes(of number: Int32) -> Int { heapColumns.reduce(0) { $0 + columns[$1].place(number).length } }
+
+    /// About the most of these that a row has.
+    var longestText: Int { heapColumns.reduce(0) { $0 + columns[$1].longest } }
 
     package func isNull(column index: Int, row number: Int32) -> Bool { columns[index].isNull(number) }
 

@@ -185,7 +185,8 @@ extension OverCall {
     fileprivate func dependsOnAllRows(isSorted: Bool) -> Bool {
         switch function {
         case .percentRank, .cumeDist, .ntile: true
-        case .aggregate(let call) where [.min, .max].contains(call.function) && frame.exclusion == .none: hasMonths
+        case .aggregate(let call)
+        where [.min, .max, .boolAnd, .boolOr].contains(call.function) && frame.exclusion == .none: hasMonths
         case .aggregate, .lastValue: frame.end == .unboundedFollowing || !isSorted && frame.unit != .rows || hasMonths
         case .firstValue, .nthValue: hasMonths
         default: false

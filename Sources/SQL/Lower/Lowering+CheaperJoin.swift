@@ -7,7 +7,7 @@ extension Lowering {
         _ left: Plan, _ right: Plan, _ join: Plan.Join, over first: Lowered, _ second: Lowered, than plain: Lowered
     ) throws(Failure) -> Lowered? {
         guard mode == .maintained, !FormerRules.apply, !isRewriting, let condition: Expression = join.condition,
-            !Self.hasFew(left, by: join.leftKeys), !Self.hasFew(right, by: join.rightKeys)
+            !left.hasFewRows(by: join.leftKeys), !right.hasFewRows(by: join.rightKeys)
         else { return nil }
         let (own, other) = (standIn(first), standIn(second))
         let columns: [Expression] = Plan.cross(own, other, location: -1).columns
@@ -40,10 +40,6 @@ extension Lowering {
 
     private static func mayFailInOr(_ condition: Expression) -> Bool {
         if case .or = condition { condition.mayFail } else { false }
-    }
-
-    private static func hasFew(_ side: Plan, by keys: [Int]) -> Bool {
-        side.isConstant || side.isAtMostOneRow || side.uniqueKeys.contains(where: Set(keys).isSuperset)
     }
 
     /// Of a plan over stand-ins. No such rule is applied to it again.

@@ -113,7 +113,9 @@ final class Lowering {
                 isConstant: (left.isConstant, right.isConstant),
                 isLeftSmaller: Cardinality.rows(left) < Cardinality.rows(right))
             if let other: Lowered = try cheaper(left, right, join, over: first, second, than: joined) { return other }
-            if let cost: String = join.cost(left, right) { note(cost: cost, of: joined.id) }
+            if !isRewriting, let cost: String = join.cost(left, right, ends: !joined.eventTimes.isEmpty) {
+                note(cost: cost, of: joined.id)
+            }
             return joined
         case .asOf(let left, let right, let join): return try asOf(try lower(left), try lower(right), join)
         case .repeated(let input): return repeated(try lower(input))

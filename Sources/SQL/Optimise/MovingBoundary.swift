@@ -4,6 +4,12 @@ internal import Dataflow
 ///
 /// The value is then no part of the rows. So when it moves, only the rows between its old and its new place change.
 enum MovingBoundary {
+    /// A join with the value's side, which keeps some of the other side's rows.
+    private typealias Step = (kind: OperatorKind.Join.Kind, condition: Expression)
+
+    /// Each keeps the rows again.
+    private static var stepsMax: Int { 3 }
+
     static func apply(_ plan: Plan) -> Plan {
         let plan: Plan = plan.with(inputs: plan.inputs.map(apply))
         guard case .project(var core, let outputs) = plan else { return plan }
@@ -12,20 +18,55 @@ enum MovingBoundary {
         guard case .join(let left, let right, var join) = core, join.kind == .inner, join.range == nil else {
             return plan
         }
-        conditions += join.condition?.conjuncts ?? []
-        guard conditions.count == 1, case .call(let key, _, _) = conditions[0],
-            ["<", "<=", ">", ">="].contains(key.functionName)
-        else { return plan }
+        let steps: [Step] = ((join.condition?.conjuncts ?? []) + conditions).flatMap(steps)
+        guard steps.count <= stepsMax, steps.contains(where: { isInequality($0.condition) }) else { return plan }
         let (width, rightWidth): (Int, Int) = (left.types.count, right.types.count)
         let shown: Set<Int> = outputs.reduce(into: []) { $0.formUnion($1.columnsUsed) }
-        (join.kind, join.condition) = (.semi, conditions[0])
         if shown.allSatisfy({ $0 < width }), isMovingValue(right, for: join.rightKeys) {
-            return .project(.join(left, right, join), outputs)
+            return .project(steps.reduce(left) { joined($0, right, join, $1) }, outputs)
         }
         guard shown.allSatisfy({ $0 >= width }), isMovingValue(left, for: join.leftKeys) else { return plan }
         swap(&join.leftKeys, &join.rightKeys)
-        join.condition = conditions[0].mappingColumns { $0 < width ? $0 + rightWidth : $0 - width }
-        return .project(.join(right, left, join), outputs.map { $0.mappingColumns { $0 - width } })
+        let rows: Plan = steps.reduce(right) { rows, step in
+            joined(
+                rows, left, join,
+                (step.kind, step.condition.mappingColumns { $0 < width ? $0 + rightWidth : $0 - width }))
+        }
+        return .project(rows, outputs.map { $0.mappingColumns { $0 - width } })
+    }
+
+    private static func isInequality(_ condition: Expression) -> Bool {
+        if case .call(let key, _, _) = condition { ["<", "<=", ">", ">="].contains(key.functionName) } else { false }
+    }
+
+    /// `ANY` and `ALL` are a `CASE` whose first branch has the comparison.
+    private static func steps(of condition: Expression) -> [Step] {
+        let (yes, no): (Expression, Expression) = (
+            .literal(.boolean(true), type: .boolean), .literal(.boolean(false), type: .boolean)
+        )
+        var choice: Expression = condition
+        if case .not(let operand) = condition { choice = operand }
+        guard case .branches(let branches, let otherwise, _) = choice, branches.count > 1, branches[0].value == yes,
+            case .coalesce(let operands, _) = branches[0].condition, operands.count == 2, operands[1] == no,
+            isInequality(operands[0])
+        else { return [(.semi, condition)] }
+        let rest: [Expression.Branch] = Array(branches.dropFirst())
+        guard choice == condition else {
+            return [(.anti, operands[0]), (.semi, .not(.branches(rest, otherwise: otherwise, type: .boolean)))]
+        }
+        let isNeverTrue: Bool = (rest.map(\.value) + [otherwise]).allSatisfy { $0.literalValue != nil && $0 != yes }
+        return [(.semi, isNeverTrue ? operands[0] : condition)]
+    }
+
+    /// It gets only the columns that it reads. So a change of the others cancels.
+    private static func joined(_ rows: Plan, _ value: Plan, _ join: Plan.Join, _ step: Step) -> Plan {
+        var own: Plan.Join = join
+        own.kind = step.kind
+        own.condition = step.condition
+        let width: Int = rows.types.count
+        let read: [Int] = own.columnsRead(width: width).right.sorted()
+        own = own.mappingColumns(width: width, to: width, left: { $0 }, right: { read.firstIndex(of: $0) ?? 0 })
+        return .join(rows, .selecting(value, read), own)
     }
 
     /// Whether the plan computes at most one row for each key.

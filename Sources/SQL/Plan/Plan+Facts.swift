@@ -28,6 +28,11 @@ extension Plan {
         }
     }
 
+    /// Whether a join finds few rows for each value of these columns.
+    func hasFewRows(by keys: [Int]) -> Bool {
+        isConstant || isAtMostOneRow || uniqueKeys.contains(where: Set(keys).isSuperset)
+    }
+
     /// Whether there is always exactly one row.
     var isOneRow: Bool {
         switch self {
@@ -118,11 +123,41 @@ extension Plan {
 
 extension Plan.Join {
     /// Why one change costs as much as all rows of the other side. nil if it does not.
-    func cost(_ left: Plan, _ right: Plan) -> String? {
-        guard leftKeys.isEmpty, range == nil, !left.isConstant, !right.isConstant else { return nil }
+    ///
+    /// - Parameter ends: whether its keys are windows of time.
+    func cost(_ left: Plan, _ right: Plan, ends: Bool) -> String? {
+        guard range == nil, !left.isConstant, !right.isConstant else { return nil }
+        guard leftKeys.isEmpty else {
+            let isCheap: Bool = ends || left.hasFewRows(by: leftKeys) || right.hasFewRows(by: rightKeys)
+            return isCheap || !choosesAmongPairs(width: left.types.count)
+                ? nil : "each change meets all rows of its key in a join"
+        }
         let singles: [Plan] = [left, right].filter(\.isAtMostOneRow)
         if singles.isEmpty { return "each change meets all rows of a join's other side" }
         guard singles.count == 1, kind.isWide, !singles[0].restlessColumns.isEmpty else { return nil }
         return "all rows are computed again when a total changes"
+    }
+
+    /// Whether the condition may be true for few pairs, and has no inequality by which they could be searched.
+    private func choosesAmongPairs(width: Int) -> Bool {
+        let between: [Expression] = (condition?.conjuncts ?? []).filter {
+            Set($0.columnsUsed.map { $0 < width }).count == 2
+        }
+        func isComparison(_ condition: Expression, _ symbols: [String]) -> Bool {
+            guard case .call(let key, let operands, _) = condition, symbols.contains(key.functionName) else {
+                return false
+            }
+            return operands.allSatisfy { Set($0.columnsUsed.map { $0 < width }).count == 1 }
+        }
+        /// A negation is true for most pairs. So are the tests for NULL that `NOT IN` makes, if for any.
+        func choosesFew(_ condition: Expression) -> Bool {
+            switch condition {
+            case .isNull, .not: false
+            case .or(let parts): parts.contains(where: choosesFew)
+            default: !isComparison(condition, ["<>", "is_distinct"])
+            }
+        }
+        return !between.contains { isComparison($0, ["<", "<=", ">", ">="]) }
+            && between.contains(where: choosesFew)
     }
 }

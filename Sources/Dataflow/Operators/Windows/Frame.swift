@@ -65,6 +65,9 @@ struct Frame {
             ? isOpenAfter || (-1...0).contains(end.distance) : isOpenAfter && (0...1).contains(start.distance)
     }
 
+    /// Whether a frame that has a row has its peers too.
+    var hasAllPeers: Bool { spec.unit == .range && !excludes }
+
     /// Of a steady one: whether it has the row, or ends beside it.
     var touchesRow: Bool { hasCurrentRow || spec.unit == .rows }
 

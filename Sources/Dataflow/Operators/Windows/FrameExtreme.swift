@@ -1,4 +1,4 @@
-/// `min` and `max` over the frame of each row: the argument of its best row.
+/// `min`, `max`, `bool_and` and `bool_or` over the frame of each row: the argument of its best row.
 final class FrameExtreme: ValueCall {
     private let frame: Frame
     private let input: FrameInput
@@ -45,6 +45,13 @@ final class FrameExtreme: ValueCall {
             let before: Int? = rival(in: 0..<change.position, isReversed: true)
             let after: Int? = rival(in: change.removed.upperBound..<partition.count, isReversed: false)
             if before != nil && frame.isOpenBefore || after != nil && frame.isOpenAfter { return change.removed }
+            if frame.hasAllPeers,
+                [before, after].contains(where: {
+                    $0.map { partition.compareKeys(partition.rows.entry(at: $0), change.entry) } == 0
+                })
+            {
+                return change.removed
+            }
             return all.clamped(to: (before ?? 0)..<(after ?? partition.count) + 1)
         }
     }

@@ -6,6 +6,7 @@ struct FrameInput {
     private let checked: [Int]
     private let filter: Int?
     private let function: AggregateCall.Function
+    private let picksRow: Bool
 
     /// In a smaller partition, it costs less to compute all that a change may reach.
     private static var rowsMin: Int { 32 }
@@ -16,6 +17,7 @@ struct FrameInput {
         checked = Array(call.arguments.prefix(call.function.argumentsChecked))
         filter = call.filter
         function = call.function
+        picksRow = function.picksRow
     }
 
     func counts(_ row: Int32) -> Bool {
@@ -23,13 +25,14 @@ struct FrameInput {
             && filter.map { store.integer(column: $0, row: row) ?? 0 } != 0
     }
 
-    /// For `min` and `max`. Among equal values, the smallest encoding is the best.
+    /// For a function that picks a row. Among equal values, the smallest encoding is the best.
     func isBetter(_ row: Int32, than other: Int32) -> Bool {
         guard counts(row) else { return false }
         guard counts(other) else { return true }
         let order: Int = store.compare(column: arguments[0], row, other)
         return order == 0
-            ? store.compareEncoding(column: arguments[0], row, other) < 0 : (order > 0) == (function == .max)
+            ? store.compareEncoding(column: arguments[0], row, other) < 0
+            : (order > 0) == (function == .max || function == .boolOr)
     }
 
     private func isSame(_ a: Int32, _ b: Int32) -> Bool {
@@ -52,7 +55,7 @@ struct FrameInput {
             let all: Range<Int> = frame.reach(of: change, in: partition)
             // An update of other columns matters only to the frames that have one of its two rows.
             if let next = rest.first, next.weight == -change.weight, isSame(change.entry.row, next.entry.row),
-                !function.isOrdered, function != .min && function != .max || next.position <= change.removed.upperBound
+                !function.isOrdered, !picksRow || next.position <= change.removed.upperBound
             {
                 let other: Range<Int> = frame.reach(of: rest.removeFirst(), in: partition)
                 ranges.append(min(all.lowerBound, other.lowerBound)..<max(all.lowerBound, other.lowerBound))
@@ -62,4 +65,9 @@ struct FrameInput {
             }
         }
     }
+}
+
+extension AggregateCall.Function {
+    /// Whether its result is the least or the greatest of its values.
+    var picksRow: Bool { [.min, .max, .boolAnd, .boolOr].contains(self) }
 }

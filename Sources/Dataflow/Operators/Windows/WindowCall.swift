@@ -21,7 +21,7 @@ class WindowCall {
         case .percentRank, .cumeDist, .ntile: ShareCall(call, partition)
         case .lag, .lead: NeighbourCall(call, partition, column: call.arguments[0])
         case .firstValue, .lastValue, .nthValue: PickCall(call, frame, partition)
-        case .aggregate(let aggregate) where aggregate.function == .min || aggregate.function == .max:
+        case .aggregate(let aggregate) where aggregate.function.picksRow:
             FrameExtreme(call, aggregate, frame, partition)
         case .aggregate(let aggregate): try FrameAggregate(call, aggregate, frame, partition)
         }
@@ -228,17 +228,29 @@ private final class NeighbourCall: ValueCall {
 /// `first_value`, `last_value` and `nth_value`.
 private final class PickCall: ValueCall {
     private let frame: Frame
+    /// No row has asked for a later one of its frame.
+    private var depth: Int = 1
 
     init(_ spec: OverCall, _ frame: Frame, _ partition: WindowPartition) {
         self.frame = frame
         super.init(spec, partition, column: spec.arguments[0])
     }
 
+    override func note(_ rows: [Entry]) {
+        for entry in rows where spec.function == .nthValue {
+            depth = max(depth, Int(partition.store.integer(column: spec.arguments[1], row: entry.row) ?? 0))
+        }
+    }
+
     override func reach(of changes: [Change], _ ranges: inout [Range<Int>]) {
         let all: Range<Int> = 0..<partition.count
         for change in changes {
-            if frame.hasCurrentRow, spec.function == .firstValue, spec.frame.start == .unboundedPreceding {
-                if change.position == 0 { ranges.append(all) }
+            if spec.function != .lastValue, frame.isOpenBefore, frame.isSteady || frame.hasCurrentRow && depth == 1 {
+                if change.position < depth { ranges.append(all) }
+            } else if frame.hasCurrentRow, spec.function == .lastValue, spec.frame.end == .currentRow {
+                // Only a change of the last peer matters.
+                let peers: Range<Int> = partition.peers(of: change.entry, near: change.position)
+                if spec.frame.unit != .rows, change.removed.upperBound == peers.upperBound { ranges.append(peers) }
             } else if frame.hasCurrentRow, spec.function == .lastValue, spec.frame.end == .unboundedFollowing {
                 if change.removed.upperBound == partition.count { ranges.append(all) }
             } else {
