@@ -13,11 +13,12 @@ package final class ViewChanges: Sendable {
     /// Whether the node had room for it.
     let fits: Bool
     let memory: MemoryBudget.Share
+    package let budget: MemoryBudget
     private let made: Mutex<[any Sendable]> = Mutex([])
 
     /// Adds up the rows of `parts`, which may cancel each other.
     init(_ parts: [Delta], epoch: Epoch, token: String, in budget: MemoryBudget) {
-        (self.epoch, self.token) = (epoch, token)
+        (self.epoch, self.token, self.budget) = (epoch, token, budget)
         var parts: [Delta] = parts.filter { $0.count > 0 }
         let retracts: Bool = parts.contains { part in
             part.weights?.withValues(as: Int64.self) { $0.contains { $0 < 0 } } == true

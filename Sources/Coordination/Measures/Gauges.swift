@@ -136,7 +136,8 @@ struct Gauges {
                 Measures.Node(
                     name: sample.isAlone ? nil : member.name, workers: member.workers,
                     answers: sample.facts[place] != nil, memory: own.views.values.reduce(state) { $0 + $1.bytes },
-                    backlogs: (own.backlogs ?? [:]).values.reduce(0) { $0 + $1.bytes }, room: own.room))
+                    backlogs: (own.backlogs ?? [:]).values.reduce(0) { $0 + $1.bytes }, room: own.room,
+                    disk: own.diskBytes))
         }
     }
 

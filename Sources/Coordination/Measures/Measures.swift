@@ -99,6 +99,8 @@ package struct Measures: Sendable, Hashable, Codable {
         package var memory: Int
         package var backlogs: Int
         package var room: MemberFacts.Room?
+        /// The bytes of its state on disk.
+        package var disk: Int?
     }
 
     /// Something unusual about the records of a table.
@@ -163,6 +165,7 @@ extension MemberFacts {
         package var views: Int
         package var backlogsInMemory: Int?
         package var backlogsOnDisk: Int?
+        package var stateOnDisk: Int?
     }
 }
 

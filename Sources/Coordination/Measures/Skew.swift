@@ -63,7 +63,7 @@ extension Skew {
 }
 
 extension Measures.Capacity {
-    /// Workers and memory should be used up to this share, so that there is room for peaks.
+    /// Workers, memory and disks should be used up to this share, so that there is room for peaks.
     private static let target: Double = 0.7
 
     /// - Parameter work: the processors that operators keep busy.
@@ -79,13 +79,17 @@ extension Measures.Capacity {
         let most: Double = max(count, min(4 * count, (Double(VNode.count) * count / workers).rounded(.down)))
         var forWork: Double = (work * pressure / workers * count / Self.target).rounded(.up)
         let forMemory: Double = (memoryShare * count / Self.target).rounded(.up)
+        let diskRoom: Double = measures.nodes.reduce(0) { $0 + Double($1.room?.stateOnDisk ?? 0) }
+        let diskShare: Double = diskRoom > 0 ? measures.nodes.reduce(0) { $0 + Double($1.disk ?? 0) } / diskRoom : 0
+        let forDisk: Double = (diskShare * count / Self.target).rounded(.up)
         reason = "the work takes \(Figure.number(work * pressure)) of \(Figure.number(workers)) workers"
         if let skew: Skew = measures.skew, skew.reason != .other, measures.workers[skew.worker].busy > Self.target {
             forWork = min(forWork, count)
             reason = "one worker has most of the work, so more nodes do not help: see dataprism why"
         }
         if forMemory > max(1, forWork) { reason = "views use \(Figure.percent(memoryShare)) of their memory" }
-        nodesNeeded = Int(min(most, max(1, forWork, forMemory)))
+        if forDisk > max(1, forWork, forMemory) { reason = "state uses \(Figure.percent(diskShare)) of --state-disk" }
+        nodesNeeded = Int(min(most, max(1, forWork, forMemory, forDisk)))
         if measures.isRecovering { (nodesNeeded, reason) = (measures.nodes.count, "the cluster starts or recovers") }
     }
 }

@@ -6,6 +6,8 @@ package struct Wiring: Sendable {
     package private(set) var consumers: [OperatorID: [OperatorID]] = [:]
     /// The operators of each relation, also those that it shares.
     package private(set) var own: [RelationID: [OperatorID]] = [:]
+    /// How many relations have each operator.
+    private var sharers: [OperatorID: Int] = [:]
     /// The last operators of the tables and views that it reads.
     package private(set) var inputs: [RelationID: [OperatorID]] = [:]
     /// The tables that it reads, directly or not. A table reads itself.
@@ -29,10 +31,16 @@ package struct Wiring: Sendable {
                     inputs[relation.id, default: []].append(id)
                 } else {
                     own[relation.id, default: []].append(id)
+                    sharers[id, default: 0] += 1
                     open += node.inputs
                 }
             }
         }
+    }
+
+    /// The memory of a relation's operators. Those that several relations have are divided among them.
+    func stateBytes(of relation: RelationID, _ operators: [OperatorID: OperatorStatistics]) -> Int {
+        (own[relation] ?? []).reduce(0) { $0 + (operators[$1]?.stateBytes ?? 0) / sharers[$1, default: 1] }
     }
 
     /// The operators that get a node's rows, directly or not, with that node. Within a `stage`, rows stay on their worker.

@@ -193,7 +193,9 @@ package actor LocalMember: Member {
         (facts.members, facts.workers) = (1, pool.load)
         facts.room = MemberFacts.Room(
             views: memory.views,
-            backlogsInMemory: StateDisk.backlog.memoryMax, backlogsOnDisk: StateDisk.backlog.diskMax)
+            backlogsInMemory: StateDisk.backlog.memoryMax, backlogsOnDisk: StateDisk.backlog.diskMax,
+            stateOnDisk: StateDisk.shared.diskMax)
+        facts.diskBytes = ColdDisk.shared.map { $0.counters.bytes + StateDisk.shared.bytes }
         return facts
     }
 

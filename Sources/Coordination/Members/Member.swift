@@ -47,6 +47,8 @@ package struct MemberFacts: Sendable, Hashable, Codable {
     package var aside: [OperatorID: OperatorStatistics]?
     /// Of a single member.
     package var room: Room?
+    /// Of a single member: the bytes of its state on disk.
+    package var diskBytes: Int?
     /// Whether a worker is in a long batch, so that only its time is up to date. nil for no.
     package var isOld: Bool?
 

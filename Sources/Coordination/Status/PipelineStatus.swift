@@ -92,6 +92,10 @@ package struct PipelineStatus: Sendable, Hashable, Codable {
         package var stoppedTables: [String]
         /// Which expectation holds it. nil if none does.
         package var held: String?
+        /// Its share of the operators' memory. `bytes` are those of its rows. nil from an earlier build.
+        package var stateBytes: Int?
+
+        package var memory: Int { bytes + (stateBytes ?? 0) }
     }
 
     package struct Source: Sendable, Hashable, Codable {

@@ -106,6 +106,7 @@ extension Reports {
         let memory = known == nil ? nil : await memory()
         let ages = known == nil ? [:] : await ages.ages()
         var views: [String: PipelineStatus.View] = [:]
+        if known != nil { gauges.follow(state) }
         let (idle, epochs, pause) = (state.idle, epochs, seat.pause.map { _ in paused })
         for relation in known == nil ? [] : state.catalog.ordered where relation.isQueryable {
             let name: RelationID = relation.id
@@ -123,6 +124,7 @@ extension Reports {
                 view.rows = size.rows
                 view.bytes = size.bytes
             }
+            view.stateBytes = gauges.wiring.stateBytes(of: name, facts.operators)
             views[relation.name] = view
         }
         let now = MonotonicClock.nanoseconds

@@ -22,7 +22,7 @@ extension OwnState {
         Of.names + [
             .text("state") { $0.viewState },
             .count("rows") { $0.view?.rows },
-            .count("memory") { $0.view?.bytes },
+            .count("memory") { $0.view?.memory },
             .count("memory_limit") { $0.relation.memory },
             .number("lag") { $0.lag },
             .real("progress") { $0.view?.progress.map { $0.total == 0 ? 0 : Double($0.done) / Double($0.total) } },
@@ -74,7 +74,7 @@ extension OwnState {
             .text("kind") { $0.relation.statementName.lowercased() },
             .text("owner") { $0.relation.owner ?? Access.admin },
             .count("rows") { $0.view?.rows },
-            .count("memory") { $0.view?.bytes },
+            .count("memory") { $0.view?.memory },
         ]
     ) { context in
         let status: PipelineStatus = await context.coordinator.status()

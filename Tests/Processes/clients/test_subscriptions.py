@@ -257,6 +257,23 @@ def test_readers_that_are_equally_slow_share_what_waits_for_them(db, bare):
             assert Counter((diff, text) for _, diff, _, _, text in reader.execute("FETCH ALL c")) == {(-1, ""): 99, (1, "b" * 5000): 100, (0, None): 1}
 
 
+def test_clients_that_are_stuck_in_a_large_event_share_its_text(bare):
+    def kept():
+        return int(re.search(rb'memory_kept_bytes{kind="answers"} (\d+)', bare.request("GET", "/metrics")[2])[1])
+
+    bare.start().sql("CREATE TABLE t (id int PRIMARY KEY, text text) WITH (partitions = 1)")
+    with ExitStack() as held:
+        slow = [held.enter_context(Events(bare, "t", window=4096)) for _ in range(40)]
+        for client in slow:
+            client.next()
+        bare.sql("INSERT INTO t SELECT i, repeat('x', 3000) FROM generate_series(1, 2000) AS i")
+        until("rows that wait", lambda: kept() > 1_000_000)
+        for client in slow[:2]:
+            while len(client.rows) < 2000:
+                client.next()
+        assert kept() < 5 * 6_000_000
+
+
 def test_client_that_reads_no_events_holds_up_nobody_and_catches_up(bare):
     bare.start().sql(SHOP + "; CREATE MATERIALIZED VIEW wide AS SELECT sum(amount) AS total, repeat('x', 200000) AS pad FROM sales")
     with Events(bare, "wide", window=4096) as slow, Events(bare, "totals") as quick:

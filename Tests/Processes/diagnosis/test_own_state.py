@@ -24,6 +24,18 @@ def rows(client, text):
     return [tuple(row.values()) for row in client.sql(text)]
 
 
+def test_memory_of_a_view_has_its_share_of_the_operators(bare):
+    def memory():
+        return dict(rows(bare, "SELECT name, memory FROM dataprism.views"))
+
+    view = "CREATE MATERIALIZED VIEW {} AS SELECT count(DISTINCT name) AS n FROM t"
+    bare.start().sql("CREATE TABLE t (name text); " + view.format("a"))
+    bare.sql("INSERT INTO t SELECT md5(i::text) FROM generate_series(1, 20000) AS i; TABLE a")
+    alone = until("the state", lambda: memory()["a"] > 20000 * 32 and memory()["a"])
+    bare.sql(view.format("b"))
+    until("two shares", lambda: 0.4 * alone < memory()["a"] < 0.6 * alone and 0.4 * alone < memory()["b"] < 0.6 * alone)
+
+
 def test_a_node_describes_itself(bare, folder):
     bare.start().sql(SHOP.format(folder))
     written = bare.append("shop.orders", [{"id": 1, "amount": 5}, {"id": 2, "amount": 0}, {"id": "x"}])["token"]

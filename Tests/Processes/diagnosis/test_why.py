@@ -1,6 +1,8 @@
 """`dataprism why` names what holds a view up, and not what waits for it."""
 
+import itertools
 import json
+import os
 import threading
 import time
 from collections.abc import Callable
@@ -126,6 +128,16 @@ def test_a_slow_sink_a_paused_source_and_a_large_view(bare: Bare, folder: Path, 
     bare.sql(f"ALTER MATERIALIZED VIEW pairs SET (memory = '{size * 3 >> 10}kB')")
     [cause] = until("a large view", lambda: [row for row in bare.sql("EXPLAIN WHY pairs") if row["problem"] == "large"])
     assert cause["subject"] == 'the join (ON id = id) in "pairs"' and "Nothing lets it drop" in cause["finding"]
+
+
+def test_state_that_fills_the_disk_asks_for_more_nodes(bare: Bare) -> None:
+    bare.extra = ["--state-memory", "4MB", "--state-disk", "64MB"]
+    bare.start().sql("CREATE TABLE t (id int PRIMARY KEY, text text)")
+    ids = itertools.count()
+    while metric(bare, "state_disk_bytes") < 50 << 20:
+        bare.sql("SELECT 1", after=bare.append("t", [{"id": next(ids), "text": os.urandom(2000).hex()} for _ in range(1000)])["token"])
+    until("a call for more nodes", lambda: bare.sql("TABLE dataprism.capacity")[0]["reason"].endswith("of --state-disk"))
+    assert metric(bare, "nodes_needed") > 1
 
 
 @pytest.mark.long

@@ -50,6 +50,32 @@ final class EventStream: @unchecked Sendable {
         let bytes: ByteBuffer
     }
 
+    /// The text of one batch of a large change.
+    private final class Piece: Sendable {
+        let bytes: ByteBuffer
+        private let memory: MemoryBudget.Share
+
+        init(_ bytes: ByteBuffer, in budget: MemoryBudget) {
+            (self.bytes, memory) = (bytes, budget.share(.answers))
+            memory.set(bytes.capacity)
+        }
+    }
+
+    /// The pieces of one change that are being sent. All clients that have reached a piece share it.
+    private final class Pieces: Sendable {
+        private struct Held { weak var piece: Piece? }
+
+        private let held: Mutex<[Int: Held]> = Mutex([:])
+
+        func piece(_ number: Int, make: () -> Piece) -> Piece {
+            held.withLock { held in
+                let piece: Piece = held[number]?.piece ?? make()
+                held[number] = Held(piece: piece)
+                return piece
+            }
+        }
+    }
+
     /// Larger changes are written piece by piece.
     private static let sharedBytesMax: Int = 256 << 10
     /// A wake-up without news sends a comment after such a silence, so that proxies and clients know that it lives.
@@ -112,8 +138,13 @@ final class EventStream: @unchecked Sendable {
 
     private func send(_ changes: ViewChanges) async throws {
         guard changes.byteCount > Self.sharedBytesMax else { return try await send(event(changes)) }
-        for piece in 0..<changes.rows.count {
-            try await send(Self.chunk(Self.text(changes, piece..<piece + 1, names)))
+        let pieces: Pieces = changes.shared { _ in Pieces() }
+        for number in changes.rows.indices {
+            let piece: Piece = pieces.piece(number) {
+                Piece(Self.chunk(Self.text(changes, number..<number + 1, names)), in: changes.budget)
+            }
+            defer { withExtendedLifetime(piece) {} }
+            try await send(piece.bytes)
         }
     }
 
