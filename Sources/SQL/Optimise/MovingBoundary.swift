@@ -52,6 +52,8 @@ enum MovingBoundary {
         else { return [(.semi, condition)] }
         let rest: [Expression.Branch] = Array(branches.dropFirst())
         guard choice == condition else {
+            // An anti join would keep a row whose comparison fails.
+            if operands[0].mayFail { return [(.semi, condition)] }
             return [(.anti, operands[0]), (.semi, .not(.branches(rest, otherwise: otherwise, type: .boolean)))]
         }
         let isNeverTrue: Bool = (rest.map(\.value) + [otherwise]).allSatisfy { $0.literalValue != nil && $0 != yes }
