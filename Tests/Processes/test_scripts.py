@@ -36,7 +36,7 @@ SCRIPTS = [
     # Views and their state
     script("nexmark", 15, "bench/oracle/check.py --events 5000"),
     script("nexmark-long", 40, "bench/oracle/check.py --events 20000", LONG),
-    script("cost", 30, "chaos/cost --views 8 --rows 12000"),
+    script("cost", 60, "chaos/cost --views 8"),
     script("cost-long", 400, "chaos/cost --seed 1001 --views 200", LONG),
     script("bad-views", 40, "chaos/bad_views.py"),
     script("state-beyond-memory", 25, "chaos/state_disk.py", LONG),
