@@ -78,9 +78,10 @@ extension Lowering {
         if join.kind == .inner, left.keys.contains(where: { Set($0).isSubset(of: join.leftKeys) }) {
             keys += right.keys.map { $0.map { $0 + width } }
         }
-        if keys.isEmpty, let first = left.bestKey, let second = right.bestKey {
-            keys = [first + second.map { $0 + width }]
-        }
+        guard keys.isEmpty, let first = left.bestKey, let second = right.bestKey else { return keys }
+        // A row of each side may be alone, and have only NULLs in its key.
+        let mayClash: Bool = first.allSatisfy { left.isNullable[$0] } && second.allSatisfy { right.isNullable[$0] }
+        if join.kind != .full || !mayClash || FormerRules.apply { keys = [first + second.map { $0 + width }] }
         return keys
     }
 

@@ -14,6 +14,7 @@ enum JoinOrder {
         /// By which factor a relation multiplies the rows of the others. nil if nothing connects it to them.
         func factor(_ next: Int, _ placed: [Int]) -> Double? {
             var keys: [Int] = []
+            var partners: Set<Int> = []
             for condition in conditions {
                 guard let (first, second, _) = JoinSides.equality(condition) else { continue }
                 for (own, other) in [(first, second), (second, first)] {
@@ -22,13 +23,19 @@ enum JoinOrder {
                         used.allSatisfy({ column in placed.contains { columns[$0].contains(column) } })
                     else { continue }
                     keys.append(column - columns[next].lowerBound)
+                    if let partner: Int = other.columnIndex { partners.insert(partner) }
                 }
             }
             if keys.isEmpty { return plans[next].isAtMostOneRow ? 1 : nil }
             let isUnique = plans[next].uniqueKeys.contains { Set($0).isSubset(of: keys) }
-            // A unique key matches at most one row, and fewer after filters. Other keys match a few.
-            return isUnique
-                ? rows[next] / Cardinality.base(plans[next]) : max(1, rows[next] / Cardinality.keysOf(plans[next]))
+            // A unique key matches at most one row, and fewer after filters.
+            if isUnique { return rows[next] / Cardinality.base(plans[next]) }
+            // A row that others refer to has a few of them. Without a key on either side, all pairs may match.
+            let refersToKey: Bool = placed.contains { place in
+                plans[place].uniqueKeys.contains { $0.allSatisfy { partners.contains($0 + columns[place].lowerBound) } }
+            }
+            let few: Double = max(1, rows[next] / Cardinality.keysOf(plans[next]))
+            return refersToKey || FormerRules.apply ? few : few * Cardinality.base(plans[next])
         }
         var best: (order: [Int], rows: Double)?
         for first in all {

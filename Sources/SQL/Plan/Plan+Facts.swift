@@ -67,6 +67,8 @@ extension Plan {
     /// The keys of a wide join. Those of its right side are found once: finding them twice would double the work with
     /// each join inside another.
     private static func joinedKeys(_ left: Plan, _ others: [[Int]], _ join: Join) -> [[Int]] {
+        // A row of each side may be alone, and have only NULLs in its key.
+        if join.kind == .full, !FormerRules.apply { return [] }
         let isOne =
             join.kind != .full && join.nullSafe.isEmpty
             && others.contains { Set($0).isSubset(of: join.rightKeys) }

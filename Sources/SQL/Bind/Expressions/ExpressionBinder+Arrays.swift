@@ -89,11 +89,12 @@ extension ExpressionBinder {
         return try call(isSlice ? "[:]" : "[]", operands, location)
     }
 
-    /// A text as a subscript of jsonb is a path of one step. It may also be an index.
+    /// A subscript of jsonb is a path of one step: a key, or an index.
     private func member(of document: Expression, _ index: Bound, _ location: Int) throws(Failure) -> Expression {
         let base = Bound(expression: document, location: location)
-        guard index.isUnknown || index.type == .text || index.type == .character,
-            let text = try Coercion.coerce(index, to: .text)
+        let isNumber: Bool = (index.type == .integer || index.type == .smallint) && !FormerRules.apply
+        guard index.isUnknown || index.type == .text || index.type == .character || isNumber,
+            let text = try Coercion.coerce(index, to: .text, .explicit)
         else { return try operation("->", [base, index], location) }
         let path = ConstantFolding.fold(try call("{}", [text], location))
         return try operation("#>", [base, Bound(expression: path, location: location)], location)

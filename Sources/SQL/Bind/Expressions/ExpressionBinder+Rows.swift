@@ -114,7 +114,7 @@ extension ExpressionBinder {
         return (all, isThere)
     }
 
-    private static func fields(_ row: TableColumns, _ location: Int) -> [ExpressionSyntax] {
+    static func fields(_ row: TableColumns, _ location: Int) -> [ExpressionSyntax] {
         row.names.map { ExpressionSyntax(kind: .column(qualifier: row.table, name: $0), location: location) }
     }
 

@@ -20,6 +20,7 @@ extension QueryBinder {
         if case .function(let function, let alias, let location) = element, !Self.isWindow(function) {
             return try expand(left, function, alias, location, .inner, .cross)
         }
+        if Self.hasLateralPart(element) { return try nested(left, element, .inner, .cross, before: []) }
         let (right, rightScope) = try source(element)
         let plan = Plan.selecting(left.plan, Array(left.scope.columns.indices))
         return (
@@ -27,8 +28,44 @@ extension QueryBinder {
         )
     }
 
-    private func source(_ syntax: FromSyntax) throws(Failure) -> Source {
+    /// The elements to the left of a join. Its lateral parts see them, and its other parts do not.
+    struct Earlier {
+        let frame: OuterFrame
+        let visible: ExpressionBinder
+    }
+
+    private static func hasLateralPart(_ syntax: FromSyntax) -> Bool {
         switch syntax {
+        case .subquery(_, _, let isLateral): isLateral
+        case .function(let function, _, _): !isWindow(function)
+        case .join(let left, let right, _, _, _): hasLateralPart(left) || hasLateralPart(right)
+        case .relation, .asOf, .sample, .rows: false
+        }
+    }
+
+    /// Combines `left` with a join that has a lateral part.
+    private func nested(
+        _ left: Source, _ join: FromSyntax, _ kind: FromSyntax.JoinKind, _ condition: FromSyntax.JoinCondition,
+        before: [Earlier]
+    ) throws(Failure) -> Source {
+        let blind = ExpressionBinder(scope: Scope(), clause: "FROM clause of their own query level", queries: self)
+        return try lateral(left, kind, condition, at: join.location) { () throws(Failure) in
+            let frame: OuterFrame = frames[frames.count - 1]
+            return try source(
+                join, before: before + [Earlier(frame: frame, visible: exchange(&frame.binder, with: blind))])
+        }
+    }
+
+    func seeing(_ before: [Earlier], _ bind: () throws(Failure) -> Source) throws(Failure) -> Source {
+        let blind: [ExpressionBinder] = before.map { exchange(&$0.frame.binder, with: $0.visible) }
+        defer { for (earlier, binder) in zip(before, blind) { earlier.frame.binder = binder } }
+        return try bind()
+    }
+
+    private func source(_ syntax: FromSyntax, before: [Earlier] = []) throws(Failure) -> Source {
+        switch syntax {
+        case .subquery(_, _, isLateral: true) where !before.isEmpty, .function where !before.isEmpty:
+            return try seeing(before) { () throws(Failure) in try source(syntax) }
         case .relation(let name, let alias):
             if name.name.isEmpty, let given { return given }
             let (plan, columns) = try relation(name)
@@ -52,12 +89,20 @@ extension QueryBinder {
             return try aliased(try asOf(try source(join.left), try source(join.right), join), alias)
         case .join(let left, .function(let function, let inner, let location), let kind, let condition, let alias)
         where !Self.isWindow(function):
-            return try aliased(try expand(try source(left), function, inner, location, kind, condition), alias)
+            let first: Source = try source(left, before: before)
+            return try aliased(try expand(first, function, inner, location, kind, condition, seeing: before), alias)
         case .join(let left, .subquery(let query, let inner, isLateral: true), let kind, let condition, let alias):
-            return try aliased(try lateral(try source(left), query, inner, kind, condition), alias)
+            let first: Source = try source(left, before: before)
+            return try aliased(try lateral(first, query, inner, kind, condition, before: before), alias)
+        case .join(let left, let right, let kind, let condition, let alias)
+        where Self.hasLateralPart(right) && (kind == .inner || kind == .left):
+            return try aliased(
+                try nested(try source(left, before: before), right, kind, condition, before: before), alias)
         case .join(let left, let right, let kind, let condition, let alias):
             return try aliased(
-                try join(try source(left), try source(right), kind, condition, at: right.location), alias)
+                try join(
+                    try source(left, before: before), try source(right, before: before), kind, condition,
+                    at: right.location), alias)
         }
     }
 
@@ -75,11 +120,10 @@ extension QueryBinder {
     /// A sub-query that uses columns of earlier elements. It has its own rows for each of their rows.
     private func lateral(
         _ left: Source, _ query: QuerySyntax, _ alias: AliasSyntax?, _ kind: FromSyntax.JoinKind,
-        _ condition: FromSyntax.JoinCondition
+        _ condition: FromSyntax.JoinCondition, before: [Earlier] = []
     ) throws(Failure) -> Source {
         try lateral(left, kind, condition, at: -1) { () throws(Failure) in
-            let (plan, columns) = try self.subquery(query)
-            return (plan, try Self.scope(columns, alias, default: nil, at: nil))
+            try self.source(.subquery(query, alias, isLateral: true), before: before)
         }
     }
 

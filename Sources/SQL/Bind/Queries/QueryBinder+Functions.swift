@@ -5,20 +5,25 @@ extension QueryBinder {
     /// A join whose right side is a function.
     func expand(
         _ left: Source, _ syntax: TableFunctionSyntax, _ alias: AliasSyntax?, _ location: Int,
-        _ kind: FromSyntax.JoinKind, _ condition: FromSyntax.JoinCondition
+        _ kind: FromSyntax.JoinKind, _ condition: FromSyntax.JoinCondition, seeing earlier: [Earlier] = []
     ) throws(Failure) -> Source {
+        func rows(for left: Source, keepsEmpty: Bool) throws(Failure) -> Source {
+            try seeing(earlier) { () throws(Failure) in
+                try expand(left, syntax, alias, location, keepsEmpty: keepsEmpty)
+            }
+        }
         let before: Source = (.selecting(left.plan, Array(left.scope.columns.indices)), left.scope)
         switch (kind, condition) {
-        case (.inner, .cross): return try expand(before, syntax, alias, location, keepsEmpty: false)
+        case (.inner, .cross): return try rows(for: before, keepsEmpty: false)
         case (.inner, .on(let test)):
-            let (plan, scope) = try expand(before, syntax, alias, location, keepsEmpty: false)
+            let (plan, scope) = try rows(for: before, keepsEmpty: false)
             let binder = ExpressionBinder(scope: scope, clause: "JOIN conditions", queries: self)
             return (try filtered(plan, try binder.condition(test, "JOIN/ON"), binder), scope)
         case (.left, .on(let test)) where Self.isTrue(test):
-            return try expand(before, syntax, alias, location, keepsEmpty: true)
+            return try rows(for: before, keepsEmpty: true)
         default:
             return try lateral(before, kind, condition, at: location) { () throws(Failure) in
-                try self.expand((.values([[]], types: []), Scope()), syntax, alias, location, keepsEmpty: false)
+                try rows(for: (.values([[]], types: []), Scope()), keepsEmpty: false)
             }
         }
     }

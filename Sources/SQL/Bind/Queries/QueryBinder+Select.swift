@@ -65,7 +65,7 @@ extension QueryBinder {
             let test = try binder.condition(condition, "WHERE")
             plan = try filtered(try guardingLaterals(plan, by: test.conjuncts), test, binder)
         }
-        let grouped = try groupKeys(select.groupBy, items, columns, scope, binder)
+        let grouped = try groupKeys(select, &items, columns, scope, binder)
         var sets = select.groupingSets?.map { set in set.map { grouped.places[$0] } }
         if select.areSetsDistinct, let all = sets {
             var seen: Set<Set<Int>> = []
@@ -80,7 +80,7 @@ extension QueryBinder {
         }
         let isPlainDistinct = select.isDistinct && select.distinctOn == nil
         let sort = try order(orderBy, binder, &items, columns, isDistinct: isPlainDistinct)
-        let distinctOn = try select.distinctOn.map { (syntaxes) throws(Failure) in
+        var distinctOn = try select.distinctOn.map { (syntaxes) throws(Failure) in
             try self.distinctOn(syntaxes, binder, &items, columns, sort)
         }
         var selection = Selection(
@@ -103,6 +103,7 @@ extension QueryBinder {
             try expandBelow(&selection)
             number(&selection)
         }
+        if let on: [Int] = distinctOn, pickBeforeSets(&selection, on: on, sort) { distinctOn = nil }
         if !selection.sets.isEmpty { expand(&selection) }
         if !selection.late.isEmpty { try placeLate(&selection, binder) }
         selection.plan = .project(selection.plan, selection.items)
@@ -112,7 +113,7 @@ extension QueryBinder {
         if let distinctOn {
             selection.plan = .topN(
                 selection.plan, partitionBy: distinctOn, orderBy: sort, limit: 1, emitsRowNumber: false)
-        } else if select.isDistinct {
+        } else if isPlainDistinct {
             for column in columns { try Resolution.checkEquality(of: column.type, at: column.location) }
             selection.plan = .aggregate(selection.plan, groupBy: Array(items.indices), calls: [])
         }
@@ -157,6 +158,12 @@ extension QueryBinder {
         var items: [Expression] = []
         for (syntax, alias) in syntaxes {
             let location = syntax.location
+            if case .star(let name?) = syntax.kind, !scope.has(name), let outer: TableColumns = binder.table(name) {
+                let own = try list(ExpressionBinder.fields(outer, location).map { ($0, nil) }, scope, binder)
+                columns += own.columns
+                items += own.items
+                continue
+            }
             if case .star(let qualifier) = syntax.kind {
                 for index in try scope.star(qualifier, at: location) {
                     let column = scope.columns[index]
@@ -183,20 +190,18 @@ extension QueryBinder {
     // MARK: Grouping
 
     private func groupKeys(
-        _ syntaxes: [ExpressionSyntax], _ items: [Expression], _ columns: [BoundQuery.Column], _ scope: Scope,
+        _ select: SelectSyntax, _ items: inout [Expression], _ columns: [BoundQuery.Column], _ scope: Scope,
         _ list: ExpressionBinder
     ) throws(Failure) -> (keys: [Expression], places: [Int]) {
         let binder = ExpressionBinder(scope: scope, clause: "GROUP BY", queries: self)
         // A sub-query may be one of the select list that GROUP BY refers to.
         binder.subqueries = list.subqueries
         defer { list.subqueries = binder.subqueries }
-        var keys: [Expression] = []
-        // The key of each expression.
-        var places: [Int] = []
-        for syntax in syntaxes {
-            var key: Expression?
+        var named: [(key: Expression, item: Int?)] = []
+        for syntax in select.groupBy {
+            var item: Int?
             if let index = try Self.ordinal(syntax, columns.count, "GROUP BY") {
-                key = items[index]
+                item = index
             } else if case .column(nil, let name) = syntax.kind,
                 !scope.columns.contains(where: { $0.name == name && !$0.isMerged })
             {
@@ -204,10 +209,9 @@ extension QueryBinder {
                 if Set(matches.map { items[$0] }).count > 1 {
                     throw Failure(.ambiguousColumn, "GROUP BY \"\(name)\" is ambiguous", at: syntax.location)
                 }
-                key = matches.first.map { items[$0] }
+                item = matches.first
             }
-            if key == nil { key = try binder.value(syntax) }
-            guard let found = key else { continue }
+            let found: Expression = if let item { items[item] } else { try binder.value(syntax) }
             try Resolution.checkEquality(of: found.type, at: syntax.location)
             let isWindow = !found.slots(.window).isEmpty
             if isWindow || !found.slots(.aggregate).isEmpty {
@@ -216,6 +220,20 @@ extension QueryBinder {
                     what == "window" ? .windowingError : .groupingError,
                     "\(what) functions are not allowed in GROUP BY",
                     at: syntax.location)
+            }
+            named.append((found, item ?? items.firstIndex(of: found)))
+        }
+        var keys: [Expression] = []
+        // The key of each expression.
+        var places: [Int] = []
+        for (var found, item) in named {
+            // Equal items of the list are different keys, because a grouping set may have only one of them.
+            if select.groupingSets != nil, let item,
+                named.contains(where: { $0.key == found && $0.item ?? item < item })
+            {
+                found = .coalesce(
+                    [found] + repeatElement(.literal(.null, type: found.type), count: item), type: found.type)
+                items[item] = found
             }
             places.append(keys.firstIndex(of: found) ?? keys.count)
             if places.last == keys.count { keys.append(found) }
@@ -484,6 +502,23 @@ extension QueryBinder {
     }
 
     // MARK: DISTINCT ON
+
+    /// As in PostgreSQL, sets are made of the rows that are left, if there is an order and it does not need them.
+    private func pickBeforeSets(_ selection: inout Selection, on: [Int], _ sort: [SortKey]) -> Bool {
+        let used: [Int] = Set(on + sort.map(\.column)).sorted()
+        let keys: [Expression] = used.map { selection.items[$0] }
+        guard !selection.sets.isEmpty, !sort.isEmpty, !keys.contains(where: selection.isLate) else { return false }
+        let width: Int = selection.plan.types.count
+        func place(_ item: Int) -> Int { width + used.count { $0 < item } }
+        selection.plan = .topN(
+            .project(selection.plan, selection.plan.columns + keys), partitionBy: on.map(place),
+            orderBy: sort.map {
+                SortKey(column: place($0.column), descending: $0.descending, nullsFirst: $0.nullsFirst)
+            },
+            limit: 1, emitsRowNumber: false)
+        for (item, key) in zip(used, keys) { selection.items[item] = .column(place(item), type: key.type) }
+        return true
+    }
 
     /// The columns of DISTINCT ON. ORDER BY must begin with them. Columns that are not in the list are appended to it.
     private func distinctOn(

@@ -68,7 +68,8 @@ struct SubqueryUse {
 
 /// The expressions around a sub-query. It can use their columns.
 final class OuterFrame {
-    private let binder: ExpressionBinder
+    /// A join changes it, because only its lateral parts see the elements before it.
+    var binder: ExpressionBinder
     private(set) var correlations: [Expression] = []
 
     /// Whether it gives the binder's values as they are, because they are made of the columns of a frame further out.
