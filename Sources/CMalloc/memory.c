@@ -15,7 +15,7 @@ void *memory_reserve(size_t bytes) {
     enum { block_bytes = 1 << 20, blocks_max = 48 };
     void *blocks[blocks_max];
     size_t count = 0;
-    while (count < blocks_max && count * block_bytes < bytes && (blocks[count] = malloc(block_bytes)) != NULL) count++;
+    while (count < blocks_max && count * block_bytes < bytes && (blocks[count] = memory_uncharged(block_bytes)) != NULL) count++;
     void *end = malloc(64);
     while (count > 0) free(blocks[--count]);
     return end;

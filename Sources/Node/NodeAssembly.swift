@@ -47,6 +47,8 @@ struct NodeAssembly {
         StateDisk.backlog.open(
             folder: settings.data, memory: settings.memory / MemoryLimit.backlogShare, disk: settings.backlogDisk,
             flag: "--backlog-disk", logger, whenFull: "more dead letters or changes of sinks cannot go to disk")
+        MemoryLimit.enforce(settings.memory, folder: settings.data, logger)
+        ProcessorTime.set(cores: settings.workers)
         let known = KnownLog(directory)
         try known.checkThere(settings)
         if let problem = settings.log.problem { logger.warning("\(problem)") }
@@ -160,6 +162,7 @@ struct NodeAssembly {
             }, gracefulShutdownSignals: [.sigterm, .sigint],
             logger: Logger(label: "life-cycle") { _ in SwiftLogNoOpLogHandler() })
         configuration.maximumGracefulShutdownDuration = .seconds(30)
+        defer { Watchdog.end() }
         try await ServiceGroup(configuration: configuration).run()
         await log.close()
         if let message = failure.with({ $0 }) { throw CommandFailure(message) }

@@ -54,11 +54,14 @@ package final class QueryRoom: Sendable {
     }
 
     /// From now until ``leave(_:)``, operators can see the query and cancel it.
-    func enter(_ text: String, before deadline: ContinuousClock.Instant, within share: RoleUse.Share? = nil)
+    func enter(
+        _ text: String, before deadline: ContinuousClock.Instant, within share: RoleUse.Share? = nil,
+        payers: [RoleShare] = []
+    )
         -> RunningQuery
     {
         state.withLock { state in
-            let query = RunningQuery(self, id: state.next, text, deadline, share)
+            let query = RunningQuery(self, id: state.next, text, deadline, share, payers)
             state.running[query.id] = query
             state.next += 1
             return query
@@ -187,14 +190,19 @@ final class RunningQuery: Sendable {
     private let memory: MemoryBudget.Share
     /// The same memory, held against the limits of the client's roles.
     fileprivate let share: RoleUse.Share?
+    /// The roles whose processor time it takes, and the time of its thread that they were charged.
+    private let payers: [RoleShare]
+    private let charged = Atomic<Int64>(0)
     fileprivate let bell: Doorbell = .init()
     private let began = ContinuousClock.now
     private let deadline: ContinuousClock.Instant
     private let state = Mutex<(end: End?, isLong: Bool, stateBytes: Int)>((nil, false, 0))
 
     fileprivate init(
-        _ room: QueryRoom, id: Int, _ text: String, _ deadline: ContinuousClock.Instant, _ share: RoleUse.Share?
+        _ room: QueryRoom, id: Int, _ text: String, _ deadline: ContinuousClock.Instant, _ share: RoleUse.Share?,
+        _ payers: [RoleShare]
     ) {
+        self.payers = payers
         self.share = share
         self.room = room
         self.id = id
@@ -265,7 +273,10 @@ final class RunningQuery: Sendable {
                 more: { (table) throws(QueryError) in try logs[table]?.waitForNext { self.isOver(longFrom: longFrom) }
                 },
                 hold: { self.hold(bytes: $0) },
-                isCancelled: { self.isOver(longFrom: longFrom) },
+                isCancelled: {
+                    if longFrom != nil { self.rest() }
+                    return self.isOver(longFrom: longFrom)
+                },
                 clock: { Int64((ContinuousClock.now - self.began) / .nanoseconds(1)) }, observe: { statistics = $0 })
             let stateBytes: Int = statistics.reduce(0) { $0 + $1.stateBytes }
             // A quick query may end before anybody has looked at its state.
@@ -277,6 +288,15 @@ final class RunningQuery: Sendable {
             memory.set(0)
             return .failure(reason ?? SessionError(error))
         }
+    }
+
+    /// On the query's own thread: keeps it within its roles' processor time, a millisecond of work at a time.
+    private func rest() {
+        guard !payers.isEmpty, case let now = ThreadClock.nanoseconds,
+            now - charged.load(ordering: .relaxed) > 1_000_000
+        else { return }
+        let end: Int64 = payers.charge(now - charged.exchange(now, ordering: .relaxed))
+        while MonotonicClock.nanoseconds < end, !isOver(longFrom: nil) { poll(nil, 0, 5) }
     }
 
     /// Whether the query must stop. Its thread asks this again and again.

@@ -47,11 +47,13 @@ extension SQLSession {
             let error: SessionError = SessionError(.overload, .tooManyConnections, reason + "; try again soon")
             throw await platform.caller.refused(error, rights, "query")
         }
+        let shares: [RoleShare] = rights?.limits(.cpu).map { RoleShare(role: $0, cpu: $1) } ?? []
         let query = queries.enter(
             text.isEmpty ? "the rows of " + relations.map(\.label).joined(separator: ", ") : text, before: deadline,
-            within: use.share(.memory, rights))
+            within: use.share(.memory, rights), payers: shares)
         defer { queries.leave(query) }
         var asked: QueryPlan = plan
+        if !shares.isEmpty { asked.shares = shares }
         (asked.scansLogs, asked.isAnalyzed) = (true, isExplained ? true : nil)
         let changes: [RelationID: OwnRows.Resolved] = OwnRows.resolved(own, for: &asked)
         var read: ViewRead

@@ -169,6 +169,10 @@ package final class ExchangeFabric: Sendable {
         if old > edgeBytesMax / 2 && new <= edgeBytesMax / 2 { mailbox(of: sender).wake() }
     }
 
+    func pendingBytes(from sender: Int) -> Int {
+        accounts[sender - local.lowerBound].reduce(0) { $0 + $1.bytes.load(ordering: .relaxed) }
+    }
+
     /// How many bytes wait on all edges from workers of this node to `receiver`, or to its node if that is another.
     package func pendingBytes(to receiver: Int) -> Int {
         local.reduce(0) { $0 + account(from: $1, to: receiver).bytes.load(ordering: .relaxed) }

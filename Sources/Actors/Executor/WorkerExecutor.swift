@@ -26,6 +26,8 @@ package final class WorkerExecutor: SerialExecutor, @unchecked Sendable {
     private var isStopped = false
     private var stepper: (@Sendable () -> Bool)?
     private var turn: (@Sendable () -> Void)?
+    /// How many queries read the worker's shards on threads of their own.
+    let slowScans = Atomic<Int>(0)
     private let threadID = Atomic<UInt>(0)
     /// Twice the nanoseconds of work. While the thread works, it is odd, and lacks the time of the clock.
     private let busy = Atomic<Int64>(0)

@@ -24,8 +24,7 @@ final class Lane {
     var taps: LaneTaps = LaneTaps()
     /// The taps of other lanes at this one's operators.
     var lent: [TappedRows] = []
-    /// The bytes that single views may keep on a node, as the last step has them.
-    private(set) var memoryLimits: [RelationID: Int] = [:]
+    var limits = LaneLimits()
 
     /// What a splice has found to differ in the rows of views. The next step makes these changes.
     var corrections: [Correction] = []
@@ -69,6 +68,9 @@ final class Lane {
     /// The ways back to the last two snapshots, the older one first. The newer one may never be committed.
     var undos: [StateUndo] = []
     var cold: LaneDisk = LaneDisk()
+    let watched: WatchedLane
+    /// Whether it has messages in hand that later ones must not overtake.
+    var isReceiving: Bool = false
     /// Messages of a step that has not begun here, in order of arrival.
     private var early: [(from: Int, step: Int64, message: ExchangeMessage, bytes: Int)] = []
 
@@ -93,7 +95,8 @@ final class Lane {
         case failed(StepFailure)
     }
 
-    init(id: LaneID, index: Int, fabric: ExchangeFabric) {
+    init(id: LaneID, index: Int, fabric: ExchangeFabric, sign: WorkSign) {
+        watched = WatchedLane(sign, fabric.placement)
         self.id = id
         self.index = index
         self.fabric = fabric
@@ -101,6 +104,8 @@ final class Lane {
             index: index, workerCount: fabric.workerCount, owners: fabric.placement.owners)
         worker.clock = { MonotonicClock.nanoseconds }
         worker.gathersBarriers = fabric.gathersBarriers
+        worker.sign = sign
+        worker.refuse = { [weak self] in self?.suspendViewsAtWork($0) }
     }
 
     /// Whether it shares its thread with the main lane. Replays on workers of their own have lanes below that.
@@ -111,10 +116,7 @@ final class Lane {
 
     /// What to note if the process ends now.
     var trap: Trap? {
-        guard let running else { return nil }
-        var trap = Trap(
-            relations: worker.relationsAtWork.sorted(), epoch: running.plan.epoch, from: reached,
-            to: reached.merging(Frontier(running.plan.bounds.mapValues(\.end))), time: WallClock.microseconds)
+        guard var trap: Trap = watched.trap(in: worker.relationsAtWork) else { return nil }
         trap.records = (pushing as? StoredFeed).map { Trap.Records(partition: $0.partition, offsets: $0.decoding) }
         return trap
     }
@@ -146,7 +148,8 @@ final class Lane {
         precondition(running == nil, "lane \(id.rawValue) begins step \(plan.step) within step \(step)")
         precondition(plan.step == step + 1, "lane \(id.rawValue) begins step \(plan.step) after \(step)")
         step = plan.step
-        memoryLimits = plan.memoryLimits ?? [:]
+        takeLimits(of: plan)
+        watched.begin(plan, from: reached)
         // Without a snapshot, nothing of it is of use.
         if step == 1 { _ = former?.take() }
         for part in plan.setAside ?? [] { setAside(part) }
@@ -180,11 +183,13 @@ final class Lane {
             bytesBefore[partition] = feed.bytesRead
         }
         running = Running(plan: plan, unfinished: unfinished, bounds: bounds, bytesBefore: bytesBefore)
-        looksForSlowAt = plan.viewTime.map { MonotonicClock.nanoseconds + $0 * 1_000 } ?? .max
+        looksForSlowAt = plan.viewTime.map { MonotonicClock.nanoseconds + $0 * 10 * limits.cpu() } ?? .max
         processorTime = ThreadClock.nanoseconds
         outsideTime = 0
         let messages = early
         early = []
+        isReceiving = true
+        defer { isReceiving = false }
         for (sender, step, message, bytes) in messages {
             receive(message, step: step, bytes: bytes, from: sender)
         }
@@ -299,22 +304,25 @@ final class Lane {
     }
 
     /// This node has no memory for these views. The step continues without them, and its report names them.
-    func outgrow(_ names: [RelationID: Int]) {
+    func outgrow(_ names: [RelationID: Int], reasons: [RelationID: String]) {
         var names = names
         if let copies, let bytes = names.removeValue(forKey: copies.account) { names[copies.payer] = bytes }
         let new = names.filter { overgrown[$0.key] == nil }
         guard !new.isEmpty else { return }
         overgrown.merge(new) { $1 }
+        for name in new.keys { faults[name] = reasons[name] }
         giveUp(Set(new.keys))
         // Such a lane is of use only as a whole.
         if let copies { giveUp(copies.views.union(shards.views.keys).union(shards.sinks.keys)) }
     }
 
     /// Gives up the relations that need the operator which is at work.
-    func suspendViewsAtWork(_ reason: String) {
-        let names: [RelationID] = Array(worker.relationsAtWork) + [copies?.payer].compactMap { $0 }
-        for name in names where overgrown[name] == nil { faults[name] = reason }
-        outgrow(Dictionary(names.map { ($0, 0) }) { $1 })
+    func suspendViewsAtWork(_ reason: String) { suspend(worker.relationsAtWork, reason) }
+
+    func suspend(_ views: Set<RelationID>, _ reason: String) {
+        let reasons = Dictionary(
+            uniqueKeysWithValues: views.union([copies?.payer].compactMap { $0 }).map { ($0, reason) })
+        outgrow(reasons.mapValues { _ in 0 }, reasons: reasons)
     }
 
     /// Gives up views that work on the step for longer than they may: it goes on without them, and its report names them. Also from within the
@@ -326,13 +334,13 @@ final class Lane {
             let limit = running?.plan.viewTime
         else { return }
         // A look takes longer the more views there are.
-        looksForSlowAt = MonotonicClock.nanoseconds + limit * 1_000 / 8
+        looksForSlowAt = MonotonicClock.nanoseconds + limit * 10 * limits.cpu() / 8
         // A node that others keep from working is not slow.
-        guard ThreadClock.nanoseconds + outsideTime - processorTime >= limit * 1_000 else { return }
+        guard ThreadClock.nanoseconds + outsideTime - processorTime >= limit * 10 * limits.cpu() else { return }
         let before = worker.dependents(of: slow.union(overgrown.keys))
         // The pace of epochs soon adapts to the disk. A new build would only be slower.
         let onDisk: [RelationID: Int] = diskBytesByView
-        let times = worker.timeByRelation.filter {
+        let times = limits.stretched(worker.timeByRelation).filter {
             $0.value >= limit * 1_000 && shards.views[$0.key] != nil && !before.contains($0.key)
                 && onDisk[$0.key] == nil
         }
@@ -348,7 +356,7 @@ final class Lane {
         var count = 0
         repeat {
             count = new.count
-            let spared = worker.timeByRelation(givingUp: before.union(worker.dependents(of: new)))
+            let spared = limits.stretched(worker.timeByRelation(givingUp: before.union(worker.dependents(of: new))))
             new = new.filter { spared[$0, default: 0] >= limit * 1_000 }
         } while new.count < count
         guard !new.isEmpty else { return }
@@ -396,6 +404,7 @@ final class Lane {
                 case .failure(let failure):
                     running = nil
                     hasFailed = true
+                    watched.end()
                     return .failed(failure)
                 }
             }
@@ -482,6 +491,8 @@ final class Lane {
         }
         running = nil
         looksForSlowAt = .max
+        watched.end()
+        chargeViews()
         finishedEpoch = plan.epoch
         if plan.isBrief != true { reached = Frontier() }
         for (partition, bound) in plan.bounds { reached[partition] = bound.end }

@@ -1,4 +1,5 @@
 package import Dataflow
+internal import Glibc
 internal import Log
 internal import Synchronization
 
@@ -21,7 +22,7 @@ package actor Processor {
     private var lanes: [Lane] = []
     /// The changes of sinks that have left an input, until the next one is installed.
     private var departed: [LaneID: (sink: RelationID, shard: ViewShard)] = [:]
-    /// Messages for the main lane and for the others, in order of arrival.
+    /// Messages for the main lane and for the others, the oldest last.
     private var mail: (main: [WorkerMessage], aside: [WorkerMessage]) = ([], [])
     /// When the current slice of work began, or when others last had a turn.
     private nonisolated let turn = Turn()
@@ -31,6 +32,7 @@ package actor Processor {
     private var restoring: Set<LaneID> = []
     private var readable: [Lane] { restoring.isEmpty ? lanes : lanes.filter { !restoring.contains($0.id) } }
     private var countsAgainAt: Int64 = 0
+    private var wakesAt: Int64 = 0
     /// The generation is over: calls that were under way change nothing, and the next step fails.
     private var isClosed = false
     /// For the next generation's copies of views. After a failure, there is time to get it before that one begins.
@@ -68,16 +70,36 @@ package actor Processor {
         var isBusy = false
         for lane in lanes where lanes.contains(where: { $0 === lane }) {
             lane.giveUpSlow()
-            if advance(lane) { isBusy = true }
+            if !rests(lane), advance(lane) { isBusy = true }
         }
         if let main = lanes.first, main.id == .main, main.writeOn(besideWork: isBusy) { isBusy = true }
         countMemory()
         return isBusy
     }
 
-    /// Runs work of a lane, so that its views answer for the memory and the traps of it.
+    /// Whether a backfill is ahead of its roles' processor time. The thread is woken when it may go on.
+    private func rests(_ lane: Lane) -> Bool {
+        let end: Int64 = lane.limits.restsUntil
+        guard end > 0, case let now = MonotonicClock.nanoseconds, end > now else { return false }
+        guard wakesAt <= now || end < wakesAt else { return true }
+        wakesAt = end
+        Task { @concurrent [executor] in
+            await Doorbell().wait(atMost: .nanoseconds(end - now) + .milliseconds(1))
+            executor.wake()
+        }
+        return true
+    }
+
+    /// Runs work of a lane, so that its views answer for the memory, the time and the traps of it.
     private func work<Value>(_ lane: Lane, _ body: () -> Value) -> Value {
-        TrapFile.blaming(lane) { lane.worker.countingBatches(body) }
+        let began: Int64? = lane.limits.payers.isEmpty ? nil : ThreadClock.nanoseconds
+        defer {
+            if let began {
+                let own: Int64 = ThreadClock.nanoseconds - began - exchange(&lane.limits.lentTime, with: 0)
+                lane.limits.restsUntil = lane.limits.payers.charge(max(own, 0))
+            }
+        }
+        return TrapFile.blaming(lane) { lane.worker.countingBatches(body) }
     }
 
     /// Does one slice of a lane's step. Returns whether there is more to do now.
@@ -87,7 +109,7 @@ package actor Processor {
         case .busy: return true
         case .complete(let plan):
             // A view's own limit holds however short the step was.
-            if !lane.memoryLimits.isEmpty { countMemory(of: lane) }
+            if lane.limits.countsBytes { countMemory(of: lane) }
             let report = lane.finish(plan)
             if plan.departs == true, let copies = lane.copies, let shard = lane.shards.sinks.values.first {
                 shard.assumeIsolated { $0.leaveInput() }
@@ -111,18 +133,65 @@ package actor Processor {
         }
         let wasMainWorking = isMainWorking
         if id == .main { isMainWorking = true }
-        lane.worker.interrupted {
-            // Other workers may be waiting for a barrier that came before this work.
-            lane.flush(isWhole: true)
-            lane.giveUpSlow()
-            TrapFile.blaming(nil, executor.runWaitingJobs)
-            takeMail(isWithinStep: true)
-            letMainWork()
-            countMemory()
-        }
+        var drained: (to: Int, at: Int64) = (.max, 0)
+        var waits: Bool = false
+        repeat {
+            lane.worker.interrupted {
+                let began: Int64? = lane.limits.payers.isEmpty ? nil : ThreadClock.nanoseconds
+                defer { if let began { lane.limits.lentTime += ThreadClock.nanoseconds - began } }
+                if waits { poll(nil, 0, 1) }
+                // Other workers may be waiting for a barrier that came before this work.
+                lane.flush(isWhole: true)
+                lane.giveUpSlow()
+                TrapFile.blaming(nil, executor.runWaitingJobs)
+                takeMail(isWithinStep: true)
+                letMainWork()
+                countMemory()
+            }
+            turn.begin()
+            receiveWithinWork(lane)
+            waits = waitsForReceivers(lane, &drained)
+        } while waits
         isMainWorking = wasMainWorking
         turn.begin()
     }
+
+    /// Takes the rows for operators behind the one at work. Otherwise, workers that all multiply rows would pile them
+    /// up for each other.
+    private func receiveWithinWork(_ lane: Lane) {
+        guard lane.isRunning, !lane.isReceiving, !isClosed, ProcessMemory.isShort else { return }
+        lane.isReceiving = true
+        defer { lane.isReceiving = false }
+        var due: [(sender: Int, message: ExchangeMessage, bytes: Int)] = []
+        let path: MailPath = lane.id == .main ? \.main : \.aside
+        mail[keyPath: path].removeAll { entry in
+            guard case .exchange(let sender, lane.id, lane.step, let message, let bytes) = entry,
+                case .rows(let edge, _) = message, lane.worker.takesInPause(edge)
+            else { return false }
+            due.append((sender, message, bytes))
+            return true
+        }
+        // The mail has the oldest last.
+        while let (sender, message, bytes) = due.popLast() {
+            lane.receive(message, step: lane.step, bytes: bytes, from: sender)
+        }
+    }
+
+    /// While memory is short, an operator waits for the workers that get its rows. It goes on if they take none, because
+    /// they may be waiting for this one.
+    private func waitsForReceivers(_ lane: Lane, _ drained: inout (to: Int, at: Int64)) -> Bool {
+        let bytes: Int = fabric.pendingBytes(from: index)
+        guard bytes > 2 * lane.limits.stuckBytes + 4 * fabric.edgeBytesMax, ProcessMemory.isShort, !isClosed else {
+            return false
+        }
+        if bytes < drained.to { drained = (bytes, MonotonicClock.nanoseconds) }
+        if MonotonicClock.nanoseconds - drained.at < Self.patience { return true }
+        lane.limits.stuckBytes = bytes
+        return false
+    }
+
+    /// In nanoseconds.
+    private static let patience: Int64 = 100_000_000
 
     /// Lets the main lane go on within a job that takes long: a query, say, one of whose rows does.
     func giveTurn() {
@@ -146,37 +215,46 @@ package actor Processor {
 
     /// Sorts new messages. If a lane is busy and cannot take a message yet, it must not hold up its sender's main lane.
     private func takeMail(isWithinStep: Bool) {
+        var main: [WorkerMessage] = []
+        var aside: [WorkerMessage] = []
+        defer {
+            if !main.isEmpty { mail.main.insert(contentsOf: main.reversed(), at: 0) }
+            if !aside.isEmpty { mail.aside.insert(contentsOf: aside.reversed(), at: 0) }
+        }
         for message in fabric.mailbox(of: index).drain() {
             if case .giveUp(let names, let nodes) = message {
                 // What a sink has written is still needed when the view that it came from goes.
                 for lane in readable where lane.copies?.departure == nil { lane.giveUp(names, only: nodes) }
             } else if message.lane == .main {
-                mail.main.append(message)
+                main.append(message)
             } else if isWithinStep, case .exchange(let sender, let lane, let step, let content, let bytes) = message {
                 fabric.processed(bytes, from: sender, to: index)
-                mail.aside.append(.exchange(from: sender, lane: lane, step: step, message: content, bytes: 0))
+                aside.append(.exchange(from: sender, lane: lane, step: step, message: content, bytes: 0))
             } else {
-                mail.aside.append(message)
+                aside.append(message)
             }
         }
     }
 
-    private func handleMail(_ path: WritableKeyPath<(main: [WorkerMessage], aside: [WorkerMessage]), [WorkerMessage]>) {
-        let messages = mail[keyPath: path]
-        mail[keyPath: path] = []
-        for message in messages { handle(message) }
+    private typealias MailPath = WritableKeyPath<(main: [WorkerMessage], aside: [WorkerMessage]), [WorkerMessage]>
+
+    private func handleMail(_ path: MailPath) {
+        for _ in mail[keyPath: path].indices {
+            guard let message: WorkerMessage = mail[keyPath: path].popLast() else { return }
+            handle(message)
+        }
     }
 
     /// Measures the views' memory once the process is large, and gives up views that have no room.
     private func countMemory() {
         guard let memory, MonotonicClock.nanoseconds >= countsAgainAt else { return }
-        let isLarge = ProcessMemory.residentBytes > memory.hotBytesMax / 2
+        let isLarge = ProcessMemory.residentBytes + ProcessMemory.overflowBytes > memory.hotBytesMax / 2
         for lane in readable where isLarge && memory.disk != nil {
             lane.cold.surplus = memory.surplus(of: lane.bytes, at: ViewMemory.Place(worker: index, lane: lane.id))
             lane.spillSurplus()
         }
         let began: Int64 = ThreadClock.nanoseconds
-        for lane in readable where isLarge || lane.isRunning && !lane.memoryLimits.isEmpty { countMemory(of: lane) }
+        for lane in readable where isLarge || lane.isRunning && lane.limits.countsBytes { countMemory(of: lane) }
         let took: Int64 = ThreadClock.nanoseconds - began
         countsAgainAt = MonotonicClock.nanoseconds + max(Self.countInterval, Self.countShare * took)
     }
@@ -187,11 +265,13 @@ package actor Processor {
         // Between two steps, a limit may have been raised.
         let verdict = memory.note(
             lane.bytesByView, lastRows: lane.bytesOfLastRows,
-            onDisk: lane.memoryLimits.isEmpty ? [:] : lane.diskBytesByView,
-            limits: lane.isRunning ? lane.memoryLimits : [:], at: place)
+            onDisk: lane.limits.countsBytes ? lane.diskBytesByView : [:],
+            limits: lane.isRunning ? lane.limits.memory : [:], shares: lane.isRunning ? lane.limits.shares : [],
+            at: place)
         lane.releaseLastRows(of: verdict.lastRows)
         // Another lane may be taken over without a further step, so nothing would report it.
-        if lane.id == .main || lane.isRunning { lane.outgrow(verdict.overgrown) }
+        if lane.id == .main || lane.isRunning { lane.outgrow(verdict.overgrown, reasons: verdict.reasons) }
+        lane.limitOverflow()
     }
 
     /// Nanoseconds between two counts; where there are many views, so many times what the last one took.
@@ -225,12 +305,13 @@ package actor Processor {
     func openLane(_ id: LaneID) {
         if isClosed { return }
         precondition(!lanes.contains { $0.id == id }, "lane \(id.rawValue) is open")
-        let lane = Lane(id: id, index: index, fabric: fabric)
+        let lane = Lane(id: id, index: index, fabric: fabric, sign: sign)
         if id == .main { lane.former = former }
-        lane.worker.sign = sign
         lane.cold.disk = memory?.disk
         lane.worker.pause = { [unowned self, turn] in
-            if turn.isOver { self.assumeIsolated { $0.interrupt(id) } }
+            if turn.isOver(after: id > .main ? Turn.length / 8 : Turn.length) {
+                self.assumeIsolated { $0.interrupt(id) }
+            }
         }
         lanes.append(lane)
         lanes.sort { $0.id < $1.id }
@@ -423,7 +504,9 @@ package actor Processor {
         static let length: Int64 = 4_000_000
         private let began = Atomic<Int64>(0)
 
-        var isOver: Bool { MonotonicClock.nanoseconds - began.load(ordering: .relaxed) >= Self.length }
+        func isOver(after length: Int64) -> Bool {
+            MonotonicClock.nanoseconds - began.load(ordering: .relaxed) >= length
+        }
 
         func begin() { began.store(MonotonicClock.nanoseconds, ordering: .relaxed) }
     }

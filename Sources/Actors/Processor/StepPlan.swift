@@ -54,6 +54,8 @@ package struct StepPlan: Hashable, Sendable, Codable {
     package var changed: Set<OperatorID>?
     /// The bytes that single views may keep on a node. nil if none has a limit of its own.
     package var memoryLimits: [RelationID: Int]?
+    /// nil if no owner of a view has a limit.
+    package var shares: [RoleShare]?
     /// Whether this is the last step of a ``LaneSetup/Departure``. nil if not.
     package var departs: Bool?
     /// Whether rows of views are still to be fed in. Until then, watermarks say nothing about what is final. nil if not.

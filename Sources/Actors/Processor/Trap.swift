@@ -4,7 +4,7 @@ internal import Glibc
 package import Log
 internal import Synchronization
 
-/// What a worker was doing when a fault in the code ended its process.
+/// What a worker was doing when a fault in the code or a kill ended its process.
 package struct Trap: Hashable, Sendable, Codable {
     /// The relations that need the rows of the operator that was at work.
     package var relations: [RelationID]
@@ -16,6 +16,10 @@ package struct Trap: Hashable, Sendable, Codable {
     package var records: Records?
     /// Microseconds since 1970. It tells a second trap from a second report of the first.
     package var time: Int64
+    /// How things stood before a kill. nil for a fault in the code.
+    package var kill: String?
+    /// Of a kill on a node of a cluster. All nodes that die in one generation count as one kill.
+    package var generation: Generation?
 
     package struct Records: Hashable, Sendable, Codable {
         package var partition: TopicPartition
@@ -28,6 +32,7 @@ package struct Trap: Hashable, Sendable, Codable {
 
     /// Whether the workers had not got past an earlier trap yet.
     package func repeats(_ earlier: Trap) -> Bool {
+        if generation != nil, generation == earlier.generation { return false }
         guard let begin = Frontier(token: from), let end = Frontier(token: earlier.to) else { return false }
         return from == earlier.from || !begin.covers(end)
     }
@@ -46,7 +51,8 @@ package struct Trap: Hashable, Sendable, Codable {
     }
 }
 
-/// The file in which a signal handler notes a ``Trap`` for the node's next process. A kill leaves no note.
+/// The file in which a signal handler notes a ``Trap`` for the node's next process. A kill runs no handler, so
+/// the ``Watchdog`` writes its note beforehand.
 package struct TrapFile: Sendable {
     package let trap: Trap
     private let path: String
@@ -71,7 +77,14 @@ package struct TrapFile: Sendable {
     static func blaming<Result>(_ lane: Lane?, _ body: () -> Result) -> Result {
         let before = pthread_getspecific(key)
         pthread_setspecific(key, lane.map { Unmanaged.passUnretained($0).toOpaque() })
-        defer { pthread_setspecific(key, before) }
+        let outer: Lane? = before.map { Unmanaged.fromOpaque($0).takeUnretainedValue() }
+        outer?.watched.isAtWork = false
+        lane?.watched.isAtWork = true
+        defer {
+            lane?.watched.isAtWork = false
+            outer?.watched.isAtWork = true
+            pthread_setspecific(key, before)
+        }
         return body()
     }
 
@@ -114,11 +127,18 @@ package struct TrapFile: Sendable {
         guard code != Int32(SI_USER), let lane else { return }
         alarm(secondsMax)
         defer { alarm(0) }
-        guard let trap = lane.trap else { return }
-        do {
-            try target.withLock { try JSONEncoder().encode(trap).write(to: URL(filePath: $0), options: .atomic) }
-        } catch {
-            // The process is ending, and nobody is left to tell.
+        if let trap: Trap = lane.trap { write(trap, isLast: true) }
+    }
+
+    /// Replaces the note, or removes it.
+    static func write(_ trap: Trap?, isLast: Bool = false) {
+        target.withLock { path in
+            guard !path.isEmpty else { return }
+            defer { if isLast { path = "" } }
+            guard let trap else { return _ = unlink(path) }
+            do { try JSONEncoder().encode(trap).write(to: URL(filePath: path), options: .atomic) } catch {
+                // The disk is full or gone, which the log reports. Only the note is lost.
+            }
         }
     }
 }

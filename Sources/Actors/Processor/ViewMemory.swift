@@ -24,6 +24,8 @@ package final class ViewMemory: Sendable {
         package var overgrown: [RelationID: Int] = [:]
         /// Views whose last rows must make room.
         package var lastRows: Set<RelationID> = []
+        /// Why, for the views that have exceeded the share of a role.
+        package var reasons: [RelationID: String] = [:]
 
         package init(overgrown: [RelationID: Int] = [:], lastRows: Set<RelationID> = []) {
             self.overgrown = overgrown
@@ -38,6 +40,7 @@ package final class ViewMemory: Sendable {
         var onDisk: [Place: [RelationID: Int]] = [:]
         /// The views that were given up, and the bytes that each used.
         var overgrown: [RelationID: Int] = [:]
+        var reasons: [RelationID: String] = [:]
         /// The views whose last rows were released.
         var released: Set<RelationID> = []
         /// The last views that came, the newest last.
@@ -64,16 +67,18 @@ package final class ViewMemory: Sendable {
     /// The bytes of state that may stay in memory. The rest of the limit is for what an epoch adds.
     var hotBytesMax: Int { disk.map { min($0.memoryMax, limit / 5 * 4) } ?? limit }
 
+    /// So much may wait in the overflow file meanwhile. It is 0 unless the file is in use.
+    private var overflowBytesMax: Int { ProcessMemory.overflowBytes > 0 ? ProcessMemory.overflowBytesMax / 4 : 0 }
+
     /// State takes a moment to leave memory. No view is given up meanwhile, unless the node itself is in danger.
     private var waitsForDisk: Bool {
         disk.map { $0.counters.problem == nil } == true
-            && ProcessMemory.residentBytes - ProcessMemory.fileBytes < limit / 4 * 5
+            && ProcessMemory.ownBytes + ProcessMemory.overflowBytes < limit / 4 * 5 + overflowBytesMax
     }
 
     /// Records all that a worker keeps in memory, tables too. Returns how much of it must go to disk.
     ///
-    /// Tables count with their room for more rows, so their size doubles at times. Once the process is large, state
-    /// goes before the next such step.
+    /// The move itself needs memory. So once the process is large, state goes sooner.
     func surplus(of bytes: Int, at place: Place) -> Int {
         let total: Int = state.withLock { state in
             state.all[place] = bytes
@@ -88,7 +93,7 @@ package final class ViewMemory: Sendable {
     /// `limits` has the bytes that single views may use on a node.
     package func note(
         _ used: [RelationID: Int], lastRows: [RelationID: Int] = [:], onDisk: [RelationID: Int] = [:],
-        limits: [RelationID: Int] = [:], at place: Place
+        limits: [RelationID: Int] = [:], shares: [RoleShare] = [], at place: Place
     ) -> Verdict {
         state.withLock { state in
             state.used[place] = used
@@ -100,6 +105,17 @@ package final class ViewMemory: Sendable {
             for (name, limit) in limits
             where used[name] != nil && views[name, default: 0] + cold[name, default: 0] > limit {
                 state.overgrown[name] = (views.removeValue(forKey: name) ?? 0) + cold[name, default: 0]
+            }
+            for share in shares {
+                for (option, most, sizes) in [("view_memory", share.memory, views), ("view_disk", share.disk, cold)] {
+                    let own: [RelationID: Int] = sizes.filter { share.views.contains($0.key) && views[$0.key] != nil }
+                    guard let most, case let excess = own.values.reduce(0, +) - most, excess > 0,
+                        let view: RelationID = Self.firstToGo(of: own, toFree: excess, state)
+                    else { continue }
+                    state.overgrown[view] = views.removeValue(forKey: view)
+                    state.reasons[view] =
+                        "the views of role \"\(share.role)\" needed \(most + excess) bytes on a node, and its \(option) is \(most); ALTER ROLE … SET (\(option) = '…') raises it"
+                }
             }
             var rows = Self.sums(state.lastRows, without: state.released)
             var total = views.values.reduce(0, +) + rows.values.reduce(0, +) - StateDisk.shared.bytes
@@ -113,9 +129,11 @@ package final class ViewMemory: Sendable {
                 state.overgrown[view] = bytes
                 total -= bytes
             }
-            return Verdict(
+            var verdict = Verdict(
                 overgrown: state.overgrown.filter { used[$0.key] != nil },
                 lastRows: state.released.filter { lastRows[$0] != nil })
+            verdict.reasons = state.reasons
+            return verdict
         }
     }
 
@@ -158,7 +176,10 @@ package final class ViewMemory: Sendable {
     package func admit(_ views: Set<RelationID>) {
         guard !views.isEmpty else { return }
         state.withLock { state in
-            for name in views { state.overgrown[name] = nil }
+            for name in views {
+                state.overgrown[name] = nil
+                state.reasons[name] = nil
+            }
             state.released.subtract(views)
             if state.arrivals.last?.views == views { state.arrivals.removeLast() }
             state.arrivals.append(Arrival(views: views, others: Self.sums(state.used, without: views)))

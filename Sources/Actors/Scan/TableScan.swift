@@ -124,6 +124,8 @@ private actor Scanner {
     /// With an order: all partitions.
     private var inputs: [Input] = []
     private var isDone: Bool = false
+    /// The thread's processor time that was charged to roles.
+    private var charged: Int64 = 0
 
     private final class Input {
         let cursor: RecordCursor
@@ -160,6 +162,13 @@ private actor Scanner {
         if let room, !room.set(held) { throw room.queryError }
     }
 
+    /// Keeps the thread within the shares of the client's roles.
+    private func rest(for scan: TableScan) async {
+        guard let shares: [RoleShare] = scan.fragment.shares else { return }
+        let now: Int64 = ThreadClock.nanoseconds
+        await shares.rest(after: now - exchange(&charged, with: now))
+    }
+
     private func end() { (isDone, runner, room, piece, inputs) = (true, nil, nil, nil, []) }
 
     func next(of scan: TableScan) async throws(QueryError) -> [Delta]? {
@@ -187,12 +196,14 @@ private actor Scanner {
                 bytes += made.byteCount
             }
             try hold(runner.byteCount + reader.byteCount + bytes)
+            await rest(for: scan)
         }
         return found
     }
 
     /// Merges the partitions. Each call gives the rows up to the last one of the batch that ends first.
     func next(of scan: TableScan, inOrder order: [SortKey]) async throws(QueryError) -> [Delta]? {
+        await rest(for: scan)
         guard !isDone else { return nil }
         if runner == nil {
             let bytes: Int = min(1 << 20, (16 << 20) / max(scan.table.parts.count, 1))

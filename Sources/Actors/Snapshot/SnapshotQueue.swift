@@ -34,7 +34,7 @@ final class SnapshotQueue: Sendable {
     /// Before the end, fewer bytes do not wake the writer. It takes the core from a worker each time.
     private static let wakeBytes = 512 << 10
     /// Bytes of rows from which on the worker pauses.
-    private static let bytesMax = 16 << 20
+    private static var bytesMax: Int { min(16 << 20, (ProcessMemory.bytesMax ?? .max) / 64) }
     /// Bytes of rows that wait at most, unless they can go to disk.
     private static let bytesMost = 256 << 20
 

@@ -31,6 +31,7 @@ final class FormerRows: ShardRows {
     var cold: ColdRows? { table.cold }
     var findsByKey: Bool { table.findsByKey }
     /// The rows of the slice have moved to the first slot.
+    var rowBytes: Int { table.rowBytes }
     var layout: Int { table.layout + 1 }
     var slotEnd: Int32 { max(table.slotEnd, 1) }
 

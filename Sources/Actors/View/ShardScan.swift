@@ -1,10 +1,13 @@
 package import Dataflow
 internal import Glibc
 package import Log
+internal import Synchronization
 
 extension ViewShard {
     /// How many slots are read before the worker checks for other work. Their columns fit into the processor's cache.
     private static let slotsPerPart: Int32 = 1 << 13
+    /// Wide rows are read in parts of about this size.
+    private static let bytesPerPart: Int = 4 << 20
     /// Nanoseconds after which a part that takes longer gives the dataflow a turn.
     private static let turnLength: Int64 = 4_000_000
     /// Nanoseconds after which work that was waiting before the scan gets the thread.
@@ -41,12 +44,12 @@ extension ViewShard {
         } catch {
             guard error == .cancelled, !Task.isCancelled else { throw error }
         }
-        guard slowScans < SlowScan.most else {
+        let running: Int = executor.slowScans.add(1, ordering: .relaxed).newValue
+        defer { executor.slowScans.subtract(1, ordering: .relaxed) }
+        guard running <= SlowScan.most else {
             throw QueryError(
                 code: .tooManyConnections, message: "too many long queries are reading \"\(id.label)\"; try again soon")
         }
-        slowScans += 1
-        defer { slowScans -= 1 }
         return try await SlowScan(worker: worker).rows(of: self, asOf: epoch, fragment, access, in: room)
     }
 
@@ -85,14 +88,17 @@ extension ViewShard {
                 (runner, count) = (try FragmentRunner(fragment, in: room, isCancelled: isOver), 8 * count)
             }
         }
-        let (slotEnd, layout): (Int32, Int) = await extent
-        var starts: [Int32] = Array(stride(from: 0, to: max(slotEnd, 1), by: Int(Self.slotsPerPart)))
+        let (slotEnd, layout, bytes): (Int32, Int, Int) = await extent
+        let fitting: Int = bytes > Self.bytesPerPart ? Self.bytesPerPart * Int(slotEnd) / bytes : .max
+        let step: Int32 = max(min(Int32(clamping: fitting), Self.slotsPerPart), 1)
+        var starts: [Int32] = Array(stride(from: 0, to: max(slotEnd, 1), by: Int(step)))
         // Later rows tend to have greater values. The sooner the first rows are found, the more the sieve leaves out.
         if access.order.first?.descending == true { starts.reverse() }
         var yielded: Int64 = MonotonicClock.nanoseconds
         for start in starts {
             guard !Task.isCancelled else { throw .cancelled }
-            let slots: Range<Int32> = start..<start + Self.slotsPerPart
+            let slots: Range<Int32> = start..<start + step
+            let began: Int64 = MonotonicClock.nanoseconds
             guard let part = await part(slots, asOf: epoch, needed: needed, sieve: runner.sieve(access)) else {
                 return nil
             }
@@ -100,6 +106,7 @@ extension ViewShard {
                 return try await scan(asOf: epoch, fragment, access, in: room, beforePart: beforePart, isOver: isOver)
             }
             try push(part.rows)
+            await fragment.shares?.rest(after: MonotonicClock.nanoseconds - began)
             // A yield goes by way of another thread, and costs more than a part.
             if start != starts.last, executor.isWanted || MonotonicClock.nanoseconds - yielded > Self.yieldInterval {
                 await Task.yield()
@@ -112,7 +119,7 @@ extension ViewShard {
 
 /// A thread of low priority for one query that takes long over a shard's rows.
 private actor SlowScan {
-    /// How many may read one shard at once.
+    /// How many may read one worker's shards at once.
     static let most = 16
     private static let niceness: Int32 = 5
 

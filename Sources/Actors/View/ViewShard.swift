@@ -402,8 +402,6 @@ package actor ViewShard {
 
     /// The epoch of each query that is reading. The driver knows only those that were asked on its own node.
     private var pinned: [Epoch] = []
-    /// How many of these queries have a thread of their own.
-    var slowScans = 0
 
     /// An epoch that can still be read stays so until it is unpinned.
     func pin(_ epoch: Epoch) { pinned.append(epoch) }
@@ -446,7 +444,7 @@ package actor ViewShard {
         return (source.rows(asOf: epoch.rawValue, slots: slots, needed: needed, sieve: sieve), source.layout)
     }
 
-    var extent: (slotEnd: Int32, layout: Int) { (source.slotEnd, source.layout) }
+    var extent: (slotEnd: Int32, layout: Int, bytes: Int) { (source.slotEnd, source.layout, source.rowBytes) }
 
     package struct Size: Hashable, Sendable, Codable {
         package var rows: Int

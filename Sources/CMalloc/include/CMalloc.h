@@ -1,7 +1,9 @@
 #pragma once
 // The allocator's limits, mremap, whose arguments are variadic, and memmem: what Swift's Glibc module leaves out. The system's headers stay
 // in the implementation, where _GNU_SOURCE changes nobody else's definitions.
+#include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
 
 /// Sets the size from which a block is a separate mapping, and how much free memory the allocator keeps at the end of a
 /// thread's heap. Returns 1, or 0 if the allocator refuses.
@@ -25,3 +27,31 @@ static inline void memory_touch(const void *value, size_t size) {
 
 /// Where the part begins first; NULL if it does not occur. The time does not grow with the part's length.
 const void *memory_find(const void *bytes, size_t size, const void *part, size_t part_size);
+
+// MARK: The process's limit. ProcessMemory.swift explains these.
+
+typedef struct {
+    /// Bytes of the process, of the process and its children, and of the overflow file.
+    int64_t own, all, overflow;
+} memory_limits;
+
+/// Call it once. `descriptor` is an empty file.
+void memory_limit(memory_limits limits, int descriptor);
+memory_limits memory_get_limits(void);
+/// Whether the process may take so many more bytes.
+bool memory_charge(size_t bytes);
+/// A block from the heap, whatever the limit says.
+void *memory_uncharged(size_t size);
+bool memory_is_short(void);
+/// Whether a charge was denied since the last call.
+bool memory_take_denial(void);
+int64_t memory_add_outside(int64_t bytes);
+void memory_set_owner(uint16_t owner);
+
+/// A block in the overflow file, which `free` takes. NULL if there is no room.
+void *memory_overflow(size_t size);
+bool memory_is_overflow(const void *block);
+int64_t memory_overflow_bytes(void);
+int64_t memory_overflow_of(uint16_t owner);
+/// Takes the file's pages out of the process. They come back when they are used.
+void memory_release_overflow(void);

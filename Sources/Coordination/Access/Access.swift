@@ -50,6 +50,13 @@ package struct Grant: Hashable, Sendable, Codable {
 /// What all members of a role together may use on one node.
 package enum RoleLimit: String, Hashable, Sendable, Codable, CodingKeyRepresentable, CaseIterable {
     case connections, queries, memory
+    case viewMemory = "view_memory"
+    case viewDisk = "view_disk"
+    case cpu
+
+    package var isSize: Bool { [.memory, .viewMemory, .viewDisk].contains(self) }
+    /// Whether it is a part of a ``RoleShare``.
+    var isShare: Bool { [.viewMemory, .viewDisk, .cpu].contains(self) }
 }
 
 /// A user is a role that can log in.

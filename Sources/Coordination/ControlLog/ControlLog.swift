@@ -47,9 +47,11 @@ internal import Logging
     /// Says what ended this node's last process, before this one does the same work.
     private func reportTrap() async {
         guard let file = context.configuration.trap else { return }
-        let blame: String? = state.blame(forTrapIn: file.trap.relations).map {
-            "a view ended this node's last process. \($0)"
-        }
+        let blame: String? =
+            file.trap.kill.map { "this node's last process was killed during the work of a view: \($0)" }
+            ?? state.blame(forTrapIn: file.trap.relations).map {
+                "a view ended this node's last process. \($0)"
+            }
         context.logger.error(
             "\(blame ?? "a fault in Dataprism ended this node's last process; please report it")",
             metadata: [

@@ -85,7 +85,10 @@ package enum ControlRecord: Hashable, Sendable {
         }
 
         /// See ``Change/wire``.
-        var wire: Int { operations.contains(where: \.isFiner) ? WireVersions.finerRights : WireVersions.access }
+        var wire: Int {
+            for case .limit(_, let limit, _) in operations where limit.isShare { return WireVersions.roleShares }
+            return operations.contains(where: \.isFiner) ? WireVersions.finerRights : WireVersions.access
+        }
     }
 
     /// Views that a node has no memory for. They stay in the catalog, but neither they nor their readers have
@@ -148,4 +151,9 @@ package enum ControlEntry: Hashable, Sendable {
         case .mark, .piece, .unknown, .malformed: nil
         }
     }
+}
+
+extension WireVersions {
+    /// Roles have shares of memory, disk and processor time.
+    static let roleShares: Int = 11
 }

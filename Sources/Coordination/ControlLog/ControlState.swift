@@ -283,9 +283,10 @@ package struct ControlState: Sendable {
             return .rejected("\(member) runs a build that lets everybody in: upgrade that node first")
         }
         if let member: NodeID = member(below: change.wire) {
-            return .rejected(
-                "\(member) runs a build without grant options, rights on columns and row policies: upgrade that node first"
-            )
+            let lack: String =
+                change.wire < WireVersions.roleShares
+                ? "grant options, rights on columns and row policies" : "this limit"
+            return .rejected("\(member) runs a build without \(lack): upgrade that node first")
         }
         var next: Access = access
         do throws(AccessError) {

@@ -170,6 +170,10 @@ struct Backfill: Sendable {
         return lag <= recordsMax && replay.cursor.timeLeft(to: head.frontier, now: now) <= Double(Self.closingLimit)
     }
 
+    func hasFewRecordsLeft(to head: EpochDriver.Committed) -> Bool {
+        replay.step > 1 && replay.cursor.lag(to: head.frontier) <= Delta.rowsMax
+    }
+
     /// Whether it needs another step before its result can be used.
     func isBehind(_ head: EpochDriver.Committed) -> Bool {
         guard aborted == nil, case .head = end else { return false }

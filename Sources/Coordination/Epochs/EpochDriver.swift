@@ -263,9 +263,12 @@ package struct EpochDriver: Sendable {
 
     private mutating func step(_ id: LaneID, isClosing: Bool, _ pass: inout Pass) {
         let (head, most) = (lane.head, lane.settings.limits.recordsMax)
+        let isNearlyDone: Bool = lane.backfills[id]?.hasFewRecordsLeft(to: head) == true
         guard var plan = lane.backfills[id]?.nextStep(head, recordsMax: most, isClosing: isClosing, now: pass.now)
         else { preconditionFailure("lane \(id.rawValue) has no backfill") }
         pipeline.guardStep(&plan, records: 0, lane, pass.fold)
+        // The main lane waits for the last steps, so these must not rest.
+        if isClosing || isNearlyDone { for index in plan.shares?.indices ?? 0..<0 { plan.shares?[index].cpu = nil } }
         pass.effects.append(.command(.run(plan), id))
     }
 

@@ -234,7 +234,8 @@ extension Generations {
             guard let sequence = state.catalog[name]?.sequence else { continue }
             let reason =
                 "it has ended a node twice, at \(traps[1].place). "
-                + (state.blame(forTrapIn: [name]) ?? "That is a fault in Dataprism; please report it")
+                + (traps[1].kill.map { "The node was killed after \($0)" } ?? state.blame(forTrapIn: [name])
+                    ?? "That is a fault in Dataprism; please report it")
             try await suspend(ControlRecord.Suspend(views: [name: sequence], epoch: nil, reason: reason))
         }
     }

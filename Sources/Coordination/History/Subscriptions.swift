@@ -69,6 +69,9 @@ extension Coordinator {
         var told: Moment
         var recent: RecentChanges
         var subscribers: [Subscriber] = []
+        /// All rows are read for one subscriber at a time. While any still has them, and they are current, the next gets the same.
+        nonisolated let starts = WaitingLine()
+        weak var allRows: ViewChanges?
         /// How many clients are about to subscribe.
         var joining: Int = 0
         /// Whether subscribers must look at their rights.
@@ -170,10 +173,13 @@ extension Coordinator {
         guard await feed.gate.wait(for: wanted, atMost: timeout) else {
             throw feed.end ?? CoordinationError(.timeout, "this node did not reach that epoch within \(timeout)")
         }
-        if let subscriber: Subscriber = try await join(feed, start, since: since, compares: false, budget: budget) {
+        if start != .rows,
+            let subscriber: Subscriber = try await join(feed, start, since: since, compares: false, budget: budget)
+        {
             return subscriber
         }
-        let late: Subscriber? = try await comparisons.serve { [since] () async throws(CoordinationError) in
+        let late: Subscriber? = try await (start == .rows ? feed.starts : comparisons).serve {
+            [since] () async throws(CoordinationError) in
             try await join(feed, start, since: since, compares: true, budget: budget)
         }
         guard let late else { preconditionFailure("a comparison needs no kept changes") }
@@ -237,6 +243,10 @@ extension Coordinator {
         let (view, tokens, map): (RelationID, ResumeTokens, ColumnMap?) = (feed.view, feed.tokens, feed.map)
         var hasBegun: Bool = false
         feed.subscribers.append(subscriber)
+        if start == .rows, let shared: ViewChanges = feed.allRows, shared.epoch == now.epoch {
+            subscriber.begin(with: shared)
+            return subscriber
+        }
         served.pin(now.epoch)
         defer {
             served.release(now.epoch)
@@ -264,6 +274,7 @@ extension Coordinator {
         let first: ViewChanges = await ViewChanges.make(
             rows, without: before, width: feed.width, epoch: epoch, token: token(of: now, tokens), in: memory)
         guard first.fits else { throw CoordinationError(.tooLarge, first.memory.refusal("the subscription's start")) }
+        if start == .rows, view == feed.view { feed.allRows = first }
         subscriber.begin(with: first)
         hasBegun = true
         return subscriber

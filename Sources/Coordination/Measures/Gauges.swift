@@ -223,9 +223,12 @@ struct Gauges {
             let rows: Int = (relation.kind == .sink ? facts.backlogs?[id] : facts.views[id])?.bytes ?? 0
             return own.reduce(rows) { $0 + ((facts.operators[$1] ?? facts.aside?[$1])?.stateBytes ?? 0) }
         }
-        (flow.memory, flow.nodeMemory) = (memories.reduce(0, +), memories.max())
+        flow.nodeMemory = memories.max()
+        let rowBytes: Int = (relation.kind == .sink ? all.backlogs?[id] : all.views[id] ?? all.tables?[id])?.bytes ?? 0
+        flow.memory = rowBytes + wiring.share(of: id) { (all.operators[$0] ?? all.aside?[$0])?.stateBytes }
         let files: [Int?] = own.map { (all.operators[$0] ?? all.aside?[$0])?.diskBytes } + [all.views[id]?.diskBytes]
-        flow.disk = files.allSatisfy { $0 == nil } ? nil : files.reduce(0) { $0 + ($1 ?? 0) }
+        let shared: Int = wiring.share(of: id) { (all.operators[$0] ?? all.aside?[$0])?.diskBytes }
+        flow.disk = files.allSatisfy { $0 == nil } ? nil : shared + (all.views[id]?.diskBytes ?? 0)
         flow.rows = (all.views[id] ?? all.tables?[id])?.rows
         if let rows: Int = flow.rows {
             sizes[id, default: Trend()].note(SIMD4(Double(rows), -Double(rows), 0, 0), at: sample.time)

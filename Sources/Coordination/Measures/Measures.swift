@@ -22,7 +22,7 @@ package struct Measures: Sendable, Hashable, Codable {
         package var refused: Double?
         /// The records that wait in the log. For a sink, its changes.
         package var lag: Int64?
-        /// The processors that its operators keep busy. Shared ones count for each reader, as in `memory`.
+        /// The processors that its operators keep busy. Shared ones count for each reader. In `memory`, they are divided.
         package var busy: Double?
         package var memory: Int?
         /// The most of it that lies on one node.

@@ -89,7 +89,9 @@ extension Measures.Capacity {
         }
         if forMemory > max(1, forWork) { reason = "views use \(Figure.percent(memoryShare)) of their memory" }
         if forDisk > max(1, forWork, forMemory) { reason = "state uses \(Figure.percent(diskShare)) of --state-disk" }
-        nodesNeeded = Int(min(most, max(1, forWork, forMemory, forDisk)))
+        let least: Double = count > 1 ? max(min(count, 3), (max(memoryShare, diskShare) * count).rounded(.up) + 1) : 1
+        if least > max(1, forWork, forMemory, forDisk) { reason += "; the cluster must survive the loss of a node" }
+        nodesNeeded = Int(min(most, max(least, forWork, forMemory, forDisk)))
         if measures.isRecovering { (nodesNeeded, reason) = (measures.nodes.count, "the cluster starts or recovers") }
     }
 }

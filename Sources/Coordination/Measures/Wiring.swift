@@ -38,9 +38,9 @@ package struct Wiring: Sendable {
         }
     }
 
-    /// The memory of a relation's operators. Those that several relations have are divided among them.
-    func stateBytes(of relation: RelationID, _ operators: [OperatorID: OperatorStatistics]) -> Int {
-        (own[relation] ?? []).reduce(0) { $0 + (operators[$1]?.stateBytes ?? 0) / sharers[$1, default: 1] }
+    /// The bytes of a relation's operators. Those that several relations have are divided among them.
+    func share(of relation: RelationID, _ bytes: (OperatorID) -> Int?) -> Int {
+        (own[relation] ?? []).reduce(0) { $0 + (bytes($1) ?? 0) / sharers[$1, default: 1] }
     }
 
     /// The operators that get a node's rows, directly or not, with that node. Within a `stage`, rows stay on their worker.

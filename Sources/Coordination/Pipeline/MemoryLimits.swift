@@ -6,16 +6,36 @@ internal import Log
 struct MemoryLimits: Sendable {
     /// The limits of single views, as of a version of the control state.
     private var known: (version: Int64, bytes: [RelationID: Int]) = (-1, [:])
+    private var shares: [RoleShare] = []
     /// Steps that do not count until the control log records their suspended views.
     private var held: [LaneID: [StepReport]] = [:]
 
-    /// See ``StepPlan/memoryLimits``.
-    mutating func limits(_ fold: ControlState) -> [RelationID: Int]? {
+    /// Tells the workers the limits of views and of their owners.
+    mutating func limit(_ plan: inout StepPlan, _ fold: ControlState) {
         if known.version != fold.version {
             known = (fold.version, [:])
             for view in fold.catalog.relations(with: .memory) { known.bytes[view.id] = view.memory }
+            shares = Self.shares(fold)
         }
-        return known.bytes.isEmpty ? nil : known.bytes
+        plan.memoryLimits = known.bytes.isEmpty ? nil : known.bytes
+        plan.shares = shares.isEmpty ? nil : shares
+    }
+
+    private static func shares(_ fold: ControlState) -> [RoleShare] {
+        var shares: [String: RoleShare] = [:]
+        for name in fold.access.roleNames {
+            guard let limits = fold.access[role: name]?.limits, limits.keys.contains(where: \.isShare) else { continue }
+            shares[name] = RoleShare(role: name, cpu: limits[.cpu])
+            shares[name]?.memory = limits[.viewMemory]
+            shares[name]?.disk = limits[.viewDisk]
+        }
+        guard !shares.isEmpty else { return [] }
+        let views: [Relation] = fold.catalog.ordered.filter { $0.kind == .materializedView || $0.kind == .sink }
+        for (owner, own) in Dictionary(grouping: views, by: { $0.owner ?? Access.admin }) {
+            let roles: Set<String> = fold.access.closure(of: [owner])
+            for role in roles where !roles.contains(Access.admin) { shares[role]?.views.formUnion(own.map(\.id)) }
+        }
+        return shares.values.filter { !$0.views.isEmpty }.sorted { $0.role < $1.role }
     }
 
     /// Returns whether a lane has done its step without views that must be suspended first.

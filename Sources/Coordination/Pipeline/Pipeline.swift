@@ -145,7 +145,7 @@ struct Pipeline: Sendable {
 
     /// Adds the limits that every step has. It reads so many `records`.
     mutating func guardStep(_ plan: inout StepPlan, records: Int64, _ lane: MainLane, _ fold: ControlState) {
-        plan.memoryLimits = memory.limits(fold)
+        memory.limit(&plan, fold)
         guard plan.lane == .main else { return }
         let canRestore: Bool = sinks.isResumable && !snapshots.isInDoubt
         plan.viewTime = slowViews.viewTime(records: records, canRestore: canRestore, lane, fold)

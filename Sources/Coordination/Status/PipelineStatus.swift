@@ -79,6 +79,9 @@ package struct PipelineStatus: Sendable, Hashable, Codable {
         /// What backlogs may keep in memory, and the files that have the rest. nil from an earlier build.
         package var backlogsMax: Int?
         package var backlogsOnDisk: Int?
+        /// The processes of plug-ins, and what lies in the overflow file. nil from an earlier build.
+        package var plugins: Int?
+        package var overflow: Int?
     }
 
     package struct View: Sendable, Hashable, Codable {
@@ -94,6 +97,8 @@ package struct PipelineStatus: Sendable, Hashable, Codable {
         package var held: String?
         /// Its share of the operators' memory. `bytes` are those of its rows. nil from an earlier build.
         package var stateBytes: Int?
+        /// The files of its rows, and its share of the operators' files. nil from an earlier build.
+        package var diskBytes: Int?
 
         package var memory: Int { bytes + (stateBytes ?? 0) }
     }

@@ -61,6 +61,11 @@ extension Reports {
                 "dead letters or the changes of a sink stay in memory, because they cannot go to disk: \(problem). Free some disk space, or fix or drop what has the largest backlog"
             )
         }
+        if ProcessMemory.overflowBytes > ProcessMemory.bytesMax ?? .max {
+            found.append(
+                "\(ProcessMemory.overflowBytes >> 20) MB do not fit into --memory, and slow the node down on disk. Add memory or a node, or shrink the largest view"
+            )
+        }
         if context.cluster != nil, served.phase == .ready,
             !served.isReady || (generation.part != nil && !generation.isAtWork)
         {
@@ -124,7 +129,9 @@ extension Reports {
                 view.rows = size.rows
                 view.bytes = size.bytes
             }
-            view.stateBytes = gauges.wiring.stateBytes(of: name, facts.operators)
+            view.stateBytes = gauges.wiring.share(of: name) { facts.operators[$0]?.stateBytes }
+            view.diskBytes =
+                gauges.wiring.share(of: name) { facts.operators[$0]?.diskBytes } + (facts.views[name]?.diskBytes ?? 0)
             views[relation.name] = view
         }
         let now = MonotonicClock.nanoseconds
@@ -160,7 +167,8 @@ extension Reports {
         return PipelineStatus.Memory(
             views: await pool?.viewBytes() ?? 0, viewsMax: budget.views, queries: budget.held(.queries),
             answers: budget.held(.answers), buffers: budget.held(.buffers) + pending, othersMax: budget.others,
-            backlogsMax: StateDisk.backlog.memoryMax, backlogsOnDisk: StateDisk.backlog.bytes)
+            backlogsMax: StateDisk.backlog.memoryMax, backlogsOnDisk: StateDisk.backlog.bytes,
+            plugins: ProcessMemory.childrenBytes, overflow: ProcessMemory.overflowBytes)
     }
 
     func operators(of views: [RelationID]) async -> OperatorFacts {

@@ -86,7 +86,7 @@ final class CountState: AggregateState {
     override func prefetch(_ slots: UnsafeBufferPointer<Int32>) { counts.prefetch(slots) }
     override func pass(_ slot: Int32, _ bytes: inout StateBytes) { bytes.pass(&counts[Int(slot)]) }
     override var plain: PlainState? { counts.plain() }
-    override var byteCount: Int { counts.capacity * 8 }
+    override var byteCount: Int { counts.byteCount }
 }
 
 /// sum and avg of integers. 128 bits can hold any sum of 2^64 weighted 64-bit values.
@@ -205,7 +205,7 @@ final class IntegerSumState: AggregateState {
     override func clear(_ slot: Int32) { accumulators[Int(slot)] = Accumulator() }
     override func prefetch(_ slots: UnsafeBufferPointer<Int32>) { accumulators.prefetch(slots) }
     override func pass(_ slot: Int32, _ bytes: inout StateBytes) { bytes.pass(&accumulators[Int(slot)]) }
-    override var byteCount: Int { accumulators.capacity * MemoryLayout<Accumulator>.stride }
+    override var byteCount: Int { accumulators.byteCount }
     override var plain: PlainState? { accumulators.plain() }
 }
 
@@ -391,7 +391,7 @@ final class NumericSumState: AggregateState {
     }
 
     override var byteCount: Int {
-        parts.capacity * MemoryLayout<Part>.stride + others.count * 128 + rests.count * NumericRest.byteCount
+        parts.byteCount + others.count * 128 + rests.count * NumericRest.byteCount
     }
 }
 
@@ -475,7 +475,7 @@ final class DoubleSumState: AggregateState {
         bytes.pass(&accumulators[Int(slot)].count)
         accumulators[Int(slot)].sum.pass(&bytes)
     }
-    override var byteCount: Int { accumulators.capacity * MemoryLayout<Accumulator>.stride }
+    override var byteCount: Int { accumulators.byteCount }
 }
 
 /// sum and avg of intervals, field by field.
@@ -575,5 +575,5 @@ final class IntervalSumState: AggregateState {
     override func clear(_ slot: Int32) { accumulators[Int(slot)] = Accumulator() }
     override func prefetch(_ slots: UnsafeBufferPointer<Int32>) { accumulators.prefetch(slots) }
     override func pass(_ slot: Int32, _ bytes: inout StateBytes) { bytes.pass(&accumulators[Int(slot)]) }
-    override var byteCount: Int { accumulators.capacity * MemoryLayout<Accumulator>.stride }
+    override var byteCount: Int { accumulators.byteCount }
 }

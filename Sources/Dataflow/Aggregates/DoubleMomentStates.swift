@@ -81,7 +81,7 @@ final class DoubleMomentState: AggregateState {
         accumulators[Int(slot)].sum.pass(&bytes)
         accumulators[Int(slot)].squares.pass(&bytes)
     }
-    override var byteCount: Int { accumulators.capacity * MemoryLayout<Accumulator>.stride }
+    override var byteCount: Int { accumulators.byteCount }
 }
 
 /// Covariance, correlation and linear regression of pairs (y, x) of doubles, from exact sums.
@@ -214,5 +214,5 @@ final class RegressionState: AggregateState {
         accumulators[Int(slot)].yy.pass(&bytes)
         accumulators[Int(slot)].xy.pass(&bytes)
     }
-    override var byteCount: Int { accumulators.capacity * MemoryLayout<Accumulator>.stride }
+    override var byteCount: Int { accumulators.byteCount }
 }

@@ -91,7 +91,7 @@ private final class AppendOnlyExtremeState<Value: OrderedValue>: AggregateState 
         if isSet[Int(slot)] { bytes.pass(&best[Int(slot)]) }
     }
 
-    override var byteCount: Int { best.capacity * MemoryLayout<Value>.stride + isSet.capacity }
+    override var byteCount: Int { best.byteCount + isSet.capacity }
 }
 
 /// Compares values of types without a fixed size.

@@ -47,7 +47,7 @@ final class BooleanState: AggregateState {
     override func clear(_ slot: Int32) { counts[Int(slot)] = Counts() }
     override func prefetch(_ slots: UnsafeBufferPointer<Int32>) { counts.prefetch(slots) }
     override func pass(_ slot: Int32, _ bytes: inout StateBytes) { bytes.pass(&counts[Int(slot)]) }
-    override var byteCount: Int { counts.capacity * MemoryLayout<Counts>.stride }
+    override var byteCount: Int { counts.byteCount }
 }
 
 /// bit_and, bit_or and bit_xor of integers. They count how many rows have each bit set, so that removing a row exactly
@@ -153,5 +153,5 @@ final class BitState: AggregateState {
         for index in start...(start + bits) { bytes.pass(&counts[index]) }
     }
 
-    override var byteCount: Int { counts.capacity * 8 }
+    override var byteCount: Int { counts.byteCount }
 }

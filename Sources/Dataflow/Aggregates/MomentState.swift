@@ -234,6 +234,6 @@ final class MomentState: AggregateState {
     }
 
     override var byteCount: Int {
-        parts.capacity * MemoryLayout<Part>.stride + others.count * 192 + rests.count * NumericRest.byteCount
+        parts.byteCount + others.count * 192 + rests.count * NumericRest.byteCount
     }
 }

@@ -55,6 +55,8 @@ final class OrderedState: RowsState {
         case .firstValue, .lastValue, .mode: return picked(slots)
         case .percentileDisc: return discretePercentiles(slots)
         case .percentileCont: return continuousPercentiles(slots, &failures)
+        case _ where !Pieces.admits(bytes(of: slots), of: "an aggregate"):
+            return Column(nulls: slots.count, of: call.type)
         case .stringAgg: return joinedTexts(slots)
         default:
             var numbers: [Int32] = []
@@ -73,6 +75,18 @@ final class OrderedState: RowsState {
             }
             return CollectionAggregates.results(call, columns, ends, &failures)
         }
+    }
+
+    /// About the size of results that have all rows of their groups.
+    private func bytes(of slots: UnsafeBufferPointer<Int32>) -> Int {
+        var sum: Double = 0
+        for slot in slots {
+            ordered.lists.forEach(slot) { entry in
+                sum += Double(call.isDistinct ? 1 : max(entry.value, 0)) * Double(4 + rows.textBytes(of: entry.row))
+                return true
+            }
+        }
+        return Int(min(sum, 0x1p60))
     }
 
     /// One of the rows, or none.

@@ -90,11 +90,11 @@ final class ColdFiles: Sendable {
     /// Writes all files anew. Nothing is left then of rows that have gone.
     func rewrite() -> Compaction {
         let job: Compaction = Compaction()
-        let work: () -> Void = state.withLock { state in
+        let work: @Sendable () -> Void = state.withLock { state in
             Self.cancel(&state)
             return begin(job, state.parts.indices, &state)
         }
-        SecondThread.detach { [disk] in disk.rewriting.withLock { _ in work() } }
+        disk.rewrite(work)
         return job
     }
 

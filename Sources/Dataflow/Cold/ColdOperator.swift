@@ -88,7 +88,7 @@ final class ColdOperator: Operator {
                     guard !rows.batch.entries.isEmpty else { return min(batchRows, disk.batchRows) }
                     let bytes: Int = shape.join.map { join(rows, $0, emit) } ?? take(rows, emit)
                     let fitting: Int = ColdVersion.batchBytes / (bytes / batch.entries.count + 1)
-                    batchRows = min(max(fitting, 64), 4 * batchRows, disk.batchRows)
+                    batchRows = min(max(fitting, 8), 4 * batchRows, disk.batchRows)
                     return batchRows
                 }
             } catch { disk.fail(error) }

@@ -62,6 +62,11 @@ package final class ColdRows {
         history.removeFirst(count)
     }
 
+    /// As if all vnodes were as full as the fullest, because a range of slots may lie in that one.
+    var rowBytes: Int {
+        (store.diskBytes + store.memoryBytes) / max(store.rowCount, 1) * store.vnodeRowsMax * VNode.count
+    }
+
     /// Without the store's.
     var byteCount: Int { history.reduce(historyBytes) { $0 + ($1.others?.memoryBytes ?? 0) } }
 

@@ -24,6 +24,7 @@ package final class ColdRun: Sendable {
     enum Storage {
         case memory(ColumnBuffer)
         case file(Int32)
+        case mapped(StateFiles.Mapping)
     }
 
     /// What is kept in memory.
@@ -62,6 +63,8 @@ package final class ColdRun: Sendable {
     /// Keys that fill several blocks.
     let largeKeys: Set<UInt64>
     private let disk: ColdDisk?
+    /// Whether its descriptor counts among ``StateFiles``.
+    private let isCounted: Bool
     private let source: (any ColdSource)?
     private let known: Mutex<String?> = Mutex(nil)
 
@@ -71,18 +74,24 @@ package final class ColdRun: Sendable {
 
     /// It closes the file. `disk` counts it meanwhile.
     init(_ storage: Storage, _ index: Index, size: Int, on disk: ColdDisk?, source: (any ColdSource)? = nil) {
+        var storage: Storage = storage
+        isCounted = if case .file = storage { StateFiles.admit() } else { false }
+        if !isCounted, case .file(let descriptor) = storage, let mapping = StateFiles.Mapping(descriptor, size: size) {
+            close(descriptor)
+            storage = .mapped(mapping)
+        }
         var index: Index = index
         if index.pages.last == UInt32(index.firsts.count) { index.pages = [] }
         (self.storage, self.index, self.size, self.disk, self.source) = (storage, index, size, disk, source)
         largeKeys = Set(zip(index.firsts, index.firsts.dropFirst(3)).lazy.filter { $0 == $1 }.map { $0.0 })
-        guard case .file(let descriptor) = storage else { return }
-        posix_fadvise(descriptor, 0, 0, POSIX_FADV_RANDOM)
+        guard isFile else { return }
+        if let descriptor { posix_fadvise(descriptor, 0, 0, POSIX_FADV_RANDOM) }
         disk?.count { ($0.bytes, $0.indexBytes) = ($0.bytes + size, $0.indexBytes + index.byteCount) }
     }
 
     deinit {
-        guard case .file(let descriptor) = storage else { return }
-        close(descriptor)
+        guard isFile else { return }
+        if let descriptor { if isCounted { StateFiles.close(descriptor) } else { close(descriptor) } }
         disk?.count { ($0.bytes, $0.indexBytes) = ($0.bytes - size, $0.indexBytes - index.byteCount) }
     }
 
@@ -129,7 +138,9 @@ package final class ColdRun: Sendable {
         set { known.withLock { $0 = newValue } }
     }
 
-    /// nil while it is in memory.
+    var isFile: Bool { if case .memory = storage { false } else { true } }
+
+    /// nil if it is in memory, or mapped.
     package var descriptor: Int32? { if case .file(let descriptor) = storage { descriptor } else { nil } }
 
     /// The blocks that may have these hashes.
@@ -152,16 +163,20 @@ package final class ColdRun: Sendable {
 
     /// Has the kernel begin to read, so that the disk works on many reads at once.
     func prefetch(_ blocks: Range<Int>) {
-        guard case .file(let descriptor) = storage, !blocks.isEmpty else { return }
-        let start: Int = offset(of: blocks.lowerBound)
-        source?.prefetch(start..<offset(of: blocks.upperBound))
-        posix_fadvise(descriptor, start, offset(of: blocks.upperBound) - start, POSIX_FADV_WILLNEED)
+        guard isFile, !blocks.isEmpty else { return }
+        let bytes: Range<Int> = offset(of: blocks.lowerBound)..<offset(of: blocks.upperBound)
+        source?.prefetch(bytes)
+        if case .mapped(let mapping) = storage { mapping.prefetch(bytes) }
+        if let descriptor { posix_fadvise(descriptor, bytes.lowerBound, bytes.count, POSIX_FADV_WILLNEED) }
     }
 
     package func read(at offset: Int, into target: UnsafeMutableRawBufferPointer) throws(StateError) {
         switch storage {
         case .memory(let bytes): target.copyMemory(from: .init(start: bytes.base + offset, count: target.count))
         case .file(let descriptor): try Self.read(descriptor, source, at: offset, into: target)
+        case .mapped(let mapping):
+            try source?.wait(for: offset..<offset + target.count)
+            mapping.read(at: offset, into: target)
         }
     }
 

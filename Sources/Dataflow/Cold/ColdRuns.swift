@@ -111,7 +111,7 @@ extension [ColdPart] {
             let wanted: [UInt64] = open.filter { filter.mayContain($0) && part.covers($0, shift: shift) }
             guard !wanted.isEmpty else { continue }
             let stretches: [(blocks: Range<Int>, keys: Range<Int>)] = run.stretches(of: wanted)
-            if run.descriptor != nil { reads += stretches.count }
+            if run.isFile { reads += stretches.count }
             if stretches.count > 1 { for stretch in stretches { run.prefetch(stretch.blocks) } }
             var (cursor, closed): (ColdCursor, [UInt64]) = (ColdCursor(run), [])
             defer { cursor.close() }

@@ -406,7 +406,7 @@ final class AggregateOperator: Operator {
 
     override func beginEpoch(watermarks: [RelationID: Int64]) {
         guard let limit = Self.expiryLimit(spec.expiry ?? spec.resultExpiry, watermarks),
-            pace.isDue(limit: limit, entries: keys.count)
+            pace.isDue(limit: limit, in: keys)
         else { return }
         pace.begin()
         let live = keys.liveSlots()
@@ -593,7 +593,7 @@ final class AggregateOperator: Operator {
 
     override var stateEntries: Int { keys.count + distincts.reduce(0) { $0 + $1.filter.count } }
     override var stateBytes: Int {
-        keys.byteCount + groups.capacity * MemoryLayout<Group>.stride
+        keys.byteCount + groups.byteCount
             + calls.reduce(0) { $0 + ($1.state?.byteCount ?? 0) } + distincts.reduce(0) { $0 + $1.filter.byteCount }
             + shown.reduce(journal?.byteCount ?? 0) { $0 + $1.state.byteCount }
     }

@@ -347,5 +347,8 @@ final class BoundedTopNOperator: Operator {
     }
 
     override var stateEntries: Int { rows.count }
-    override var stateBytes: Int { rows.byteCount + keys.byteCount + recordCapacity * recordBytes }
+    override var stateBytes: Int {
+        rows.byteCount + keys.byteCount
+            + StateMemory.bytes(used: Int(keys.slotEnd), of: recordCapacity, stride: recordBytes)
+    }
 }

@@ -110,10 +110,11 @@ final class ExpandOperator: Operator {
         Pieces.forEach(of: inputs.count, longest: copied.longestText) {
             copied.textBytes(at: Int(inputs[$0]))
         } _: { piece in
+            if stop?.isSet == true { return }
             var rows: Delta = inputs[piece].withUnsafeBufferPointer { partial.gather($0, of: delta, needs) }
             rows.columns +=
                 piece.count == inputs.count ? made : Delta(columns: made, count: inputs.count).neighbours(piece).columns
-            rows.forEachBatch(emit)
+            emit(rows)
         }
         return inputs.count
     }

@@ -23,6 +23,11 @@ struct ExpiryPace {
         oldest <= limit && (entries <= Self.entriesMin || addedSinceSearch * 2 >= entries)
     }
 
+    /// The same for a table. A search also passes the slots that are empty since it was larger.
+    func isDue(limit: Int64, in keys: KeyTable) -> Bool {
+        isDue(limit: limit, entries: max(keys.count, Int(keys.slotEnd) / 2))
+    }
+
     /// A search begins.
     mutating func begin() {
         oldest = .max

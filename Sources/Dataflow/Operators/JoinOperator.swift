@@ -196,7 +196,7 @@ final class JoinOperator: Operator {
             Pieces.forEach(of: all.batch.count, longest: longest + all.store.longestText) {
                 rows.textBytes(at: Int(all.batch[$0])) + all.store.textBytes(of: all.stored[$0])
             } _: {
-                take(all[$0])
+                if stop?.isSet != true { take(all[$0]) }
             }
         }
     }

@@ -111,18 +111,7 @@ package class Operator {
     }
 }
 
-/// Splits rows into batches of at most ``Delta/rowsMax``.
 extension Delta {
-    func forEachBatch(_ body: (Delta) -> Void) {
-        if count <= Delta.rowsMax {
-            if count > 0 { body(self) }
-            return
-        }
-        for start in stride(from: 0, to: count, by: Delta.rowsMax) {
-            body(neighbours(start..<min(start + Delta.rowsMax, count)))
-        }
-    }
-
     /// A copy of these rows.
     func neighbours(_ rows: Range<Int>) -> Delta {
         Delta(columns: columns.map { $0.neighbours(rows) }, weights: weights?.neighbours(rows), count: rows.count)

@@ -3,23 +3,57 @@ enum Pieces {
     /// Of the values that have no fixed size. A piece with one row may have more.
     static var bytesMax: Int { 2 << 20 }
 
+    /// Each piece has at most ``Delta/rowsMax`` rows.
+    ///
     /// - Parameter longest: no row has more bytes. `bytes` is asked only if that allows too many.
     @inline(__always)
     static func forEach(of count: Int, longest: Int, bytes: (_ row: Int) -> Int, _ body: (Range<Int>) -> Void) {
-        guard longest * count > bytesMax else { return body(0..<count) }
         var start: Int = 0
-        var sum: Int = 0
-        for row in 0..<count {
-            sum += bytes(row)
-            guard sum >= bytesMax || row == count - 1 else { continue }
-            body(start..<row + 1)
-            start = row + 1
-            sum = 0
+        while start < count {
+            var end: Int = min(start + Delta.rowsMax, count)
+            if longest > bytesMax / (end - start) {
+                var sum: Int = 0
+                let last: Int? = (start..<end).first { row in
+                    sum += bytes(row)
+                    return sum >= bytesMax
+                }
+                end = last.map { $0 + 1 } ?? end
+            }
+            body(start..<end)
+            start = end
         }
+    }
+
+    /// Whether the operator at work may make results that cannot be cut. If not, its views or its query have ended.
+    static func admits(_ bytes: Int, of what: String) -> Bool {
+        guard bytes > bytesMax else { return true }
+        // They are copied a few times, and a column has less than 4 GiB.
+        let most: Int = min(ProcessMemory.bytesMax ?? .max, 2 << 30)
+        guard bytes > most else { return true }
+        return !LongWork.refuse(
+            "the results of \(what) need more than \(most >> 20) MB at once; give it fewer or shorter values")
+    }
+}
+
+extension RowStore {
+    /// Whether a full batch may be more than one piece.
+    var hasLongRows: Bool { longestText > Pieces.bytesMax / Delta.rowsMax }
+
+    /// Cuts a list of rows into ``Pieces``.
+    func forEachPiece(of numbers: [Int32], _ body: (Range<Int>) -> Void) {
+        Pieces.forEach(of: numbers.count, longest: longestText, bytes: { textBytes(of: numbers[$0]) }, body)
     }
 }
 
 extension Delta {
+    /// Splits the rows into batches of at most ``Delta/rowsMax`` rows and a few megabytes.
+    func forEachBatch(_ body: (Delta) -> Void) {
+        let isSmall: Bool = count < 2 || byteCount <= 2 * Pieces.bytesMax
+        Pieces.forEach(of: count, longest: isSmall ? 0 : longestText, bytes: textBytes) {
+            body($0.count == count ? self : neighbours($0))
+        }
+    }
+
     /// The bytes of a row's values that have no fixed size.
     func textBytes(at row: Int) -> Int {
         columns.reduce(0) { sum, column in

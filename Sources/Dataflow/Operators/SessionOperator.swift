@@ -1,3 +1,5 @@
+internal import CXXHash
+
 /// Session windows. A row belongs to the session that its time falls into. The barrier emits again the rows whose
 /// session changed, because a new row joined two sessions or a retraction split one.
 final class SessionOperator: Operator {
@@ -9,9 +11,9 @@ final class SessionOperator: Operator {
     /// Those of each key, as emitted at the last barrier. An entry's place is the start, and its value the last time.
     private let sessions = RowLists()
     private let encoded = EncodedKeys()
-    /// By key: the number of its last change in this epoch; −1 for none.
-    private var lastChanges = StateArray<Int32>()
-    /// Changes of this epoch, in the order of arrival. Those of one partition are linked.
+    /// By key: how many changes it has in this epoch. At the barrier: where they end.
+    private var changeCounts = StateArray<Int32>()
+    /// Changes of this epoch, in the order of arrival.
     private var changes: ContiguousArray<Change> = []
     /// The partitions with changes.
     private var touched: [Int32] = []
@@ -34,8 +36,7 @@ final class SessionOperator: Operator {
         /// The last time of the row.
         var last: Int64
         var row: Int32
-        /// The number of the partition's change before it.
-        var previous: Int32
+        var slot: Int32
         var weight: Int64
     }
 
@@ -98,14 +99,14 @@ final class SessionOperator: Operator {
         keys.findOrInsert(encoded, &slots)
         rows.lists.grow(to: Int(keys.slotEnd))
         sessions.grow(to: Int(keys.slotEnd))
-        lastChanges.grow(to: Int(keys.slotEnd), with: -1)
+        changeCounts.grow(to: Int(keys.slotEnd), with: 0)
         slots.withUnsafeBufferPointer { rows.lists.prefetch($0) }
         for (entry, slot) in zip(rows.store(delta), slots) {
-            let previous: Int32 = exchange(&lastChanges[Int(slot)], with: Int32(truncatingIfNeeded: changes.count))
-            if previous < 0 { touched.append(slot) }
+            if changeCounts[Int(slot)] == 0 { touched.append(slot) }
+            changeCounts[Int(slot)] += 1
             let last: Int64 = last(entry)
             let row: Int32 = rows.add(entry, to: slot)
-            changes.append(Change(time: entry.place, last: last, row: row, previous: previous, weight: entry.value))
+            changes.append(Change(time: entry.place, last: last, row: row, slot: slot, weight: entry.value))
         }
     }
 
@@ -120,9 +121,12 @@ final class SessionOperator: Operator {
 
     private func applyChanges(telling: Bool, _ emit: (Delta) -> Void) {
         var output = Output()
+        let order: [Int32] = groupChanges()
+        var start: Int = 0
         for (index, slot) in touched.enumerated() {
             if index % 256 == 0 { touched[index...].prefix(256).withUnsafeBufferPointer { sessions.prefetch($0) } }
-            collect(slot)
+            let end = Int(exchange(&changeCounts[Int(slot)], with: 0))
+            collect(exchange(&start, with: end)..<end, of: order)
             if !extend(slot, &output) { settle(slot, telling: telling, &output) }
             if output.rows.count >= Delta.rowsMax { pass(&output, emit) }
         }
@@ -134,18 +138,33 @@ final class SessionOperator: Operator {
         changes.removeAll(keepingCapacity: true)
     }
 
-    /// Puts a partition's changes into ``chain``, by time; changes of the same time stay in the order of arrival.
-    private func collect(_ slot: Int32) {
-        chain.removeAll(keepingCapacity: true)
-        var next: Int32 = exchange(&lastChanges[Int(slot)], with: -1)
-        var isOrdered = true
-        while next >= 0 {
-            let change = changes[Int(next)]
-            if let later = chain.last, change.time > later.time { isOrdered = false }
-            chain.append(change)
-            next = change.previous
+    /// The numbers of all changes, partition by partition.
+    private func groupChanges() -> [Int32] {
+        var sum: Int32 = 0
+        for slot in touched { sum += exchange(&changeCounts[Int(slot)], with: sum) }
+        return [Int32](unsafeUninitializedCapacity: changes.count) { order, count in
+            for change in changes {
+                order[Int(changeCounts[Int(change.slot)])] = Int32(truncatingIfNeeded: count)
+                changeCounts[Int(change.slot)] += 1
+                count += 1
+            }
         }
-        chain.reverse()
+    }
+
+    /// Puts a partition's changes into ``chain``, by time; changes of the same time stay in the order of arrival.
+    private func collect(_ places: Range<Int>, of order: [Int32]) {
+        chain.removeAll(keepingCapacity: true)
+        var isOrdered = true
+        changes.withUnsafeBufferPointer { changes in
+            for place in places {
+                if place + 24 < order.count {
+                    cache_prefetch(changes.baseAddress?.advanced(by: Int(order[place + 24])))
+                }
+                let change = changes[Int(order[place])]
+                if let earlier = chain.last, change.time < earlier.time { isOrdered = false }
+                chain.append(change)
+            }
+        }
         // The standard library's sort is stable.
         if !isOrdered { chain.sort { $0.time < $1.time } }
     }
@@ -173,12 +192,13 @@ final class SessionOperator: Operator {
     }
 
     private func pass(_ output: inout Output, _ emit: (Delta) -> Void) {
-        guard !output.rows.isEmpty else { return }
-        var columns = output.rows.withUnsafeBufferPointer { rows.store.gather($0) }
-        columns.append(timestamps(output.starts))
-        if spec.emitsEnd { columns.append(timestamps(output.ends.map { end(of: $0) })) }
-        Delta(columns: columns, weights: Column.bigints(output.weights), count: output.rows.count).forEachBatch(emit)
-        output = Output()
+        let all: Output = exchange(&output, with: Output())
+        rows.store.forEachPiece(of: all.rows) { piece in
+            var columns = all.rows[piece].withUnsafeBufferPointer { rows.store.gather($0) }
+            columns.append(timestamps(Array(all.starts[piece])))
+            if spec.emitsEnd { columns.append(timestamps(all.ends[piece].map { end(of: $0) })) }
+            emit(Delta(columns: columns, weights: Column.bigints(Array(all.weights[piece])), count: piece.count))
+        }
     }
 
     /// The end of a session whose last row has this time, limited to the largest time. Infinite times are sessions of
@@ -344,7 +364,7 @@ final class SessionOperator: Operator {
     }
 
     override func beginEpoch(watermarks: [RelationID: Int64]) {
-        guard let limit = Self.expiryLimit(spec.expiry, watermarks), pace.isDue(limit: limit, entries: keys.count)
+        guard let limit = Self.expiryLimit(spec.expiry, watermarks), pace.isDue(limit: limit, in: keys)
         else { return }
         pace.begin()
         let live = keys.liveSlots()
@@ -369,6 +389,6 @@ final class SessionOperator: Operator {
 
     override var stateEntries: Int { rows.store.count }
     override var stateBytes: Int {
-        rows.byteCount + keys.byteCount + sessions.byteCount + lastChanges.capacity * 4 + net.capacity * 8
+        rows.byteCount + keys.byteCount + sessions.byteCount + changeCounts.byteCount + net.byteCount
     }
 }

@@ -131,18 +131,19 @@ final class TemporalOperator: Operator {
 
     private func passDue(_ emit: (Delta) -> Void) {
         while let slot, case let count = agenda.lists.search(slot, passing: { $0.place <= now }), count > 0 {
-            let batch: Range<Int> = 0..<min(count, Delta.rowsMax)
+            var bytes: Int = 0
             var due: [Int32] = []
             var weights: [Int64] = []
-            agenda.lists.forEach(slot, batch) { change in
+            agenda.lists.forEach(slot, 0..<min(count, Delta.rowsMax)) { change in
                 due.append(change.row)
                 weights.append(change.value)
-                return true
+                bytes += agenda.store.textBytes(of: change.row)
+                return bytes < Pieces.bytesMax
             }
             let columns: [Column] = due.withUnsafeBufferPointer { due in
                 types.indices.map { agenda.store.gather(column: $0, due) }
             }
-            agenda.expire(batch, of: slot)
+            agenda.expire(due.indices, of: slot)
             tidy()
             emit(Delta(columns: columns, weights: Column.bigints(weights), count: due.count))
         }

@@ -206,5 +206,5 @@ final class TopNOperator: Operator {
     }
 
     override var stateEntries: Int { rows.store.count }
-    override var stateBytes: Int { rows.byteCount + keys.byteCount + partitions.capacity * 8 }
+    override var stateBytes: Int { rows.byteCount + keys.byteCount + partitions.byteCount }
 }

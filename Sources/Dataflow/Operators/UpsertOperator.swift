@@ -167,9 +167,9 @@ final class UpsertOperator: Operator {
             if now >= 0 { inserted.append(now) }
         }
         for (numbers, isRetracted) in [(retracted, true), (inserted, false)] {
-            for start in stride(from: 0, to: numbers.count, by: Delta.rowsMax) {
+            rows.forEachPiece(of: numbers) { piece in
                 body { needs in
-                    let batch: Delta = gather(numbers[start...].prefix(Delta.rowsMax), needs)
+                    let batch: Delta = gather(numbers[piece], needs)
                     return isRetracted ? batch.negated() : batch
                 }
             }
@@ -221,5 +221,5 @@ final class UpsertOperator: Operator {
 
     /// Replaced rows that queries may still read count too.
     override var stateEntries: Int { max(keys.count, rows.count) }
-    override var stateBytes: Int { keys.byteCount + rows.byteCount + current.capacity * 8 }
+    override var stateBytes: Int { keys.byteCount + rows.byteCount + current.byteCount }
 }

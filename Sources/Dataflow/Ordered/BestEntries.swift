@@ -18,7 +18,7 @@ package final class BestEntries {
         self.isBetter = isBetter
     }
 
-    var byteCount: Int { known.capacity * MemoryLayout<Known>.stride }
+    var byteCount: Int { known.byteCount }
 
     /// If several are equally good, the first. nil if the range is empty.
     package func best(in range: Range<Int>, of slot: Int32) -> Entry? { best(in: range, below: lists.root(of: slot)) }

@@ -10,6 +10,8 @@ final class OrderedRows {
     private let order: [SortKey]
     /// These columns break the ties that `order` leaves. Rows that are identical in them are one.
     private let whole: Range<Int>
+    /// Whether a place says all about its row, unless it is the least or the greatest one.
+    private let isOneNumber: Bool
     /// Tells snapshots of the changes. nil if the rows are in none.
     private(set) var notes: RowJournal.Notes?
     /// Rows that are in no list any more. They can be read until ``tidy()``.
@@ -19,6 +21,7 @@ final class OrderedRows {
         store = RowStore(types: types)
         self.order = order
         self.whole = whole ?? types.indices
+        isOneNumber = types.count == 1 && RangeKeys.isExact(types[0]) && !types[0].hasSeveralEncodings
     }
 
     convenience init(types: [DataType], order: [SortKey], keys: KeyTable) {
@@ -37,7 +40,8 @@ final class OrderedRows {
     /// Only identical rows are equal.
     @inline(__always)
     func compare(_ a: Entry, _ b: Entry) -> Int {
-        a.place != b.place ? (a.place < b.place ? -1 : 1) : a.row == b.row ? 0 : compare(rows: a.row, b.row)
+        if a.place != b.place { return a.place < b.place ? -1 : 1 }
+        return a.row == b.row || isOneNumber && a.place != .min && a.place != .max ? 0 : compare(rows: a.row, b.row)
     }
 
     private func compare(rows a: Int32, _ b: Int32) -> Int {

@@ -59,8 +59,8 @@ package final class RowLists {
     package init() {}
 
     var byteCount: Int {
-        roots.capacity * MemoryLayout<Node>.stride + entries.capacity * MemoryLayout<Entry>.stride
-            + children.capacity * MemoryLayout<Child>.stride
+        roots.byteCount + entries.byteCount
+            + children.byteCount
     }
 
     /// Makes empty lists for the slots below `end`.
@@ -79,6 +79,8 @@ package final class RowLists {
         roots.prefetch(slots)
         for slot in slots where roots[Int(slot)].count > 0 && roots[Int(slot)].height == 0 {
             entries.prefetch(Int(roots[Int(slot)].start))
+            // A search begins with the last one.
+            entries.prefetch(Int(roots[Int(slot)].start) &+ Int(roots[Int(slot)].count) &- 1)
         }
     }
 

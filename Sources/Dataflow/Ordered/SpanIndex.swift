@@ -26,7 +26,7 @@ final class SpanIndex {
         highest = BestEntries(lists) { $0.value > $1.value }
     }
 
-    var byteCount: Int { lists.byteCount + highest.byteCount + lows.capacity * 8 }
+    var byteCount: Int { lists.byteCount + highest.byteCount + lows.byteCount }
 
     /// Rows of the store, each with the slot of its key.
     func insert(_ rows: [(number: Int32, slot: Int32)], of store: RowStore) {

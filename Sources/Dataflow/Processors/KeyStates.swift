@@ -22,7 +22,7 @@ final class KeyStates {
     init(keyTypes: [DataType]) { keys = KeyTable(encoder: KeyEncoder(types: keyTypes, equality: .sql)) }
 
     var byteCount: Int {
-        keys.byteCount + entries.capacity * MemoryLayout<Entry>.stride + long.byteCount + timers.byteCount
+        keys.byteCount + entries.byteCount + long.byteCount + timers.byteCount
     }
 
     /// Writes the slot of each key. New keys have no state.

@@ -12,6 +12,8 @@ package struct QueryFragment: Hashable, Sendable, Codable {
     package var indexes: [[SortKey]]?
     /// Whether its result is all the rows that it has looked at. nil for no.
     package var isAnalyzed: Bool?
+    /// See ``QueryPlan/shares``.
+    package var shares: [RoleShare]?
     /// If only these rows count. It must read all columns then.
     package var vnodes: VNodeRows?
 
@@ -131,7 +133,7 @@ extension QueryPlan {
                 next = next[0].id == output ? [] : readers[next[0].id] ?? []
             }
             var fragment = QueryFragment(
-                nodes: chain, hidden: hidden?[relation], wanted: wanted, isAnalyzed: isAnalyzed)
+                nodes: chain, hidden: hidden?[relation], wanted: wanted, isAnalyzed: isAnalyzed, shares: shares)
             var end = chain[chain.count - 1]
             let ids: (OperatorID, OperatorID) = (OperatorID(lastID + 1), OperatorID(lastID + 2))
             lastID += 2

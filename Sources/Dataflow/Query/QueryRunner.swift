@@ -70,7 +70,9 @@ package struct QueryRunner {
                 var (looks, held) = (0, 0)
                 worker.pause = { [unowned worker] in
                     looks += 1
-                    if looks % batchesPerLook == 0 || large.byteCount > held, collector.error == nil {
+                    if looks % batchesPerLook == 0 || max(large.byteCount, collector.bytes) > held
+                        || ProcessMemory.isShort, collector.error == nil
+                    {
                         held = max(worker.stateBytes + collector.bytes + collector.errorBytes, large.byteCount)
                         collector.error = hold(given + held)
                     }
@@ -137,11 +139,14 @@ package struct QueryRunner {
         let shown = sorted.rows.columns.prefix(plan.columns.count)
         var (batches, bytes, total) = ([Delta](), 0, 0)
         var picked: [Int32] = []
+        var pickedBytes: Int = 0
+        let hasLongRows: Bool = sorted.rows.longestText > Pieces.bytesMax / Delta.rowsMax
         func endBatch() throws(QueryError) {
             let batch = picked.withUnsafeBufferPointer { rows in
                 Delta(columns: shown.map { $0.gather(rows) }, count: rows.count)
             }
             picked.removeAll(keepingCapacity: true)
+            pickedBytes = 0
             batches.append(batch)
             bytes += batch.byteCount
             if let error = hold(bytes) { throw error }
@@ -163,7 +168,8 @@ package struct QueryRunner {
             if plan.limit == nil, total >= rowsMax { throw tooManyRows }
             for _ in 0..<taken {
                 picked.append(row)
-                if picked.count == Delta.rowsMax { try endBatch() }
+                if hasLongRows { pickedBytes += sorted.rows.textBytes(at: Int(row)) }
+                if picked.count == Delta.rowsMax || pickedBytes >= Pieces.bytesMax { try endBatch() }
             }
             if total >= limit { break }
         }

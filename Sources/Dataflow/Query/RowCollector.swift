@@ -46,6 +46,10 @@ final class RowCollector: OutletProvider, Outlet {
         } catch {
             throw QueryError(code: .internalError, message: error.message)
         }
+        worker.refuse = { [unowned worker] reason in
+            collector.error = collector.error ?? QueryError(code: .outOfMemory, message: reason)
+            worker.end()
+        }
         return worker
     }
 

@@ -176,6 +176,8 @@ extension RowStore {
         withoutActuallyEscaping(body) { body in
             var numbers: [Int32] = []
             var weights: [Int64] = []
+            var bytes: Int = 0
+            let hasLongRows: Bool = hasLongRows
             func pass() {
                 guard !numbers.isEmpty else { return }
                 numbers.withUnsafeBufferPointer { numbers in
@@ -188,11 +190,13 @@ extension RowStore {
                 }
                 numbers.removeAll(keepingCapacity: true)
                 weights.removeAll(keepingCapacity: true)
+                bytes = 0
             }
             list { number, weight in
                 numbers.append(number)
                 weights.append(weight)
-                if numbers.count == Delta.rowsMax { pass() }
+                if hasLongRows { bytes += textBytes(of: number) }
+                if numbers.count == Delta.rowsMax || bytes >= Pieces.bytesMax { pass() }
             }
             pass()
         }

@@ -131,9 +131,9 @@ final class Arrangement {
     var isIndexed: Bool { index != nil }
 
     var byteCount: Int {
-        rows.byteCount + keys.byteCount + headCapacity * 4 + linkCapacity * MemoryLayout<Link>.stride
-            + (isTallied ? linkCapacity * MemoryLayout<Tally>.stride : 0)
-            + (index?.byteCount ?? 0)
+        let stride: Int = MemoryLayout<Link>.stride + (isTallied ? MemoryLayout<Tally>.stride : 0)
+        let lists: Int = headCapacity * 4 + StateMemory.bytes(used: Int(rows.rowEnd), of: linkCapacity, stride: stride)
+        return rows.byteCount + keys.byteCount + lists + (index?.byteCount ?? 0)
             + (ranges?.byteCount ?? 0) + longWalks.capacity + notes.ownByteCount
     }
 
@@ -513,12 +513,11 @@ final class Arrangement {
         }
         touched.removeAll(keepingCapacity: true)
         notes.flush()
-        for start in stride(from: 0, to: changed.count, by: Delta.rowsMax) {
-            let end = min(start + Delta.rowsMax, changed.count)
-            let columns = changed[start..<end].withUnsafeBufferPointer { rows.gather($0) }
-            let weights = Column.bigints(changed[start..<end].map { links[Int($0)].weight })
-            appeared[start..<end].withUnsafeBufferPointer {
-                body(Delta(columns: columns, weights: weights, count: end - start), $0)
+        rows.forEachPiece(of: changed) { piece in
+            let columns = changed[piece].withUnsafeBufferPointer { rows.gather($0) }
+            let weights = Column.bigints(changed[piece].map { links[Int($0)].weight })
+            appeared[piece].withUnsafeBufferPointer {
+                body(Delta(columns: columns, weights: weights, count: piece.count), $0)
             }
         }
     }

@@ -19,8 +19,14 @@ package enum Consolidation {
     static func batches(
         of slots: [Int32], _ table: KeyTable, needed: Set<Int>? = nil, weight: (Int32) -> Int64
     ) -> [Delta] {
-        stride(from: 0, to: slots.count, by: Delta.rowsMax).map { start in
-            let part = Array(slots[start..<min(start + Delta.rowsMax, slots.count)])
+        var pieces: [Range<Int>] = []
+        Pieces.forEach(of: slots.count, longest: table.encoder.stride == nil ? .max : 0) {
+            table.length(of: slots[$0])
+        } _: {
+            pieces.append($0)
+        }
+        return pieces.map { piece in
+            let part = Array(slots[piece])
             let columns = part.withUnsafeBufferPointer { table.decode($0, needed: needed) }
             guard part.contains(where: { weight($0) != 1 }) else { return Delta(columns: columns, count: part.count) }
             let weights = Column(type: .bigint, count: part.count) { (out: UnsafeMutableBufferPointer<Int64>) in

@@ -35,7 +35,7 @@ final class ContentIndex {
 
     deinit { StateMemory.free(places, count: mask + 1) }
 
-    var byteCount: Int { (mask + 1) * MemoryLayout<Place>.stride + hashes.capacity * 4 }
+    var byteCount: Int { (mask + 1) * MemoryLayout<Place>.stride + hashes.byteCount }
 
     func find(_ columns: [Column], count: Int) -> Found {
         let batch = KeyTable(encoder: encoder)

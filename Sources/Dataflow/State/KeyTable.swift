@@ -151,8 +151,7 @@ package final class KeyTable {
     package var byteCount: Int { undos.reduce(ownByteCount) { $0 + $1.byteCount } }
 
     private var ownByteCount: Int {
-        (mask + 1) * MemoryLayout<Place>.stride + entryCapacity * MemoryLayout<Entry>.stride + arenaCapacity
-            + (stride == nil ? entryCapacity * MemoryLayout<Span>.stride : 0)
+        blockSizes.reduce(0) { $0 + StateMemory.bytes(used: $1.used, of: $1.bytes) }
             + (wides.isEmpty ? 0 : wides.values.reduce(0) { $0 + $1.capacity + 64 })
     }
 
@@ -396,7 +395,7 @@ package final class KeyTable {
         UnsafePointer(arena + (stride.map { $0 * Int(slot) } ?? spans[Int(slot)].offset))
     }
 
-    private func length(of slot: Int32) -> Int { stride ?? spans[Int(slot)].length }
+    func length(of slot: Int32) -> Int { stride ?? spans[Int(slot)].length }
 
     /// The keys of slots in use, as columns.
     package func decode(_ slots: UnsafeBufferPointer<Int32>, needed: Set<Int>? = nil) -> [Column] {

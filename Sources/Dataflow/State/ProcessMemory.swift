@@ -38,3 +38,54 @@ package enum ProcessMemory {
     /// Gives the pages that the allocator keeps for later back to the kernel. Takes milliseconds.
     package static func giveBackFree() { memory_give_back() }
 }
+
+/// The process's limit. Allocations beyond it lie in the *overflow file*, whose pages the kernel can write out and drop.
+/// See docs/decisions/0100-memory-limit.md.
+extension ProcessMemory {
+    /// From now on, the process keeps within `bytes`, and together with its children within four fifths of `machine`.
+    package static func limit(to bytes: Int, machine: Int, overflow: Int, folder: String) throws(StateError) {
+        var path: [CChar] = Array("\(folder)/overflow-XXXXXX".utf8CString)
+        let descriptor: Int32 = mkstemp(&path)
+        guard descriptor >= 0 else { throw StateError(number: errno) }
+        unlink(path)
+        _ = fcntl(descriptor, F_SETFD, FD_CLOEXEC)
+        let all = Int64(machine / 5 * 4)
+        memory_limit(memory_limits(own: min(Int64(bytes), all), all: all, overflow: Int64(overflow)), descriptor)
+    }
+
+    /// nil without a limit.
+    package static var bytesMax: Int? { memory_get_limits().own > 0 ? Int(memory_get_limits().own) : nil }
+
+    /// What the machine or the control group has.
+    package static var machineBytes: Int { bytesMax == nil ? .max : Int(memory_get_limits().all) / 4 * 5 }
+
+    /// The memory that the kernel cannot take back.
+    package static var ownBytes: Int { residentBytes - fileBytes }
+
+    /// What is left until the kernel kills a process.
+    package static var bytesLeft: Int { machineBytes - ownBytes - childrenBytes }
+
+    /// Whether more than half of the limit was used at the last measurement.
+    package static var isShort: Bool { memory_is_short() }
+
+    /// Of the processes that run plug-ins.
+    package static var childrenBytes: Int { Int(memory_add_outside(0)) }
+    package static func addToChildren(_ bytes: Int) { _ = memory_add_outside(Int64(bytes)) }
+
+    package static var overflowBytes: Int { Int(memory_overflow_bytes()) }
+    package static var overflowBytesMax: Int { Int(memory_get_limits().overflow) }
+
+    /// What the calling thread allocates from now on is charged to this operator, or to none.
+    static func charge(to id: OperatorID?) { memory_set_owner(id.map(owner) ?? 0) }
+
+    static func overflowBytes(of id: OperatorID) -> Int { Int(memory_overflow_of(owner(id))) }
+
+    private static func owner(_ id: OperatorID) -> UInt16 { UInt16(id.rawValue.magnitude % 0xFFFF) + 1 }
+
+    /// If an allocation has met the limit since the last call, gives back all pages that it can.
+    package static func relieve() {
+        guard memory_take_denial() else { return }
+        memory_release_overflow()
+        giveBackFree()
+    }
+}

@@ -122,7 +122,9 @@ package final class RowStore {
     package var byteCount: Int {
         columns.reduce(0) { (sum: Int, column: Storage) -> Int in
             let codes: Int = column.codes == nil ? 0 : TextCodes.byteCount
-            return sum + capacity * (column.stride + 1) + column.heapCapacity + codes
+            let values: Int = StateMemory.bytes(used: Int(rowEnd), of: capacity, stride: column.stride)
+            let valid: Int = column.mayHaveNulls ? Int(rowEnd) : 0
+            return sum + values + valid + StateMemory.bytes(used: column.heapUsed, of: column.heapCapacity) + codes
         }
     }
 
@@ -554,6 +556,11 @@ package final class RowStore {
 
     /// As ``Delta/textBytes(at:)``.
     func textBytes(of number: Int32) -> Int { heapColumns.reduce(0) { $0 + columns[$1].place(number).length } }
+
+    /// The same in one column of many rows.
+    func textBytes(column index: Int, of numbers: [Int32]) -> Int {
+        types[index].storage == .bytes ? numbers.reduce(0) { $0 + columns[index].place($1).length } : 0
+    }
 
     /// About the most of these that a row has.
     var longestText: Int { heapColumns.reduce(0) { $0 + columns[$1].longest } }

@@ -9,6 +9,8 @@ package protocol ShardRows: AnyObject {
     var layout: Int { get }
     /// One past the last slot that has or had a row.
     var slotEnd: Int32 { get }
+    /// About the size of all rows.
+    var rowBytes: Int { get }
     var indexes: RowIndexes { get }
     /// Set once the rows have gone to disk. Then it has their indexes.
     var cold: ColdRows? { get }

@@ -16,6 +16,8 @@ struct StateArray<Element>: ~Copyable {
         StateMemory.freeRaw(base, bytes: capacity * MemoryLayout<Element>.stride, in: home)
     }
 
+    var byteCount: Int { StateMemory.bytes(used: count, of: capacity, stride: MemoryLayout<Element>.stride) }
+
     /// Takes the elements of another array in place of its own.
     mutating func copy(_ other: borrowing StateArray, into spare: SpareMemory?) where Element: BitwiseCopyable {
         StateMemory.free(base, count: capacity)

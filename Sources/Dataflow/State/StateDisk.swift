@@ -27,8 +27,8 @@ package final class StateDisk: Sendable {
         var limits: Limits?
         /// The bytes of large blocks that have no file, and of those that have one.
         var (inMemory, onDisk) = (0, 0)
-        /// By address.
-        var files: [Int: (descriptor: Int32, bytes: Int)] = [:]
+        /// By address. A file that was closed cannot grow.
+        var files: [Int: (descriptor: Int32?, bytes: Int)] = [:]
         /// The pages of files that the process had before the first block got one: those of its code, mostly.
         var otherFileBytes = 0
         var problem: String?
@@ -93,10 +93,12 @@ package final class StateDisk: Sendable {
             return fail(number)
         }
         madvise(block, bytes, MADV_RANDOM)
+        let staysOpen: Bool = StateFiles.admit()
+        if !staysOpen { close(descriptor) }
         let address = Int(bitPattern: block)
         state.withLock { state in
             if state.files.isEmpty { state.otherFileBytes = ProcessMemory.fileBytes }
-            state.files[address] = (descriptor, bytes)
+            state.files[address] = (staysOpen ? descriptor : nil, bytes)
         }
         return block
     }
@@ -104,7 +106,8 @@ package final class StateDisk: Sendable {
     /// Grows a block that is on disk. nil if there is no room; then it stays as it is.
     func grow(_ block: UnsafeMutableRawPointer, to bytes: Int) -> UnsafeMutableRawPointer? {
         let address = Int(bitPattern: block)
-        guard let file = state.withLock({ $0.files[address] }), reserve(file.bytes..<bytes, of: file.descriptor)
+        guard let file = state.withLock({ $0.files[address] }), let descriptor: Int32 = file.descriptor,
+            reserve(file.bytes..<bytes, of: descriptor)
         else { return nil }
         // Its address may be another's soon, whose pages must not be given back.
         state.withLock { $0.files[address] = nil }
@@ -120,7 +123,7 @@ package final class StateDisk: Sendable {
         let address = Int(bitPattern: block)
         guard let file = state.withLock({ $0.files.removeValue(forKey: address) }) else { return false }
         munmap(block, file.bytes)
-        close(file.descriptor)
+        if let descriptor: Int32 = file.descriptor { StateFiles.close(descriptor) }
         state.withLock { $0.onDisk -= file.bytes }
         return true
     }

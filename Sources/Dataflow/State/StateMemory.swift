@@ -62,13 +62,21 @@ enum StateMemory {
         let disk: StateDisk = home.disk
         let isOnDisk = mapped.map(disk.has) == true
         if isOnDisk, let mapped, let grown = disk.grow(mapped, to: pages(bytes)) { return grown }
-        let own = isOnDisk ? nil : mapped
+        let own = isOnDisk || memory_is_overflow(mapped) ? nil : mapped
         let more = pages(bytes) - (own == nil ? 0 : pages(oldBytes))
-        if !isHot, !disk.fitsInMemory(more),
+        // A block that doubles fills slowly.
+        let isAdmitted: Bool = memory_charge(own == nil ? more : more / 2)
+        if !isHot, !isAdmitted || !disk.fitsInMemory(more),
             let file = disk.map(pages(bytes), beginningWith: UnsafeRawBufferPointer(start: block, count: oldBytes))
         {
             if let block { freeRaw(block, bytes: oldBytes, in: home) }
             return file
+        }
+        if !isAdmitted, let moved: UnsafeMutableRawPointer = memory_overflow(bytes) {
+            guard let block else { return moved }
+            moved.copyMemory(from: block, byteCount: oldBytes)
+            freeRaw(block, bytes: oldBytes, in: home)
+            return moved
         }
         let mapping =
             own == nil
@@ -94,10 +102,17 @@ enum StateMemory {
     }
 
     static func freeRaw(_ block: UnsafeMutableRawPointer, bytes: Int, in home: StateHome = .state) {
-        guard bytes >= mappedBytesMin else { return Glibc.free(block) }
+        guard bytes >= mappedBytesMin, !memory_is_overflow(block) else { return Glibc.free(block) }
         if home.disk.free(block) { return }
         munmap(block, pages(bytes))
         home.disk.countMemory(-pages(bytes))
+    }
+
+    /// The memory of a block whose first elements are `used`. A large one gets its pages only when they are written.
+    static func bytes(used: Int, of capacity: Int, stride: Int = 1) -> Int {
+        let hugePage: Int = 2 << 20
+        guard capacity * stride >= mappedBytesMin else { return capacity * stride }
+        return min(capacity * stride, (used * stride + hugePage - 1) & -hugePage)
     }
 
     private static func pages(_ bytes: Int) -> Int { (bytes + pageBytes - 1) & ~(pageBytes - 1) }

@@ -124,10 +124,12 @@ package final class TableRows: ShardRows {
 
     package var rowCount: Int { cold?.store.rowCount ?? pages.reduce(0) { $0 + $1.rows } }
 
+    package var rowBytes: Int { cold?.rowBytes ?? upsert.rows.byteCount }
+
     /// What it takes besides the operator and the indexes.
     package var byteCount: Int {
         if let cold { return cold.byteCount }
-        return history.reduce(lives.capacity * MemoryLayout<Life>.stride) {
+        return history.reduce(lives.byteCount) {
             $0 + 4 * $1.added.count + 12 * $1.removed.count
         }
     }
@@ -199,12 +201,14 @@ package final class TableRows: ShardRows {
 
     private func batches(_ rows: [Int32], _ needed: Set<Int>?) -> [Delta] {
         var made: [Delta] = []
-        Self.forEachBatch(of: rows) { rows in
-            let columns: [Column] = types.indices.map { column in
-                needed?.contains(column) == false
-                    ? unread[column].column(count: rows.count) : upsert.rows.gather(column: column, rows)
+        upsert.rows.forEachPiece(of: rows) { piece in
+            let columns: [Column] = rows[piece].withUnsafeBufferPointer { rows in
+                types.indices.map { column in
+                    needed?.contains(column) == false
+                        ? unread[column].column(count: rows.count) : upsert.rows.gather(column: column, rows)
+                }
             }
-            made.append(Delta(columns: columns, count: rows.count))
+            made.append(Delta(columns: columns, count: piece.count))
         }
         return made
     }

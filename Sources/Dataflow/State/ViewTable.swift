@@ -57,11 +57,13 @@ package final class ViewTable: ShardRows {
     /// The number of different rows.
     package var distinctCount: Int { cold?.store.rowCount ?? rows.count }
 
-    package var byteCount: Int { rows.byteCount + weights.capacity * 8 + historyBytes + coldBytes }
+    package var byteCount: Int { rows.byteCount + weights.byteCount + historyBytes + coldBytes }
     /// The same without room for more rows.
     package var usedByteCount: Int { rows.usedByteCount + Int(rows.slotEnd) * 8 + historyBytes + coldBytes }
 
     private var coldBytes: Int { cold.map { $0.byteCount + $0.store.memoryBytes } ?? 0 }
+    package var rowBytes: Int { cold?.rowBytes ?? rows.usedByteCount }
+
     /// nil unless the rows have gone to disk.
     package var diskBytes: Int? { cold?.store.diskBytes }
 

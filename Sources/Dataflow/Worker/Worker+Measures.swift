@@ -74,6 +74,7 @@ package final class WorkSign: Sendable {
     /// -1 for none.
     private let id: Atomic<Int> = Atomic(-1)
     private let since: Atomic<Int64> = Atomic(0)
+    private let readers = Mutex<Set<RelationID>>([])
 
     package init() {}
 
@@ -81,7 +82,13 @@ package final class WorkSign: Sendable {
     func show(_ working: (node: Worker.Node, since: Int64)?) {
         since.store(working?.since ?? 0, ordering: .relaxed)
         id.store(working?.node.spec.id.rawValue ?? -1, ordering: .relaxed)
+        let own: Set<RelationID> = working?.node.readers ?? []
+        readers.withLock { $0 = own }
+        ProcessMemory.charge(to: working?.node.spec.id)
     }
+
+    /// See ``Worker/relationsAtWork``.
+    package var relations: Set<RelationID> { readers.withLock { $0 } }
 
     /// The time that the operator at work has taken and not counted yet. nil if none is.
     package func uncounted(at now: Int64) -> OperatorStatistics? {

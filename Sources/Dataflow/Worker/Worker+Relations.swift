@@ -57,6 +57,7 @@ extension Worker {
     /// Does something else within the work of an operator, whose time that is not.
     package func interrupted(_ body: () -> Void) {
         if let clock, let working { working.node.nanoseconds += clock() - working.since }
+        ProcessMemory.charge(to: nil)
         body()
         if let clock { working?.since = clock() }
     }
@@ -127,6 +128,15 @@ extension Worker {
 
     /// Within `work`, large batches count as memory of the relations that are at work.
     package func countingBatches<Value>(_ work: () -> Value) -> Value { large.counting(work) }
+
+    /// What each relation's operators have put into the overflow file, on all workers of the process.
+    package var overflowByRelation: [RelationID: Int] {
+        var bytes: [RelationID: Int] = [:]
+        for node in nodes.values where !node.stop.isSet {
+            for name in node.readers { bytes[name, default: 0] += ProcessMemory.overflowBytes(of: node.spec.id) }
+        }
+        return bytes
+    }
 
     /// The memory of the operators for each relation that needs their rows. Shared memory counts for each of them.
     package var bytesByRelation: [RelationID: Int] {

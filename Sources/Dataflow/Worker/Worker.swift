@@ -47,6 +47,11 @@ package final class Worker {
         get { stop.pause }
         set { stop.pause = newValue }
     }
+    /// Called when an operator gets no memory. It must give up the relations at work, or ``end()`` the work.
+    package var refuse: ((_ reason: String) -> Void)? {
+        get { stop.refuse }
+        set { stop.refuse = newValue }
+    }
     /// Read around each batch, if there is one, to tell where time goes; it decides nothing of what operators give.
     package var clock: (() -> Int64)?
     /// The node that works now, and since when.
@@ -401,6 +406,12 @@ package final class Worker {
             node.awaited -= 1
             finishIfReady(node)
         }
+    }
+
+    /// Whether rows of this edge can be received within a ``pause``. They must reach no operator that is at work.
+    package func takesInPause(_ edge: OperatorID) -> Bool {
+        guard let node: Node = working?.node, node.isEmitting else { return false }
+        return nodes[edge]?.rank ?? 0 > node.rank
     }
 
     /// All rows of the epoch's sources have been pushed.

@@ -86,6 +86,12 @@ struct TextWriter {
 
     func finish(type: DataType = .text) -> Column {
         precondition(row == count)
+        var heap: ColumnBuffer = heap
+        // Whoever keeps the column counts only the bytes that it uses.
+        if heap.capacity > 2 * used + 4096 {
+            heap = ColumnBuffer(capacity: used + 64)
+            heap.base.copyMemory(from: self.heap.base, byteCount: used)
+        }
         return Column(type: type, count: count, validity: nil, values: offsets, bytes: heap).settingNull(nulls)
     }
 }

@@ -1,7 +1,9 @@
+internal import Actors
 internal import Commands
 internal import Dataflow
 internal import Foundation
 internal import Glibc
+internal import Logging
 
 /// How much memory a node may use: `--memory`, or a share of what it can have.
 enum MemoryLimit {
@@ -22,6 +24,26 @@ enum MemoryLimit {
     static func budget(_ bytes: Int) -> MemoryBudget {
         let views = Int(Double(bytes) * viewShare)
         return MemoryBudget(views: views, others: min(bytes - views, othersMax)) { giveBack() }
+    }
+
+    /// From now on, allocations beyond the limit go to a file in this folder.
+    static func enforce(_ bytes: Int, folder: String, _ logger: Logger) {
+        guard ProcessMemory.bytesMax == nil else { return }
+        do throws(StateError) {
+            // A tenth is for small objects, which are not charged. An empty node needs some memory too.
+            try ProcessMemory.limit(
+                to: max(bytes / 10 * 9, 2 * bytesMin), machine: machineBytes(ControlGroups()),
+                overflow: min(max(8 * min(bytes, 8 << 30), 4 << 30), StateDisk.backlog.diskMax ?? 0), folder: folder)
+        } catch {
+            logger.warning(
+                "the overflow file cannot be made, so the node may exceed --memory; check the folder, and start it again",
+                metadata: ["folder": "\(folder)", "reason": "\(error)"])
+        }
+        Thread.detachNewThread { Watchdog.run() }
+    }
+
+    private static func machineBytes(_ groups: ControlGroups) -> Int {
+        min(sysconf(Int32(_SC_PHYS_PAGES)) * sysconf(Int32(_SC_PAGESIZE)), groups.memory ?? .max)
     }
 
     private static let isGivingBack = Mutexed(false)
@@ -54,9 +76,7 @@ enum MemoryLimit {
     static var standard: Int { standard(in: ControlGroups()) }
 
     static func standard(in groups: ControlGroups) -> Int {
-        var most = Double(sysconf(Int32(_SC_PHYS_PAGES))) * Double(sysconf(Int32(_SC_PAGESIZE)))
-        if let bytes = groups.memory { most = min(most, Double(bytes)) }
-        most *= share
+        var most = Double(machineBytes(groups)) * share
         var limit = rlimit()
         if getrlimit(__rlimit_resource_t(RLIMIT_AS.rawValue), &limit) == 0, limit.rlim_cur < UInt64(Int64.max) {
             most = min(most, Double(limit.rlim_cur) * addressShare)

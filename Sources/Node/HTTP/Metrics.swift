@@ -54,6 +54,12 @@ enum Metrics {
                 "memory_limit_bytes", "gauge",
                 "What views may keep, and what queries, answers and buffers may keep together: --memory divided.",
                 [("views", memory.viewsMax), ("others", memory.othersMax)].map { (label("of", $0.0), "\($0.1)") })
+            metrics.family(
+                "memory_outside_bytes", "gauge",
+                "The memory of the plug-ins' processes, and what lies in the overflow file because --memory is full.",
+                [("plugins", memory.plugins), ("overflow", memory.overflow)].map {
+                    (label("kind", $0.0), "\($0.1 ?? 0)")
+                })
         }
         metrics.family(
             "log_trouble", "gauge", "1 while the log takes no records or cannot be read, by reason.",

@@ -22,6 +22,8 @@ package struct QueryPlan: Hashable, Sendable, Codable {
     package var wanted: HiddenKeys?
     /// Whether its scans give all rows that they look at, so that each operator can tell what it does; nil for no.
     package var isAnalyzed: Bool?
+    /// Whose processor time it takes. nil if none of the client's roles has a limit.
+    package var shares: [RoleShare]?
     /// Whether whoever runs it scans tables without a key in the log, instead of being given their rows; nil for no.
     package var scansLogs: Bool?
 

@@ -18,6 +18,10 @@ final class HostProcess: @unchecked Sendable {
     private var pid: pid_t = 0
     private let bytesMax: Int
     private var measured: Int64 = 0
+    /// Its memory at that time. The node leaves room for it.
+    private var bytes: Int = 0 {
+        didSet { ProcessMemory.addToChildren(bytes - oldValue) }
+    }
     /// Nanoseconds since it last made progress, as far as the node itself was running.
     private var silence: Int64 = 0
 
@@ -65,6 +69,7 @@ final class HostProcess: @unchecked Sendable {
         kill(-pid, SIGKILL)
         while waitpid(pid, &status, 0) < 0, errno == EINTR {}
         pid = 0
+        bytes = 0
         return status & 0x7F == 0
             ? "has exited with code \(status >> 8)" : "has crashed (\(String(cString: strsignal(status & 0x7F))))"
     }
@@ -86,6 +91,7 @@ final class HostProcess: @unchecked Sendable {
             let head: ColumnBuffer = try receive(8)
             let size: Int = withExtendedLifetime(head) { head.base.load(as: Int.self) }
             guard size >= 0, size <= 1 << 30 else { throw .ended("gives more than 1 GB for one batch") }
+            try measure()
             if size > 0 { return try receive(size) }
         }
     }
@@ -110,12 +116,7 @@ final class HostProcess: @unchecked Sendable {
     private func wait(for event: Int32, _ limit: Double) throws(Fault) {
         var watched: pollfd = pollfd(fd: link, events: Int16(event), revents: 0)
         let began: Int64 = MonotonicClock.nanoseconds
-        if began - measured > 20_000_000 {
-            measured = began
-            guard residentBytes <= bytesMax else {
-                throw .ended("needs more than \(bytesMax >> 20) MB of memory, which --plugin-memory allows")
-            }
-        }
+        try measure()
         let isReady: Bool = poll(&watched, 1, Self.turn) > 0
         OutsideWork.waited(nanoseconds: MonotonicClock.nanoseconds - began)
         guard !isReady else { return }
@@ -127,6 +128,19 @@ final class HostProcess: @unchecked Sendable {
         kill(pid, SIGUSR1)
         awaitExit()
         throw .silent(seconds: limit)
+    }
+
+    private func measure() throws(Fault) {
+        guard MonotonicClock.nanoseconds - measured > 5_000_000 else { return }
+        measured = MonotonicClock.nanoseconds
+        let before: Int = Swift.exchange(&bytes, with: residentBytes)
+        guard bytes <= bytesMax else {
+            throw .ended("needs more than \(bytesMax >> 20) MB of memory, which --plugin-memory allows")
+        }
+        guard bytes > before, ProcessMemory.bytesLeft < ProcessMemory.machineBytes / 10 else { return }
+        throw .ended(
+            "needs more than the \(bytes >> 20) MB that are left for it; give the node's machine or container more memory"
+        )
     }
 
     /// Without the files that it has mapped.

@@ -110,7 +110,7 @@ struct CreateRole: OwnStatement {
 
 struct AlterRole: OwnStatement {
     static let form: String =
-        "ALTER {ROLE | USER} name {PASSWORD '…' | … | SET (connections = n, queries = n, memory = '…') | RESET (limit, …)}"
+        "ALTER {ROLE | USER} name {PASSWORD '…' | … | SET (connections = n, queries = n, memory = '…', view_memory = '…', view_disk = '…', cpu = percent) | RESET (limit, …)}"
     private let name: String
     private var options: RoleOptions?
     private var limits: [AccessOperation] = []
@@ -122,9 +122,12 @@ struct AlterRole: OwnStatement {
             let given: [String: OptionSyntax] = try parser.options().values(among: RoleLimit.allCases.map(\.rawValue))
             for limit in RoleLimit.allCases {
                 guard let option: OptionSyntax = given[limit.rawValue] else { continue }
-                guard let most: Int = limit == .memory ? ByteSize.bytes(option.value) : Int(option.value), most >= 0
+                if limit == .cpu, !(1...100).contains(Int(option.value) ?? 0) {
+                    throw option.refusal("a percentage from 1 to 100, such as 25")
+                }
+                guard let most: Int = limit.isSize ? ByteSize.bytes(option.value) : Int(option.value), most >= 0
                 else {
-                    throw option.refusal(limit == .memory ? "a size, such as '256MB'" : "a whole number from 0")
+                    throw option.refusal(limit.isSize ? "a size, such as '256MB'" : "a whole number from 0")
                 }
                 limits.append(.limit(name, limit, most))
             }

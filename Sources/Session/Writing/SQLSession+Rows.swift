@@ -106,7 +106,7 @@ extension SQLSession {
     private func slots(of rows: Delta, _ keys: OwnTable, _ write: RunningWrite) async throws(SessionError) -> [Int32] {
         let slots: [Int32] = keys.slots(of: rows)
         // A load into an empty table need not look for any key. A pinned epoch would not tell whether it is empty now.
-        if keys.isEmptied == nil, rows.count == Delta.rowsMax, readsNewest {
+        if keys.isEmptied == nil, rows.count == Delta.rowsMax || rows.byteCount >= 2 << 20, readsNewest {
             keys.isEmptied = try await !hasCommittedRows(write.target)
         }
         var unknown: [Int32] = []

@@ -28,6 +28,7 @@ extension OwnState {
             .real("progress") { $0.view?.progress.map { $0.total == 0 ? 0 : Double($0.done) / Double($0.total) } },
             .count("dead_letters") { $0.backlog },
             .text("error") { item in item.inner(item.view?.failure ?? item.view?.held) },
+            .count("disk") { $0.view?.diskBytes },
         ]
     ) { await running($0, where: \.isQueryable) }
 

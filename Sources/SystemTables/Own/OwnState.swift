@@ -107,6 +107,9 @@ enum OwnState {
             .count("connections_limit") { $0.role.limits[.connections] },
             .count("queries_limit") { $0.role.limits[.queries] },
             .count("memory_limit") { $0.role.limits[.memory] },
+            .count("view_memory_limit") { $0.role.limits[.viewMemory] },
+            .count("view_disk_limit") { $0.role.limits[.viewDisk] },
+            .count("cpu_limit") { $0.role.limits[.cpu] },
         ]
     ) { ($0.rights?.policy ?? $0.coordinator.lastPolicy)?.roles(shownTo: $0.rights) ?? [] }
 

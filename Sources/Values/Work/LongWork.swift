@@ -38,6 +38,12 @@ package enum LongWork {
         return Unmanaged<StopFlag>.fromOpaque(stop).takeUnretainedValue().endsWork()
     }
 
+    /// There is no memory for the work. Returns whether it is over now.
+    package static func refuse(_ reason: String) -> Bool {
+        guard let stop = pthread_getspecific(key) else { return false }
+        return Unmanaged<StopFlag>.fromOpaque(stop).takeUnretainedValue().end(because: reason)
+    }
+
     /// - Throws: 57014 if the work is over.
     package static func check() throws(RowFailure) { if isOver { throw over } }
 

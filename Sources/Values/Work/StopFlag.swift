@@ -5,12 +5,20 @@ package final class StopFlag {
     private var isOwn = false
     /// Only on the common flag: called between the parts of long work, so that others get their turn.
     package var pause: (() -> Void)?
+    /// Only on the common flag: ends the views or the query of the operator at work, for this reason.
+    package var refuse: ((String) -> Void)?
 
     package init(common: StopFlag? = nil) { self.common = common }
 
     package var isSet: Bool {
         get { isOwn || common?.isOwn == true }
         set { isOwn = newValue }
+    }
+
+    /// Returns whether the work has ended.
+    func end(because reason: String) -> Bool {
+        (common ?? self).refuse?(reason)
+        return isSet
     }
 
     /// Gives others their turn; returns whether the work must end.

@@ -45,6 +45,9 @@ final class FrameAggregate: WindowCall {
     private var finished: [Column] = []
     private var errors: [RowError] = []
     private var finishedCount: Int = 0
+    /// Of the texts among them, and whether these were too many.
+    private var finishedBytes: Int = 0
+    private var isRefused: Bool = false
 
     /// Steps wait only until there are this many. A frame that excludes peers takes two for each row and peer.
     private static var stepsMax: Int { 1 << 18 }
@@ -81,11 +84,13 @@ final class FrameAggregate: WindowCall {
     override func ask(_ positions: Range<Int>) {
         var place = Frame.Place(positions.lowerBound)
         var excluded: [Range<Int>] = []
+        let stepsMax: Int =
+            aggregate.function.isOrdered ? Self.stepsMax / (1 + partition.store.longestText / 32) : Self.stepsMax
         for position in positions {
             let rows: Range<Int> = frame.rows(of: position, in: partition, after: &place)
             let isOther: Bool = frame.excludes && exchange(&excluded, with: gaps(in: rows, for: position)) != excluded
             if position == positions.lowerBound || isOther || rows != current?.rows {
-                if steps.count > Self.stepsMax, !places.isEmpty { runSteps() }
+                if steps.count > stepsMax, !places.isEmpty { runSteps() }
                 var own: Accumulator = slide(to: rows)
                 for gap in excluded { note(gap, -1, own) }
                 wanted.append((own.round, own.slot))
@@ -214,11 +219,22 @@ final class FrameAggregate: WindowCall {
         runSteps()
         failures += exchange(&errors, with: [])
         finishedCount = 0
+        finishedBytes = 0
+        if isRefused { return Column(nulls: rows.count, of: aggregate.type) }
         return finished.count == 1 ? finished.removeLast() : Column.concatenating(exchange(&finished, with: []))
+    }
+
+    /// Counts results that grow with their frames. If it returns false, the operator's work is over.
+    private func admits(more bytes: Int) -> Bool {
+        isRefused = !Pieces.admits(finishedBytes + bytes, of: "a window function") || LongWork.isOver
+        return !isRefused
     }
 
     private func runSteps() {
         state.grow(to: Int(slotEnd))
+        if isRefused { return reset() }
+        let grows: Bool = aggregate.type.storage == .bytes
+        var bytes: Int = 0
         let (inputs, counted) = arguments()
         let updates: Rounds = Rounds(counted, count: roundCount + 1) { steps[Int($0)].round }
         let reads: Rounds = Rounds(Array(0..<Int32(wanted.count)), count: roundCount + 1) { wanted[Int($0)].round }
@@ -242,6 +258,9 @@ final class FrameAggregate: WindowCall {
             var failed: [RowError] = []
             parts.append(readSlots[read].withUnsafeBufferPointer { state.results($0, &failed) })
             for error in failed { failures[reads.items[read.lowerBound + error.row]] = error }
+            guard grows else { continue }
+            bytes += parts[parts.count - 1].byteCount
+            guard admits(more: bytes) else { return reset() }
         }
         for place in places.indices where !failures.isEmpty {
             guard let error: RowError = failures[places[place]] else { continue }
@@ -249,9 +268,13 @@ final class FrameAggregate: WindowCall {
         }
         var sorted: [Int32] = reads.items
         for (place, item) in reads.items.enumerated() { sorted[Int(item)] = Int32(place) }
-        places.map { sorted[Int($0)] }.withUnsafeBufferPointer {
-            finished.append(Column.concatenating(parts).gather($0))
+        let all = Delta(columns: [Column.concatenating(exchange(&parts, with: []))], count: wanted.count)
+        let picks: [Int32] = places.map { sorted[Int($0)] }
+        if grows {
+            finishedBytes += picks.reduce(0) { $0 + all.textBytes(at: Int($1)) }
+            guard admits(more: 0) else { return reset() }
         }
+        picks.withUnsafeBufferPointer { finished.append(all.columns[0].gather($0)) }
         finishedCount += places.count
         reset()
     }
@@ -288,7 +311,7 @@ final class FrameAggregate: WindowCall {
     }
 
     override var byteCount: Int {
-        kept.isEmpty && partials.count == 0 ? 0 : state.byteCount + kept.capacity * 40 + partials.capacity * 16
+        kept.isEmpty && partials.count == 0 ? 0 : state.byteCount + kept.capacity * 40 + partials.byteCount
     }
 }
 

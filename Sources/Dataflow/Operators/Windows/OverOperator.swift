@@ -68,6 +68,7 @@ final class OverOperator: Operator {
 
     private func applyArrivals(telling: Bool, _ emit: (Delta) -> Void) {
         var tells: Bool = telling
+        results.hasLongRows = rows.store.hasLongRows
         for (index, slot) in touched.enumerated() {
             if index % Self.keysAhead == 0 {
                 touched[index...].prefix(Self.keysAhead).withUnsafeBufferPointer { rows.lists.prefetch($0) }
@@ -149,7 +150,7 @@ final class OverOperator: Operator {
 
     override func beginEpoch(watermarks: [RelationID: Int64]) {
         guard let expiry: Expiry = spec.anyExpiry, let limit: Int64 = Self.expiryLimit(expiry, watermarks),
-            pace.isDue(limit: limit, entries: keys.count)
+            pace.isDue(limit: limit, in: keys)
         else { return }
         pace.begin()
         let reach: OperatorKind.Over.Reach? = spec.expiry == nil ? spec.reach : nil
@@ -224,7 +225,7 @@ final class OverOperator: Operator {
     override var stateEntries: Int { rows.store.count }
 
     override var stateBytes: Int {
-        let own: Int = lastArrivals.capacity * 4 + arrivals.capacity * MemoryLayout<Arrival>.stride
+        let own: Int = lastArrivals.byteCount + arrivals.capacity * MemoryLayout<Arrival>.stride
         return results.calls.reduce(rows.byteCount + keys.byteCount + partition.groupLists.byteCount + own) {
             $0 + $1.byteCount
         }

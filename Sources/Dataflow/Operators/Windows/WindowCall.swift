@@ -171,6 +171,9 @@ class ValueCall: WindowCall {
     override func results(for rows: [Int32], _ failures: inout [RowError]) -> Column {
         let picks: [Int32] = exchange(&self.picks, with: [])
         let found: [Int32] = picks.filter { $0 >= 0 }
+        guard Pieces.admits(partition.store.textBytes(column: column, of: found), of: "a window function") else {
+            return Column(nulls: rows.count, of: partition.store.types[column])
+        }
         var parts: [Column] = [found.withUnsafeBufferPointer { partition.store.gather(column: column, $0) }]
         if found.count == picks.count { return parts[0] }
         parts.append(Column.repeating(.null, type: parts[0].type, count: 1))

@@ -4,6 +4,9 @@ final class WindowResults {
     private let partition: WindowPartition
     /// The rows whose results the calls were asked for. The lists below have places among them.
     private var asked: [Int32] = []
+    /// Their texts, if these may be long.
+    private var askedBytes: Int = 0
+    var hasLongRows: Bool = false
     private var removed: [Int32] = []
     private var added: [Int32] = []
     private var staying: [(old: Int32, new: Int32)] = []
@@ -14,7 +17,7 @@ final class WindowResults {
         calls = try spec.calls.map { call throws(GraphError) in try WindowCall.make(call, of: spec, partition) }
     }
 
-    var isFull: Bool { asked.count >= Delta.rowsMax }
+    var isFull: Bool { asked.count >= Delta.rowsMax || askedBytes >= Pieces.bytesMax }
 
     /// Changes the partition, which has the rows of this key. Rows that go must stay in the store until
     /// ``finish(emit:report:)``.
@@ -81,6 +84,9 @@ final class WindowResults {
     private func ask(_ positions: Range<Int>) {
         guard !positions.isEmpty else { return }
         for position in positions { asked.append(partition.rows.row(at: position)) }
+        if hasLongRows {
+            for row in asked[(asked.count - positions.count)...] { askedBytes += partition.store.textBytes(of: row) }
+        }
         for call in calls { call.ask(positions) }
     }
 
@@ -110,14 +116,18 @@ final class WindowResults {
             }
         }
         asked = []
+        askedBytes = 0
         removed = []
         added = []
         staying = []
     }
 
     private func forEachBatch(of places: [Int32], _ results: [Column], _ body: (ArraySlice<Int32>, Delta) -> Void) {
-        for start in stride(from: 0, to: places.count, by: Delta.rowsMax) {
-            let batch: ArraySlice<Int32> = places[start...].prefix(Delta.rowsMax)
+        let made = Delta(columns: results, count: asked.count)
+        Pieces.forEach(of: places.count, longest: made.longestText + partition.store.longestText) {
+            made.textBytes(at: Int(places[$0])) + partition.store.textBytes(of: asked[Int(places[$0])])
+        } _: { piece in
+            let batch: ArraySlice<Int32> = places[piece]
             var columns: [Column] = batch.map { asked[Int($0)] }.withUnsafeBufferPointer { partition.store.gather($0) }
             batch.withUnsafeBufferPointer { places in columns += results.map { $0.gather(places) } }
             body(batch, Delta(columns: columns, count: batch.count))

@@ -1,0 +1,57 @@
+internal import Dataflow
+
+/// The limits of a lane's views, as its last step has them.
+struct LaneLimits {
+    /// The bytes that single views may keep on a node.
+    var memory: [RelationID: Int] = [:]
+    var shares: [RoleShare] = []
+    /// Of a backfill: the roles whose processor time it takes, and until when it rests for them.
+    var payers: [RoleShare] = []
+    var restsUntil: Int64 = 0
+    /// Nanoseconds of the thread that others have had within its work.
+    var lentTime: Int64 = 0
+    /// So many bytes for other workers have not drained when it waited for them in this step.
+    var stuckBytes: Int = 0
+
+    var countsBytes: Bool { !memory.isEmpty || shares.contains { $0.memory != nil || $0.disk != nil } }
+
+    /// The percent of processor time that a view has, or the least that any has.
+    func cpu(of view: RelationID? = nil) -> Int64 {
+        Int64(shares.filter { view.map($0.views.contains) ?? true }.compactMap(\.cpu).min() ?? 100)
+    }
+
+    /// As if each view had only its share of the processor.
+    func stretched(_ times: [RelationID: Int64]) -> [RelationID: Int64] {
+        Dictionary(uniqueKeysWithValues: times.map { ($0, $1 * 100 / cpu(of: $0)) })
+    }
+}
+
+extension Lane {
+    /// Nanoseconds. Views beyond their share slow their role's queries and backfills down, but never stop them.
+    private static let restForViewsMax: Int64 = 100_000_000
+
+    func takeLimits(of plan: StepPlan) {
+        limits = LaneLimits(memory: plan.memoryLimits ?? [:], shares: plan.shares ?? [])
+        guard isBesideMain, !limits.shares.isEmpty else { return }
+        let own: Set<RelationID> = Set(shards.views.keys).union(shards.sinks.keys)
+        limits.payers = limits.shares.filter { $0.cpu != nil && !$0.views.isDisjoint(with: own) }
+    }
+
+    /// At the end of a step of the main lane, which never rests.
+    func chargeViews() {
+        guard id == .main, limits.cpu() < 100 else { return }
+        let times: [RelationID: Int64] = worker.timeByRelation
+        for share in limits.shares {
+            _ = [share].charge(share.views.reduce(0) { $0 + times[$1, default: 0] }, restMax: Self.restForViewsMax)
+        }
+    }
+
+    /// Gives up the view that fills the overflow file, before that is full.
+    func limitOverflow() {
+        let most: Int = ProcessMemory.overflowBytesMax / 2
+        guard ProcessMemory.overflowBytes > most, isRunning else { return }
+        let sizes: [RelationID: Int] = worker.overflowByRelation.filter { shards.views[$0.key] != nil || copies != nil }
+        guard let (view, bytes) = sizes.max(by: { $0.value < $1.value }), bytes > most else { return }
+        suspend([view], "one step needed \(bytes >> 20) MB beyond a node's --memory")
+    }
+}

@@ -1,0 +1,46 @@
+internal import Glibc
+internal import Synchronization
+
+/// The descriptors that files of state may keep: a quarter of the process's. Further files are mapped and closed.
+enum StateFiles {
+    private static let count = Atomic<Int>(0)
+
+    /// Whether one more file may stay open. If so, ``close(_:)`` must end it.
+    static func admit() -> Bool {
+        if count.add(1, ordering: .relaxed).newValue <= Int(getdtablesize()) / 4 { return true }
+        count.subtract(1, ordering: .relaxed)
+        return false
+    }
+
+    static func close(_ descriptor: Int32) {
+        Glibc.close(descriptor)
+        count.subtract(1, ordering: .relaxed)
+    }
+
+    /// A file that never changes again, and is read without a descriptor.
+    // SAFETY: the mapping is only read.
+    final class Mapping: @unchecked Sendable {
+        private let base: UnsafeMutableRawPointer
+        private let size: Int
+
+        init?(_ descriptor: Int32, size: Int) {
+            guard let base = mmap(nil, size, PROT_READ, MAP_SHARED, descriptor, 0), base != MAP_FAILED else {
+                return nil
+            }
+            self.base = base
+            self.size = size
+            madvise(base, size, MADV_RANDOM)
+        }
+
+        deinit { munmap(base, size) }
+
+        /// The bytes begin with a page.
+        func prefetch(_ bytes: Range<Int>) { madvise(base + bytes.lowerBound, bytes.count, MADV_WILLNEED) }
+
+        /// The pages leave the process again.
+        func read(at offset: Int, into target: UnsafeMutableRawBufferPointer) {
+            target.copyMemory(from: UnsafeRawBufferPointer(start: base + offset, count: target.count))
+            madvise(base, size, MADV_DONTNEED)
+        }
+    }
+}
