@@ -94,6 +94,7 @@ else
 	@chaos/snapshots.py --rounds 40 --cluster-rounds 12
 	@chaos/age
 	@chaos/cost
+	@chaos/squeeze
 endif
 
 oracle: setup ## compares everything with PostgreSQL at length: 100 000 expressions, 5 000 queries, TPC-H at scale 0.1

@@ -24,6 +24,7 @@ from pathlib import Path
 from unittest import mock
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "chaos"))
+from cage import Cage
 from cluster import until
 from jobs import flink
 from jobs.common import PEERS, compiled, cpu_seconds, dataset, peak_mb, table
@@ -69,17 +70,8 @@ def generate(folder: Path, keys: int, rounds: int, is_skewed: bool) -> None:
 @contextlib.contextmanager
 def confined(megabytes: int) -> Iterator[None]:
     """Processes that start within it share this much memory."""
-    groups = dict(line.split(":", 2)[1:] for line in Path("/proc/self/cgroup").read_text().splitlines())
-    parent = Path("/sys/fs/cgroup" + ("/memory" + groups["memory"] if "memory" in groups else groups[""]))
-    own = parent / f"dataprism-{os.getpid()}"
-    own.mkdir()
-    try:
-        (own / ("memory.limit_in_bytes" if "memory" in groups else "memory.max")).write_text(str(megabytes << 20))
-        (own / "cgroup.procs").write_text(str(os.getpid()))
+    with contextlib.closing(Cage(megabytes)) as cage, cage.entered():
         yield
-    finally:
-        (parent / "cgroup.procs").write_text(str(os.getpid()))
-        own.rmdir()
 
 
 def records(keys: int, rounds: int, is_skewed: bool = False) -> Path:

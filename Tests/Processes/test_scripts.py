@@ -38,6 +38,8 @@ SCRIPTS = [
     script("nexmark-long", 40, "bench/oracle/check.py --events 20000", LONG),
     script("cost", 60, "chaos/cost --views 8"),
     script("cost-long", 400, "chaos/cost --seed 1001 --views 200", LONG),
+    script("squeeze", 30, "chaos/squeeze --histories 2"),
+    script("squeeze-long", 400, "chaos/squeeze --seed 3 --histories 20", LONG),
     script("bad-views", 40, "chaos/bad_views.py"),
     script("state-beyond-memory", 25, "chaos/state_disk.py", LONG),
     script("backlogs-of-a-million-rows", 60, "chaos/backlogs.py", LONG),
