@@ -46,6 +46,19 @@ extension Lane {
         }
     }
 
+    /// Dead letters may lie on disk, but each new one is looked up among them. Once that table exceeds the machine's
+    /// memory, the worker would do nothing but wait for pages.
+    func limitDeadLetters(workers: Int) {
+        let most: Int = ProcessMemory.machineBytes / 192
+        for (view, shard) in shards.errors where isRunning && shards.views[view] != nil {
+            guard shard.assumeIsolated({ $0.distinctSize.rows }) > most / workers else { continue }
+            suspend(
+                [view],
+                "more of its rows have failed than a node can keep, which is \(most / workers) for each worker; run its query to see why"
+            )
+        }
+    }
+
     /// Gives up the view that fills the overflow file, before that is full.
     func limitOverflow() {
         let most: Int = ProcessMemory.overflowBytesMax / 2

@@ -272,6 +272,7 @@ package actor Processor {
         // Another lane may be taken over without a further step, so nothing would report it.
         if lane.id == .main || lane.isRunning { lane.outgrow(verdict.overgrown, reasons: verdict.reasons) }
         lane.limitOverflow()
+        lane.limitDeadLetters(workers: fabric.local.count)
     }
 
     /// Nanoseconds between two counts; where there are many views, so many times what the last one took.

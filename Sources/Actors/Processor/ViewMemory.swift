@@ -114,7 +114,7 @@ package final class ViewMemory: Sendable {
                     else { continue }
                     state.overgrown[view] = views.removeValue(forKey: view)
                     state.reasons[view] =
-                        "the views of role \"\(share.role)\" needed \(most + excess) bytes on a node, and its \(option) is \(most); ALTER ROLE … SET (\(option) = '…') raises it"
+                        "the views of role \"\(share.role)\" need more on a node than its \(option) of \(most) bytes; ALTER ROLE \(share.role) SET (\(option) = '…') raises it"
                 }
             }
             var rows = Self.sums(state.lastRows, without: state.released)

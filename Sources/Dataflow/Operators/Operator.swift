@@ -11,7 +11,9 @@ package class Operator {
     /// What is read of the rows that it emits.
     final var outputNeeds: [Need]?
     /// What its next rows must have; nil for all. Only while errors are held back can nobody see the rest.
-    final var presentNeeds: [Need]? { heldErrors == nil ? nil : outputNeeds }
+    final var presentNeeds: [Need]? { heldErrors == nil ? visibleNeeds : outputNeeds }
+    /// What is read of them or shown in an error; nil for all.
+    final var visibleNeeds: [Need]?
 
     /// Set when nobody needs the operator's rows any more. It may then stop within a batch, so it checks this between
     /// the parts of long work.

@@ -46,6 +46,7 @@ final class RowCollector: OutletProvider, Outlet {
         } catch {
             throw QueryError(code: .internalError, message: error.message)
         }
+        worker.showsFailedRows = false
         worker.refuse = { [unowned worker] reason in
             collector.error = collector.error ?? QueryError(code: .outOfMemory, message: reason)
             worker.end()

@@ -48,6 +48,19 @@ extension Worker {
         return needs
     }
 
+    /// See ``Operator/visibleNeeds``. With them, `unnest` does not copy its array for each element.
+    func visibleNeeds(of node: Node) -> [Need]? {
+        guard node.taps.isEmpty else { return nil }
+        var needs: [Need] = node.spec.types.map { _ in .nothing }
+        for (consumer, _) in consumers[node.spec.id] ?? [] {
+            guard consumer.sieves.isEmpty, case .project(let expressions) = consumer.spec.kind,
+                consumer.operation is ProjectOperator, !showsFailedRows || expressions.allSatisfy(\.children.isEmpty)
+            else { return nil }
+            for column in expressions.flatMap(\.columns) { needs[column] = .whole }
+        }
+        return needs
+    }
+
     /// Takes rows of a source that have what ``needs(of:)`` has named. `whole` gives the same rows with all values.
     package func push(_ delta: Delta, source: OperatorID, whole: () -> Delta) {
         guard let node: Node = nodes[source] else { return }
@@ -73,6 +86,7 @@ extension Worker {
 
     private func reportErrors(_ rows: Delta, behind node: Node) {
         for (reader, _) in consumers[node.spec.id] ?? [] where reader.takesPartialRows && !reader.stop.endsWork() {
+            reader.operation.visibleNeeds = nil
             run(reader) { reader.operation.process(rows, port: 0) { reportErrors($0, behind: reader) } }
         }
     }

@@ -59,6 +59,8 @@ package final class Worker {
         didSet { sign?.show(working) }
     }
     package var sign: WorkSign?
+    /// A query's error has only its message.
+    var showsFailedRows: Bool = true
     /// Whether it sends one barrier for each edge, to ``OutboundMessage/everyone``, and gets one back when the rows of all
     /// other workers have come. Otherwise it exchanges barriers with each of them.
     package var gathersBarriers: Bool = false
@@ -489,6 +491,7 @@ package final class Worker {
         node.rowsIn += Int64(delta.count)
         WorkCount.add(delta.count)
         if node.spill != nil, !node.hasRetractions || node.operation is UpsertOperator { node.spill.take()?() }
+        if case .expand = node.spec.kind { node.operation.visibleNeeds = visibleNeeds(of: node) }
         if !node.hasRetractions, let weights: Column = delta.weights {
             node.hasRetractions = weights.withValues(as: Int64.self) { $0.reduce(0, |) < 0 }
         }

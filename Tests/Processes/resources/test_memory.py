@@ -45,6 +45,14 @@ def test_results_that_grow_with_their_frame_are_refused_by_name(caged):
     assert caged.sql("TABLE total", after=token) == [{"count": 600}]
 
 
+def test_a_view_with_too_many_dead_letters_is_suspended(caged):
+    if not caged.cage:
+        pytest.skip("no control group can be made")
+    caged.sql("CREATE TABLE t (k int, n int); CREATE MATERIALIZED VIEW v AS SELECT a.n / (a.k - b.k) + b.n AS n FROM t a JOIN t b USING (k)")
+    caged.append("t", [{"k": 1, "n": n} for n in range(2000)])
+    assert "more of its rows have failed" in until("the suspension", lambda: error(caged, "v"))
+
+
 @pytest.mark.seconds(30)
 def test_a_view_is_set_aside_after_two_kills_in_its_work(bare):
     bare.workers = 1
@@ -89,7 +97,7 @@ def test_a_role_that_exceeds_its_share_loses_only_its_own_view(bare, limit, flag
         ALTER MATERIALIZED VIEW theirs OWNER TO member; ALTER MATERIALIZED VIEW small OWNER TO member; ALTER ROLE team SET ({limit} = '1MB')""")
     bare.append("t", [{"id": id, "note": f"{id:01000}"} for id in range(3000)])
     reason = until("the suspension", lambda: bare.append("t", [{"id": -1}]) and error(bare, "theirs"))
-    assert 'role "team"' in reason and f"its {limit} is 1048576" in reason
+    assert 'role "team"' in reason and f"its {limit} of 1048576" in reason
     assert error(bare, "ours") is None and error(bare, "small") is None
     bare.sql(f"ALTER ROLE team RESET ({limit}); ALTER MATERIALIZED VIEW theirs RESUME")
     until("its rows", lambda: bare.sql("SELECT count(note)::int FROM theirs") == [{"count": 3000}])
