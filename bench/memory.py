@@ -54,14 +54,14 @@ def owners() -> None:
 
 
 def subscribers() -> None:
-    """Half of them read nothing. Open connections without a subscription make up the number, so that sockets do not count."""
+    """Half of them read nothing. One run has idle connections beside its ten subscribers, to show what connections alone take."""
     resource.setrlimit(resource.RLIMIT_NOFILE, (8192, max(8192, resource.getrlimit(resource.RLIMIT_NOFILE)[1])))
     peaks = []
-    for count in (10, 2000):
+    for count, links in ((10, 10), (10, 2000), (2000, 2000)):
         with running() as node, contextlib.ExitStack() as stack, selectors.DefaultSelector() as readers:
             node.sql(TABLE)
             add(node, range(2000))
-            for number in range(2000):
+            for number in range(links):
                 link = stack.enter_context(socket.socket())
                 if number % 2:
                     link.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
@@ -79,7 +79,7 @@ def subscribers() -> None:
                         if not key.fileobj.recv(1 << 20):
                             sys.exit("subscribers: one that reads was ended")
             peaks.append(peak)
-    print(f"subscribers: {peaks[0]} MB with 10, and {peaks[1]} MB with 2,000: {peaks[1] / peaks[0]:.2f}")
+    print(f"subscribers: {peaks[0]} MB with 10, {peaks[1]} MB with 10 among 2,000 connections, and {peaks[2]} MB with 2,000")
 
 
 def latency(node: Caged) -> float:
