@@ -236,6 +236,7 @@ package import Logging
         var catalog: Catalog = control.state.catalog
         catalog.numbersIDs = control.state.readsOperations
         catalog.readingRules = readingRules
+        catalog.isUpgraded = control.state.member(below: WireVersions.multiwayJoins) == nil
         return (catalog, control.state.catalogVersion)
     }
 

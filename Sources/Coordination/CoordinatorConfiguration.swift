@@ -84,6 +84,8 @@ package struct SnapshotSettings: Sendable {
     package var interval: Duration?
     /// So many of the newest stay, besides daily ones.
     package var kept: Int
+    /// Daily ones in a folder go, the oldest first, while all take more.
+    package var bytesMax: Int?
     /// In a drill, none is made, deleted or imported.
     package var isReadOnly = false
 

@@ -11,7 +11,9 @@ package enum FunctionRegistry {
         + TimeZoneFunctions.all + TextCasts.all + ModifierFunctions.all + RowCheckFunctions.all + RangeFunctions.all
 
     /// Those for types that are held in texts. No name finds them, and earlier releases lack them.
-    package static let ofOwnTypes: [ScalarFunction] = EnumFunctions.all + SearchFunctions.all
+    package static let ofOwnTypes: [ScalarFunction] = EnumFunctions.all + SearchFunctions.all + newest
+    /// Those of them that nodes of the last release lack.
+    package static let newest: [ScalarFunction] = SketchFunctions.all + NetworkFunctions.all + RecordFunctions.all
 
     /// Functions with many signatures.
     package static let templates: [FunctionTemplate] =

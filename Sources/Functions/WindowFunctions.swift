@@ -1,13 +1,17 @@
 /// The windows of hop(…): a table function over the time, which the planner calls.
 enum WindowFunctions {
-    static let all: [TableFunction] = [hop(.timestamp), hop(.timestamptz)]
+    static let all: [TableFunction] = [DataType.timestamp, .timestamptz].flatMap {
+        [hop($0), hop($0, cumulates: true)]
+    }
 
     /// The most windows that one row may be in. The row is copied for each.
     static let hopsMax = 1000
 
-    private static func hop(_ type: DataType) -> TableFunction {
+    /// Windows that cumulate all begin at a multiple of the size, and end one step after the other.
+    private static func hop(_ type: DataType, cumulates: Bool = false) -> TableFunction {
         TableFunction(
-            "hop_windows", [type, .interval, .interval], [.init("window_start", type), .init("window_end", type)],
+            cumulates ? "hop_ends" : "hop_windows", [type, .interval, .interval],
+            [.init("window_start", type), .init("window_end", type)],
             "The windows of the third argument's size that contain the time; they begin at multiples of the second since 1970-01-01 00:00 (UTC)."
         ) { arguments, count, validity, errors in
             let (starts, ends) = (ColumnBuilder(type: type), ColumnBuilder(type: type))
@@ -30,6 +34,16 @@ enum WindowFunctions {
                 }
                 guard Calendar.isFinite(time) else { continue }
                 let last = TimeFields.floorToMultiple(time, step)
+                if cumulates {
+                    let first: Int64 = TimeFields.floorToMultiple(time, length)
+                    guard !first.addingReportingOverflow(length).overflow else { continue }
+                    for end in stride(from: last + step, through: first + length, by: Int(step)) {
+                        inputs.append(Int32(row))
+                        starts.append(first)
+                        ends.append(end)
+                    }
+                    continue
+                }
                 // The first window that has not ended at that time.
                 var start = last - (length - 1 - (time - last)) / step * step
                 if time - last >= length { start = last + step }

@@ -36,6 +36,7 @@ package struct PostgresType: Hashable, Sendable {
         .init(22, 1006, "int2vector", -1, .array(of: .smallint)), .init(30, 1013, "oidvector", -1, .array(of: .bigint)),
         .init(2278, 0, "void", 4, .text), .init(27, 1010, "tid", 6, .bigint), .init(28, 1011, "xid", 4, .bigint),
         .init(3614, 3643, "tsvector", -1, .text), .init(3615, 3645, "tsquery", -1, .text),
+        .init(869, 1041, "inet", -1, .text), .init(650, 651, "cidr", -1, .text),
     ]
 
     /// Sets the OID of an enum's arrays apart from its own.
@@ -76,12 +77,18 @@ extension DataType {
 }
 
 extension TypeModifier {
+    package var isAddress: Bool { self == .inet || self == .cidr }
+
+    var recordFields: [RecordField]? { if case .record(let fields) = self { fields } else { nil } }
+
     /// nil unless it makes a type of its own.
     package var postgresType: PostgresType? {
         switch self {
         case .enumeration(let own): PostgresType(own)
         case .searchVector: PostgresType[named: "tsvector"]
         case .searchQuery: PostgresType[named: "tsquery"]
+        case .inet: PostgresType[named: "inet"]
+        case .cidr: PostgresType[named: "cidr"]
         default: nil
         }
     }
@@ -91,6 +98,9 @@ extension ColumnSchema {
     /// The type that clients are told. A reference or a vector is in an answer as the text that it prints.
     package var oid: UInt32 {
         if let own: EnumType = modifier?.enumType { return type.element == nil ? own.oid : PostgresType(own).arrayOID }
+        if modifier?.isAddress == true, let own: PostgresType = modifier?.postgresType {
+            return type.element == nil ? own.oid : own.arrayOID
+        }
         let isVarchar: Bool = if case .length? = modifier { (type.element ?? type) == .text } else { false }
         let varchar: PostgresType? = PostgresType[named: "varchar"]
         guard let named: PostgresType = alias.flatMap({ PostgresType[oid: $0] }) ?? (isVarchar ? varchar : nil) else {
@@ -103,7 +113,7 @@ extension ColumnSchema {
     package var typmod: Int32 {
         let isInterval: Bool = (type.element ?? type) == .interval
         switch modifier {
-        case nil, .enumeration, .searchVector, .searchQuery: return -1
+        case nil, .enumeration, .searchVector, .searchQuery, .inet, .cidr, .record: return -1
         case .length(let length): return Int32(length + 4)
         case .numeric(let numeric): return Int32((numeric.precision << 16 | numeric.scale & 0x7FF) + 4)
         case .fraction(let digits): return Int32(isInterval ? 0x7FFF << 16 | digits : digits)

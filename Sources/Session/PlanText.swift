@@ -7,7 +7,7 @@ enum PlanText {
         let done = Dictionary(statistics.map { ($0.id, $0) }) { first, _ in first }
         return plan.map { line in
             guard let id = line.id, let part = done[id] else { return line.text }
-            return "\(line.text) (\(description(part)))"
+            return "\(line.text) (\(description(part))\(line.rows.map { ", estimated out \($0)" } ?? ""))"
         }
     }
 

@@ -53,9 +53,15 @@ extension SQLSession {
         let connectors = platform.coordinator.connectors.descriptions
         let catalog: Catalog = settings.applied(to: catalog).with(platform.sessions.system.objects)
         let bytes: Int? = statement.isPlain ? nil : statement.text.utf8.count
-        let bound: BoundStatement = try await compile(bytes: bytes) { () throws(SQLError) in
-            try SQLCompiler.bind(statement, catalog: catalog, connectors: connectors)
+        let use = StatisticsCache.Use(
+            platform.sessions.statistics, ageMax: statement.createdView == nil ? StatisticsCache.ageMax : .zero)
+        @Sendable func bind() throws(SQLError) -> BoundStatement {
+            var own: Catalog = catalog
+            own.statistics = use.statistics
+            return try SQLCompiler.bind(statement, catalog: own, connectors: connectors)
         }
+        var bound: BoundStatement = try await compile(bytes: bytes, bind)
+        if await use.sampleMissed(catalog, platform.coordinator) { bound = try await compile(bytes: bytes, bind) }
         guard case .action(let draft as ReleaseDraft) = bound else { return bound }
         return try await release(draft, of: statement, temporary.removed(from: catalog))
     }

@@ -107,6 +107,7 @@ extension SQLSession {
         }
         var column: ColumnSchema = ColumnSchema(name: "", type: type)
         if type.oid != oid { column.alias = PostgresType.all.first { $0.oid == oid || $0.arrayOID == oid }?.oid }
+        column.modifier = [.inet, .cidr].first { $0.postgresType?.oid == column.alias }
         return column
     }
 

@@ -9,6 +9,7 @@ package struct Sessions: Sendable {
     let coordinator: Coordinator
     let system: any SystemSchemas
     let queries: QueryRoom
+    let statistics = StatisticsCache()
     package let use: RoleUse = RoleUse()
     package let connected: OpenSessions = OpenSessions()
 

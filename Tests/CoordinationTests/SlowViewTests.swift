@@ -84,8 +84,10 @@ import Testing
         ]
         let plan = QueryPlan(
             graph: Graph(nodes: nodes), output: OperatorID(2), columns: table.relation.columns, limit: 5)
-        let memory = MemoryBudget(views: 32 << 20, others: 1 << 20)
-        // With small epochs, the last one before the view is too large takes little more than half of that.
+        let memory = MemoryBudget(views: 1 << 30, others: 1 << 20)
+        // It has a limit of its own. Last rows that exceed the node's would have to go.
+        var view = Fixture.view("v", id: 2, of: table)
+        view.relation.memory = 16 << 20
         try await Pipeline.with(
             MemoryLog(),
             configure: {
@@ -93,7 +95,7 @@ import Testing
                 $0.epochRecordsMax = 1_000
             }
         ) { coordinator in
-            try await Pipeline.deploy([table, Fixture.view("v", id: 2, of: table)], to: coordinator)
+            try await Pipeline.deploy([table, view], to: coordinator)
             let receipt = try await Pipeline.append(
                 Array(repeating: line, count: 3_000) + [#"{"k":7,"v":"seven"}"#], to: "t", of: coordinator)
             _ = try await coordinator.read(["v"], for: plan, after: receipt.frontier)

@@ -120,6 +120,7 @@ package struct TrapFile: Sendable {
     /// It allocates memory, which a signal handler should not. But so the workers prepare nothing for it. If the trap
     /// was inside the allocator, only the note is lost.
     private static func handle(_ number: Int32, _ code: Int32?) {
+        if number == SIGILL || number == SIGTRAP, code ?? 0 > 0 { ThreadRescue.endThread() }
         var before = previous[number] ?? sigaction()
         sigaction(number, &before, nil)
         // A fault comes again when the handler returns. A signal that was sent does not.

@@ -12,6 +12,8 @@ package final class TableScan: Sendable {
     fileprivate let table: TableLog
     package let fragment: QueryFragment
     package var schema: TableSchema { table.schema }
+    /// Also those that a sample leaves out.
+    package var recordCount: Int { table.parts.reduce(0) { $0 + $1.offsets.count } }
     fileprivate let memory: MemoryBudget
     /// If each partition's first rows are enough: how many.
     fileprivate let enough: Int?
@@ -41,8 +43,12 @@ package final class TableScan: Sendable {
         newestBy = access.order.first.flatMap {
             $0.descending && [place + 1, place + 2].contains($0.column) ? $0.column : nil
         }
-        began = enough == nil && newestBy == nil ? memory.columns.beginScan() : nil
-        state = Mutex((table.parts[...], nil))
+        began = enough == nil && newestBy == nil && fragment.isSample != true ? memory.columns.beginScan() : nil
+        var parts: [TableLog.Part] = table.parts
+        for index in parts.indices where fragment.isSample == true {
+            parts[index].offsets = parts[index].offsets.prefix(2 * RowStatistics.sampleRows / parts.count + 1)
+        }
+        state = Mutex((parts[...], nil))
     }
 
     deinit {

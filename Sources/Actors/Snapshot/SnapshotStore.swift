@@ -172,6 +172,14 @@ package actor SnapshotStore {
         do { return try await names().contains(String(text)) } catch { return false }
     }
 
+    /// The sizes of those files that are in the folder.
+    package func sizes(of files: Set<String>) -> [String: Int] {
+        files.reduce(into: [:]) { sizes, file in
+            var facts = stat()
+            if stat(path(file), &facts) == 0 { sizes[file] = Int(facts.st_size) }
+        }
+    }
+
     /// The names of all that is there.
     package func names() async throws(SnapshotError) -> Set<String> {
         if let bucket { Set(try await bucket.sizes(prefix: "").keys) } else { Set(try Self.files(in: folder)) }

@@ -26,6 +26,7 @@ extension ViewShard {
     ) async throws(QueryError) -> [Delta]? {
         pin(epoch)
         defer { unpin(epoch) }
+        if fragment.isSample == true { return await sample(asOf: epoch) }
         let access: RowAccess = RowAccess(fragment, key: source.findsByKey ? source.key : [])
         var (began, turns) = (Int64(0), 0)
         do throws(QueryError) {
@@ -51,6 +52,33 @@ extension ViewShard {
                 code: .tooManyConnections, message: "too many long queries are reading \"\(id.label)\"; try again soon")
         }
         return try await SlowScan(worker: worker).rows(of: self, asOf: epoch, fragment, access, in: room)
+    }
+
+    /// Rows of slots that are picked at random, but the same each time. Their weights add up to all rows.
+    private func sample(asOf epoch: Epoch) async -> [Delta]? {
+        let end: Int32 = source.slotEnd
+        var picked: [Delta] = []
+        var seen: Set<Int32> = []
+        var random: UInt64 = 1
+        var count: Int = 0
+        var bytes: Int = 0
+        while seen.count < min(Int(end), 8 * RowStatistics.sampleRows), count < RowStatistics.sampleRows,
+            bytes < 1 << 20
+        {
+            random = random &* 6_364_136_223_846_793_005 &+ 1
+            guard case let slot = Int32((random >> 32) % UInt64(end)), seen.insert(slot).inserted else { continue }
+            guard let rows: [Delta] = part(slot..<slot + 1, asOf: epoch, needed: nil, sieve: RowSieve())?.rows else {
+                return nil
+            }
+            picked += rows
+            count += rows.reduce(0) { $0 + $1.count }
+            bytes += rows.reduce(0) { $0 + $1.byteCount }
+            if executor.isWanted { await Task.yield() }
+        }
+        guard var rows: Delta = RowStatistics.sample(of: picked) else { return [] }
+        let total: Int = max(size.rows, rows.count)
+        rows.weights = Column.bigints((0..<rows.count).map { Int64((total + $0) / rows.count) })
+        return [rows]
     }
 
     /// Takes the rows from the shard part by part, and runs the fragment over them on the caller's thread.

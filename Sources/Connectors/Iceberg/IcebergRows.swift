@@ -97,6 +97,12 @@ final class IcebergRows {
                 "the table's files have \(count) rows, and rows_max is \(rowsMax); raise it if the node has \(count >> 15) MiB to spare"
             )
         }
+        guard 32 * count <= ProcessMemory.bytesMax ?? .max else {
+            throw LakeError(
+                .lasting,
+                "the index of the table's \(count) rows needs \(count >> 15) MiB, which is more than the node's --memory; raise that"
+            )
+        }
         index = index.filter { paths.contains($0.key) }
         let stale: Set<String> = hasDeletes ? paths.subtracting(index.keys) : paths
         let deleted: PositionDeletes = try await table.deleted(from: stale, by: files)

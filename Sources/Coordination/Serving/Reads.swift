@@ -180,6 +180,17 @@ package struct ViewRead: Sendable {
         _ relations: [RelationID], _ tables: [RelationID], _ query: QueryPlan?, at serving: Serving
     ) async throws(CoordinationError) -> ViewRead {
         for table in relations + tables { try checkIsRead(table, serving.frontier) }
+        // The ordinary way may still need the epoch after the steps.
+        served.pin(serving.epoch)
+        defer { served.release(serving.epoch) }
+        if tables.isEmpty, let query,
+            let rest: StepwiseQuery.Rest = try await readInSteps(relations, query, at: serving)
+        {
+            return ViewRead(
+                epoch: serving.epoch, frontier: serving.frontier, clock: serving.clock, rows: rest.rows,
+                query: rest.plan,
+                stoppedTables: Set(relations.flatMap { connectors.staleTables(under: $0) }).sorted())
+        }
         let scansLogs: Bool = query?.scansLogs == true && query?.recursions?.isEmpty != false
         let replayed: [RelationID] = tables.filter { !scansLogs || state.catalog[$0]?.hasShards == true }
         let split = query?.at(clock: serving.clock).split { !replayed.contains($0) && sink(withDeadLetters: $0) == nil }
@@ -210,6 +221,20 @@ package struct ViewRead: Sendable {
         return ViewRead(
             epoch: serving.epoch, frontier: serving.frontier, clock: serving.clock, rows: rows, query: split?.rest,
             failure: failure, stoppedTables: stopped, fragments: fragments, scans: scans)
+    }
+
+    private func readInSteps(_ relations: [RelationID], _ query: QueryPlan, at serving: Serving)
+        async throws(CoordinationError) -> StepwiseQuery.Rest?
+    {
+        guard !relations.isEmpty, relations.allSatisfy({ catalog[$0]?.hasShards == true }),
+            let steps = StepwiseQuery(query.at(clock: serving.clock), catalog)
+        else { return nil }
+        for relation in relations { try checkActive(relation) }
+        let rest: StepwiseQuery.Rest? = await steps.read(in: context.configuration.memory.share(.queries)) {
+            [group = serving.group, epoch = serving.epoch] in
+            do { return try await group.rows(.views, of: $0, asOf: epoch, through: $1).get() } catch { return nil }
+        }
+        return seat.holdsLease && !served.isOutlived ? rest : nil
     }
 
     private func replay(_ tables: [RelationID], at moment: Moment) async throws(CoordinationError)

@@ -84,6 +84,22 @@ extension SnapshotManifest {
         kept.formUnion(snapshots.filter { $0.imported ?? .min >= recently }.map(\.epoch))
         return snapshots.map(\.epoch).filter { !kept.contains($0) }
     }
+
+    /// The oldest snapshots that must go for the others to fit, and the bytes that are left. Shared files count once.
+    package static func surplus(
+        of snapshots: [SnapshotManifest], but needed: Set<Epoch>, sizes: [String: Int], bytesMax: Int
+    ) -> (epochs: [Epoch], bytes: Int) {
+        var gone: [Epoch] = []
+        var bytes: Int {
+            Set(snapshots.filter { !gone.contains($0.epoch) }.flatMap(\.allFiles)).reduce(0) {
+                $0 + sizes[$1, default: 0]
+            }
+        }
+        for snapshot in snapshots where !needed.contains(snapshot.epoch) && bytes > bytesMax {
+            gone.append(snapshot.epoch)
+        }
+        return (gone, bytes)
+    }
 }
 
 /// What a start needs of a snapshot besides the workers' files.

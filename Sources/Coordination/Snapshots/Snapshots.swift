@@ -53,6 +53,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
     private var stateLine: SnapshotOrigin.StateLine?
     /// The last snapshot that this generation tried, if it could not be written.
     private(set) var unwritten: (epoch: Epoch, reason: String)?
+    private var exceedsBudget: Bool = false
     /// Operators that wait for a snapshot that begins after their request.
     private var waiters: [(after: Epoch, continuation: CheckedContinuation<Result<Epoch, CoordinationError>, Never>)] =
         []
@@ -227,9 +228,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         do throws(CoordinationError) {
             let (manifest, bytes, grown) = try await write(draft, content, part)
             await context.log.lendRoom(toSnapshotsIn: nil)
-            let held: [Epoch: Relation] = state.heldSnapshots(by: generation.progress.holds)
-            let gone = state.expiredSnapshots(after: manifest, last: context.configuration.snapshots?.kept)
-                .filter { held[$0] == nil }
+            let gone: [Epoch] = await expired(after: manifest)
             let record = ControlRecord.Snapshot(made: manifest, gone: gone, author: seat.own?.incarnation)
             _ = try await control.decide(.snapshot(record))
             unwritten = nil
@@ -307,6 +306,30 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         } catch {
             context.logger.warning("old snapshots were not deleted", metadata: ["error": "\(error)"])
         }
+    }
+
+    /// Those that are too old, and then those that exceed the budget.
+    private func expired(after made: SnapshotManifest) async -> [Epoch] {
+        let settings: SnapshotSettings? = context.configuration.snapshots
+        var sizes: [String: Int] = [:]
+        if settings?.bytesMax != nil, let store {
+            sizes = await store.sizes(of: Set((state.snapshots + [made]).flatMap(\.allFiles)))
+        }
+        let held: [Epoch: Relation] = state.heldSnapshots(by: generation.progress.holds)
+        let gone: [Epoch] = state.expiredSnapshots(after: made, last: settings?.kept).filter { held[$0] == nil }
+        guard let settings, let most: Int = settings.bytesMax else { return gone }
+        let kept: [SnapshotManifest] = (state.snapshots + [made]).filter { !gone.contains($0.epoch) }
+        let needed = Set(kept.suffix(settings.kept).map(\.epoch) + held.keys + state.lastCopies(beside: made).keys)
+        let (surplus, bytes) = SnapshotManifest.surplus(of: kept, but: needed, sizes: sizes, bytesMax: most)
+        if !exchange(&exceedsBudget, with: bytes > most), bytes > most {
+            context.logger.warning(
+                "the snapshots that must stay exceed --snapshot-disk; raise it, or lower --snapshots-kept",
+                metadata: ["bytes": "\(bytes)"])
+        }
+        if !surplus.isEmpty {
+            context.logger.notice("daily snapshots are deleted for --snapshot-disk", metadata: ["epochs": "\(surplus)"])
+        }
+        return gone + surplus
     }
 
     // MARK: Operators

@@ -4,6 +4,7 @@ extension AggregateState {
         -> AggregateState
     {
         if call.function == .count { return CountState() }
+        if call.function == .sketchCells { return SketchState() }
         let arguments = call.arguments.map { inputTypes[$0] }
         guard let type = arguments.first else { throw GraphError("\(call.function.rawValue) needs an argument") }
         if let key: String = call.key {

@@ -20,7 +20,7 @@ struct ColdShape {
     static func keys(of kind: OperatorKind) -> (ports: [[Int]], expiry: Expiry?)? {
         let found: (ports: [[Int]], expiry: Expiry?)? =
             switch kind {
-            case .upsert(let key, _): ([key], nil)
+            case .upsert(let key, _), .index(let key): ([key], nil)
             case .join(let join) where join.constant == nil && join.range == nil:
                 ([join.leftKeys, join.rightKeys], join.leftExpiry ?? join.rightExpiry)
             case .asOf(let join): ([join.leftKeys, join.rightKeys], join.leftExpiry)
@@ -81,9 +81,9 @@ extension Worker {
         }
         node.spill = { [unowned self, unowned node] in
             guard !isCold(id), node.operation.lookup?.node.isEmitting != true else { return }
-            run(node) { flush(node) }
+            if !(node.operation is IndexOperator) { run(node) { flush(node) } }
             interrupted { spill(id, to: disk) }
-            if isCold(id) { node.operation.beginEpoch(watermarks: lastWatermarks) }
+            if node.operation is ColdOperator { node.operation.beginEpoch(watermarks: lastWatermarks) }
             done()
         }
     }
@@ -93,7 +93,7 @@ extension Worker {
         guard let node: Node = nodes[id], !node.stop.isSet, !isCold(id),
             let shape: ColdShape = ColdShape(node.spec, inputs: node.inputs)
         else { return }
-        if let processor: ProcessOperator = node.operation as? ProcessOperator { return processor.spill(to: disk) }
+        if node.operation.spill(to: disk) { return }
         let cold: ColdOperator = ColdOperator(node.operation, shape, on: disk)
         (node.operation as? UpsertOperator)?.reader?.follow(cold, keepsHistory: keepsHistory)
         replace(id, by: cold)

@@ -19,6 +19,7 @@ extension GraphNode {
             case .over(let over):
                 over.calls.compactMap { if case .aggregate(let call) = $0.function { call.key } else { nil } }
             case .process(let process): [process.key]
+            case .recursion(let recursion): recursion.step.flatMap(\.pluginKeys)
             default: []
             }
         return own.filter { $0.hasPrefix(PluginSignature.keyPrefix) } + kind.expressions.flatMap(\.pluginKeys)

@@ -59,25 +59,6 @@ final class JoinOperator: Operator {
     /// Whether it finds a row's partners in a large key without reading all.
     var searches: Bool { left.hasSpans }
 
-    /// Pairs of a row of the batch and a stored row, with the stored row's weight.
-    private struct Pairs {
-        var batch: UnsafeBufferPointer<Int32>
-        var stored: UnsafeBufferPointer<Int32>
-        var weights: UnsafeBufferPointer<Int64>
-        /// Has the stored rows, in these columns or in all.
-        let store: RowStore
-        let columns: [Int]?
-
-        subscript(piece: Range<Int>) -> Pairs {
-            Pairs(
-                batch: .init(rebasing: batch[piece]), stored: .init(rebasing: stored[piece]),
-                weights: .init(rebasing: weights[piece]), store: store, columns: columns)
-        }
-
-        func gather(column: Int) -> Column { store.gather(column: columns?[column] ?? column, stored) }
-        func gather() -> [Column] { (columns?.indices ?? store.types.indices).map(gather(column:)) }
-    }
-
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
         let waits: Bool = delta.weights != nil && (port == 0 ? right : left).hasLargeKeys && lookup == nil
         guard waits || heldCounts[port] > 0 else { return take(delta, port, emit) }
@@ -154,15 +135,7 @@ final class JoinOperator: Operator {
                 body(Pairs(batch: $0, stored: $1, weights: $2, store: other.rows, columns: nil))
             }
         }
-        let found: TableLookup.Found = lookup.find(mine.encoded)
-        guard !found.places.isEmpty else { return }
-        found.places.withUnsafeBufferPointer { batch in
-            found.numbers.withUnsafeBufferPointer { stored in
-                [Int64](repeating: 1, count: batch.count).withUnsafeBufferPointer {
-                    body(Pairs(batch: batch, stored: stored, weights: $0, store: found.store, columns: found.columns))
-                }
-            }
-        }
+        lookup.find(mine.encoded).withPairs(body)
     }
 
     private func settleIfGrowing(_ rows: Delta, _ port: Int, _ emit: (Delta) -> Void) {
@@ -185,26 +158,11 @@ final class JoinOperator: Operator {
                 }
                 if other.isTallied { other.tally(pairs.stored) { rows.weight(at: Int(pairs.batch[$0])) } }
                 guard spec.kind.isWide else { return }
-                let a = rows.gather(pairs.batch)
-                let b = pairs.gather()
-                let product = Self.product(a, pairs.weights)
-                emit(
-                    Delta(columns: port == 0 ? a.columns + b : b + a.columns, weights: product, count: a.count))
+                emit(pairs.joined(to: rows, port: port))
             }
         }
         match(rows, mine, other, port) { all in
-            Pieces.forEach(of: all.batch.count, longest: longest + all.store.longestText) {
-                rows.textBytes(at: Int(all.batch[$0])) + all.store.textBytes(of: all.stored[$0])
-            } _: {
-                if stop?.isSet != true { take(all[$0]) }
-            }
-        }
-    }
-
-    private static func product(_ batch: Delta, _ stored: UnsafeBufferPointer<Int64>) -> Column? {
-        guard batch.weights != nil || stored.contains(where: { $0 != 1 }) else { return nil }
-        return Column(type: .bigint, count: stored.count) { (out: UnsafeMutableBufferPointer<Int64>) in
-            for row in 0..<stored.count { out[row] = batch.weight(at: row) * stored[row] }
+            all.forEachPiece(with: rows, longest: longest) { if stop?.isSet != true { take($0) } }
         }
     }
 
@@ -226,7 +184,7 @@ final class JoinOperator: Operator {
         let count = pairs.batch.count
         comparedPairs = (comparedPairs ?? 0) + Int64(count)
         let isTrue = condition.evaluate(columns, count: count, errors: &failures)
-        if !failures.isEmpty { report(failures, pairs, rows, port) }
+        if !failures.isEmpty { report(failures, of: pairs.joined(to: rows, port: port)) }
         withUnsafeTemporaryAllocation(of: Int32.self, capacity: 2 * count) { numbers in
             withUnsafeTemporaryAllocation(of: Int64.self, capacity: count) { weights in
                 var kept = 0
@@ -247,17 +205,6 @@ final class JoinOperator: Operator {
                         columns: pairs.columns))
             }
         }
-    }
-
-    /// A pair whose condition fails is an error, not a pair.
-    private func report(_ failures: [RowError], _ pairs: Pairs, _ rows: Delta, _ port: Int) {
-        let a = rows.gather(pairs.batch)
-        let b = pairs.gather()
-        report(
-            failures,
-            of: Delta(
-                columns: port == 0 ? a.columns + b : b + a.columns, weights: Self.product(a, pairs.weights),
-                count: a.count))
     }
 
     /// Emits rows of one side alone: those without a partner or, for a semi join, those with one.

@@ -19,7 +19,7 @@ package class Operator {
     /// the parts of long work.
     var stop: StopFlag?
 
-    /// Of a join: the side that it does not keep. It is set between two epochs.
+    /// Of a join or an index: the side that it does not keep. It is set between two epochs.
     var lookup: TableLookup?
 
     /// Takes a batch on input `port`. `emit` passes batches on at once, in order.
@@ -44,6 +44,9 @@ package class Operator {
     /// Tells the operator the clock at the frontier of the epoch that begins, if there is one. Called before
     /// ``beginEpoch(watermarks:)``.
     func advance(clock: Int64) {}
+
+    /// Between two epochs. Returns false if it needs a ``ColdOperator`` for that.
+    func spill(to disk: ColdDisk) -> Bool { false }
 
     /// The number of keys or rows that it keeps.
     var stateEntries: Int { 0 }

@@ -25,7 +25,10 @@ final class ProcessOperator: Operator {
     private static let lastCallsMax: Int = 256
 
     init(_ spec: OperatorKind.Process, types: [DataType]) throws(GraphError) {
-        guard let processor: any KeyedProcessor = PluginRegistry.processor(key: spec.key) else {
+        guard
+            let processor: any KeyedProcessor = try PatternProcessor(spec, types: types)
+                ?? PluginRegistry.processor(key: spec.key)
+        else {
             throw GraphError("this node has no plug-in with \(PluginSignature.titles([spec.key]))")
         }
         required =
@@ -94,9 +97,10 @@ final class ProcessOperator: Operator {
     }
 
     /// Between two epochs: the keys' states go to disk. The rows that wait stay.
-    func spill(to disk: ColdDisk) {
+    override func spill(to disk: ColdDisk) -> Bool {
         cold = ColdKeyStates(hotTables[1], on: disk)
         _ = emptyStates()
+        return true
     }
 
     private func emptyStates() -> StateTable {

@@ -7,6 +7,9 @@ package struct JoinLinks: Sendable {
     /// Columns of scans. Rows of `target` matter only if `source` has their value.
     private var links: [(source: Place, target: Place)] = []
 
+    /// Set if the answer has a limit, and its order begins with these columns of one scan.
+    package private(set) var leader: (relation: RelationID, order: [SortKey])?
+
     /// A relation with more rows says nothing about others.
     private static let rowsMax: Int = 10_000
 
@@ -28,10 +31,13 @@ package struct JoinLinks: Sendable {
             case .scan(let relation): return (relation, column)
             case .filter: break
             case .project(let expressions):
-                guard case .column(let index, _) = expressions[column] else { return nil }
+                guard case .column(let index, _) = expressions[column].unwidened else { return nil }
                 column = index
             case .aggregate(let aggregate) where column < aggregate.groupBy.count: column = aggregate.groupBy[column]
             case .topN(let top) where !isTarget && (!top.emitsRowNumber || column < node.types.count - 1): break
+            case .topN(let top) where top.partitionBy.contains(column): break
+            case .over(let over) where over.partitionBy.contains(column): break
+            case .expand where column < nodes[node.inputs[0]]?.types.count ?? 0: break
             case .join(let join):
                 let width: Int = nodes[node.inputs[0]]?.types.count ?? 0
                 if column >= width { (port, column) = (1, column - width) }
@@ -39,6 +45,13 @@ package struct JoinLinks: Sendable {
             default: return nil
             }
             return trace(node.inputs[port], column, isTarget: isTarget)
+        }
+        for var key in plan.limit == nil ? [] : plan.orderBy {
+            guard let place: Place = trace(plan.output, key.column, isTarget: true),
+                place.relation == leader?.relation ?? place.relation
+            else { break }
+            key.column = place.column
+            leader = (place.relation, (leader?.order ?? []) + [key])
         }
         for node in plan.graph.nodes {
             guard case .join(let join) = node.kind, join.kind != .full else { continue }
@@ -65,11 +78,13 @@ package struct JoinLinks: Sendable {
                 continue
             }
             let (count, type): (Int, DataType) = (rows.reduce(0) { $0 + $1.count }, fragment.nodes[0].types[column])
-            guard count <= Self.rowsMax, count < best?.values.count ?? .max,
-                rows.allSatisfy({ $0.columns[source.column].type == type })
-            else { continue }
+            guard count <= Self.rowsMax, count < best?.values.count ?? .max else { continue }
             // NULL has no partner.
-            best = (column, Column.concatenating(rows.map { $0.columns[source.column] } + [Column(nulls: 1, of: type)]))
+            best = (
+                column,
+                Column.concatenating(
+                    rows.map { $0.columns[source.column].integers(as: type) } + [Column(nulls: 1, of: type)])
+            )
         }
         guard let best else { return nil }
         var narrowed: QueryFragment = fragment
@@ -81,7 +96,7 @@ package struct JoinLinks: Sendable {
     package func next(
         among ids: [RelationID], _ fragments: [RelationID: QueryFragment], read: [RelationID: [Delta]]
     ) -> Int {
-        guard !links.isEmpty else { return 0 }
+        guard !links.isEmpty, ids.count > 1 else { return 0 }
         let ranks: [Int] = ids.map { id in
             guard let fragment: QueryFragment = fragments[id] else { return 4 }
             if narrowed(fragment, of: id, by: read) != nil { return 0 }
@@ -102,10 +117,48 @@ extension QueryFragment {
                 guard column < aggregate.groupBy.count else { return nil }
                 column = aggregate.groupBy[column]
             } else if case .project(let expressions) = node.kind {
-                guard case .column(let index, _) = expressions[column] else { return nil }
+                guard case .column(let index, _) = expressions[column].unwidened else { return nil }
                 column = index
             }
         }
         return column
+    }
+}
+
+extension Expression {
+    /// Without a cast of a whole number to a wider type.
+    package var unwidened: Expression {
+        guard case .call(let name, let operands, _) = self,
+            ["cast_integer(smallint)", "cast_bigint(smallint)", "cast_bigint(integer)"].contains(name)
+        else { return self }
+        return operands[0]
+    }
+}
+
+extension Datum {
+    /// A whole number in another width, and any other value as it is. nil for NULL, and if it does not fit.
+    func integer(as type: DataType) -> Datum? {
+        let number: Int64
+        switch self {
+        case .null: return nil
+        case .smallint(let small): number = Int64(small)
+        case .integer(let small): number = Int64(small)
+        case .bigint(let large): number = large
+        default: return self
+        }
+        return switch type {
+        case .smallint: Int16(exactly: number).map(Datum.smallint)
+        case .integer: Int32(exactly: number).map(Datum.integer)
+        default: .bigint(number)
+        }
+    }
+}
+
+extension Column {
+    fileprivate func integers(as other: DataType) -> Column {
+        guard type != other else { return self }
+        let builder = ColumnBuilder(type: other, capacity: count)
+        for row in 0..<count { builder.append(datum(at: row).integer(as: other) ?? .null) }
+        return builder.finish()
     }
 }

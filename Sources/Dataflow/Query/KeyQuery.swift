@@ -56,21 +56,14 @@ package final class KeyQuery: Sendable {
         guard case .call(let name, let operands, _) = condition, name.hasPrefix("=("), operands.count == 2,
             operands[0].type == operands[1].type
         else { return nil }
-        let sides: [Expression] = operands.map(narrowed)
+        // Drivers choose the width of a whole number by its value, or by the caller's type.
+        let sides: [Expression] = operands.map(\.unwidened)
         for (first, second) in [(sides[0], sides[1]), (sides[1], sides[0])] {
             guard case .column(let column, _) = first else { continue }
             if case .literal(let value, _) = second { return (column, .literal(value)) }
             if let index: Int = parameter(second) { return (column, .parameter(index)) }
         }
         return nil
-    }
-
-    /// Drivers choose the width of a whole number by its value, or by the caller's type.
-    private static func narrowed(_ expression: Expression) -> Expression {
-        guard case .call(let name, let operands, _) = expression,
-            ["cast_integer(smallint)", "cast_bigint(smallint)", "cast_bigint(integer)"].contains(name)
-        else { return expression }
-        return operands[0]
     }
 
     /// The key for these values of the parameters. nil if no row can have it.
@@ -82,23 +75,7 @@ package final class KeyQuery: Sendable {
                 case .literal(let value): value
                 case .parameter(let index): values[index]
                 }
-            let number: Int64
-            switch value {
-            case .null: return nil
-            case .smallint(let small): number = Int64(small)
-            case .integer(let small): number = Int64(small)
-            case .bigint(let large): number = large
-            default:
-                found.append(value)
-                continue
-            }
-            let fitted: Datum? =
-                switch type {
-                case .smallint: Int16(exactly: number).map(Datum.smallint)
-                case .integer: Int32(exactly: number).map(Datum.integer)
-                default: .bigint(number)
-                }
-            guard let fitted else { return nil }
+            guard let fitted: Datum = value.integer(as: type) else { return nil }
             found.append(fitted)
         }
         return found

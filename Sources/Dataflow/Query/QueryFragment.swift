@@ -12,6 +12,8 @@ package struct QueryFragment: Hashable, Sendable, Codable {
     package var indexes: [[SortKey]]?
     /// Whether its result is all the rows that it has looked at. nil for no.
     package var isAnalyzed: Bool?
+    /// Whether a shard gives only some rows, each with the number of rows that it stands for. nil for no.
+    package var isSample: Bool?
     /// See ``QueryPlan/shares``.
     package var shares: [RoleShare]?
     /// If only these rows count. It must read all columns then.
@@ -133,7 +135,8 @@ extension QueryPlan {
                 next = next[0].id == output ? [] : readers[next[0].id] ?? []
             }
             var fragment = QueryFragment(
-                nodes: chain, hidden: hidden?[relation], wanted: wanted, isAnalyzed: isAnalyzed, shares: shares)
+                nodes: chain, hidden: hidden?[relation], wanted: wanted, isAnalyzed: isAnalyzed, isSample: isSample,
+                shares: shares)
             var end = chain[chain.count - 1]
             let ids: (OperatorID, OperatorID) = (OperatorID(lastID + 1), OperatorID(lastID + 2))
             lastID += 2
@@ -175,7 +178,7 @@ extension QueryPlan {
 
 extension OperatorKind {
     /// Whether the result for a row depends neither on other rows nor on which worker computes it.
-    fileprivate var looksAtRowsAlone: Bool {
+    var looksAtRowsAlone: Bool {
         switch self {
         case .filter, .project: !expressions.contains { $0.callsSystem || $0.sleeps }
         default: false

@@ -52,7 +52,7 @@ package struct QueryRunner {
     ) throws(QueryError) -> QueryResult {
         var scans = scans
         for recursion in plan.recursions ?? [] {
-            scans[recursion.name] = try rows(of: recursion, scans, hold, isCancelled)
+            scans[recursion.name] = try rows(of: recursion, in: plan, scans, hold, isCancelled)
         }
         let given = scans.values.reduce(0) { $0 + $1.reduce(0) { $0 + $1.byteCount } }
         if let error = hold(given) { throw error }

@@ -45,14 +45,16 @@ struct RowPlaces {
     private func output(_ kind: OperatorKind, _ inputs: [Output], leftWidth: Int) -> Output {
         var output = inputs.first ?? Output(isAppendOnly: true)
         switch kind {
-        case .source, .scan, .values, .filter, .expand, .view, .sink, .watermark, .records: return output
+        case .source, .scan, .values, .filter, .expand, .view, .sink, .watermark, .records, .index: return output
         case .project(let expressions):
             var places: [Int: Int] = [:]
             for (place, expression) in expressions.enumerated() {
                 if case .column(let column, _) = expression, places[column] == nil { places[column] = place }
             }
             output.lists = Self.moved(output.lists) { places[$0] }
-        case .unionAll:
+        case .recursion: return Output(lists: [[]])
+        case .lookup(let lookup): return Self.joined(lookup.join.kind, inputs[0], inputs[1], leftWidth: leftWidth)
+        case .unionAll, .paths:
             for input in inputs.dropFirst() {
                 output.lists.removeAll { !input.lists.contains($0) }
                 output.isAppendOnly = output.isAppendOnly && input.isAppendOnly
@@ -108,6 +110,7 @@ struct RowPlaces {
 
     /// The place of a table that a node keeps.
     func place(ofTable table: Int, _ node: GraphNode) -> StatePlace {
+        if case .recursion = node.kind { return .columns([]) }
         if case .process = node.kind { return place(of: node.id) }
         guard case .aggregate(let aggregate) = node.kind else { return place(of: node.inputs[table]) }
         if aggregate.apart != nil { return .vnode(column: aggregate.groupBy.count) }

@@ -77,6 +77,14 @@ struct HeldRows {
         room -= rows.byteCount
         all.append(room > 0 ? rows : area.keep(rows))
     }
+
+    /// Leaves out the changes that undo each other.
+    mutating func consolidate(types: [DataType]) {
+        guard all.contains(where: { $0.weights != nil }) else { return }
+        let net: [Delta] = Consolidation.consolidate(all, types: types)
+        self = HeldRows()
+        for rows in net { append(rows) }
+    }
 }
 
 extension ViewTable {

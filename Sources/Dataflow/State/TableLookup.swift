@@ -54,6 +54,9 @@ struct TableLookup {
 
     private func side(of rows: Delta) -> Delta { Delta(columns: columns.map { rows.columns[$0] }, count: rows.count) }
 
+    /// Between two epochs: whether the table has given no rows that are still there.
+    var isEmpty: Bool { node.operation.stateEntries == 0 || (node.operation as? UpsertOperator)?.isAnnouncing == true }
+
     /// Between two epochs.
     func showAll(_ emit: (Delta) -> Void) { node.operation.tables.first?.showAll { emit(side(of: $0)) } }
 }
@@ -61,6 +64,10 @@ struct TableLookup {
 extension Worker {
     /// Lets a join look up one side, if that is a table with the join's key and only a choice of columns lies between.
     func bindLookup(of node: Node) {
+        if case .lookup = node.spec.kind { (node.operation as? LookupOperator)?.index = nodes[node.spec.inputs[1]] }
+        if case .index(let key) = node.spec.kind, let table: TableLookup = lookup(0, by: key, of: node) {
+            node.operation.lookup = table
+        }
         guard case .join(let join) = node.spec.kind, join.constant == nil, join.range == nil, join.nullSafe.isEmpty
         else { return }
         // A side whose rows count their partners, or expire, needs its own.

@@ -76,7 +76,8 @@ extension Worker {
         for node in nodes.values
         where node.nanoseconds > node.nanosecondsBefore && !node.stop.isSet && counts(node.readers) {
             // That time is the disk's.
-            if node.operation.lookup?.node.operation is ColdOperator { continue }
+            let reader: Operator = (node.operation as? LookupOperator)?.index?.operation ?? node.operation
+            if reader.lookup?.node.operation is ColdOperator { continue }
             for name in node.readers { times[name, default: 0] += node.nanoseconds - node.nanosecondsBefore }
         }
         return times

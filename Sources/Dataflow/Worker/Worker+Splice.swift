@@ -50,7 +50,7 @@ extension Worker {
             joined = canDrop ? old.operation : try makeOperator(old.spec, old.inputs)
             if !canDrop, let clock: Int64 = old.clock { joined.advance(clock: clock) }
             if let disk: ColdDisk = old.operation.tables.last?.cold?.disk {
-                (joined as? ProcessOperator)?.spill(to: disk)
+                _ = joined.spill(to: disk)
             }
             let errors: (any Outlet)? = exchange(&joined.errors, with: nil)
             defer { joined.errors = errors }

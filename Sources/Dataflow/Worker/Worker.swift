@@ -202,7 +202,10 @@ package final class Worker {
     func makeOperator(_ spec: GraphNode, _ inputs: [[DataType]]) throws(GraphError) -> Operator {
         let ownsEmptyKey = Int(owners[VNode.of(hash: Self.emptyKeyHash)]) == index
         switch spec.kind {
-        case .source, .scan, .unionAll: return PassOperator()
+        case .source, .scan, .unionAll, .paths: return PassOperator()
+        case .index(let key): return IndexOperator(key: key, types: spec.types)
+        case .lookup(let lookup): return LookupOperator(lookup, left: inputs.first ?? [], right: inputs.last ?? [])
+        case .recursion(let recursion): return try RecursionOperator(recursion, types: spec.types)
         case .values(let rows): return ValuesOperator(rows, types: spec.types, isOwner: index == 0)
         case .filter(let condition): return try FilterOperator(condition)
         case .project(let expressions): return try ProjectOperator(expressions)
@@ -240,6 +243,8 @@ package final class Worker {
     /// Replaces an operator that has flushed and keeps nothing by a new one, to release its memory.
     private func renew(_ node: Node) {
         if node.operation is ColdOperator { return }
+        // Lookups may still need the index, and a recursion's operators renew themselves.
+        if node.operation is IndexOperator || node.operation is RecursionOperator { return }
         let operation: Operator
         do throws(GraphError) {
             operation = try makeOperator(node.spec, node.inputs)
@@ -477,10 +482,19 @@ package final class Worker {
                 if node.operation.stateEntries == 0, node.operation.stateBytes > Self.emptyStateBytesMax { renew(node) }
             }
         }
+        if unfinished == 1 { endIndexes() }
         unfinished -= 1
         for (consumer, _) in consumers[node.spec.id] ?? [] {
             consumer.pending -= 1
             finishIfReady(consumer)
+        }
+    }
+
+    /// No lookup needs the rows of the last epoch any more.
+    private func endIndexes() {
+        for node in active where !node.stop.isSet {
+            guard case .index = node.spec.kind else { continue }
+            run(node) { (node.operation as? IndexOperator)?.endEpoch() }
         }
     }
 

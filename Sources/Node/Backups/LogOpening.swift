@@ -196,6 +196,7 @@ struct LogOpening {
         let beside = settings.log.directory.map { "\($0)/\(NodeSettings.snapshotsName)" }
         guard let place = place ?? beside else { return nil }
         var snapshots = SnapshotSettings(folder: place, interval: interval, kept: settings.snapshotsKept)
+        snapshots.bytesMax = settings.snapshotDisk
         snapshots.isReadOnly = home.isDrill
         guard let bucket = try SnapshotStore.at(place, ScratchFolder()).bucket else { return snapshots }
         (snapshots.bucket, snapshots.folder) = (bucket, settings.data + "/transfers")

@@ -80,6 +80,12 @@ struct NodeFlags: ParsableArguments {
     var snapshotsKept: Int?
 
     @Option(
+        help: ArgumentHelp(
+            "The budget of a folder of snapshots. Beyond it, daily ones are deleted, the oldest first (default: none).",
+            valueName: "size"))
+    var snapshotDisk: String?
+
+    @Option(
         parsing: .unconditional,
         help: ArgumentHelp(
             "Verify views in the background, a 16th of the vnodes at a time, with this pause (default: never).",
@@ -166,7 +172,8 @@ extension NodeFlags {
         var flags: NodeSettings.Flags = NodeSettings.Flags(
             data: data, log: log, workers: workers, memory: memory, stateMemory: stateMemory, stateDisk: stateDisk,
             backlogDisk: backlogDisk, files: files, postTo: postTo, snapshots: snapshots, archive: archive,
-            snapshotInterval: snapshotInterval, snapshotsKept: snapshotsKept, verifyInterval: verifyInterval,
+            snapshotInterval: snapshotInterval, snapshotsKept: snapshotsKept, snapshotDisk: snapshotDisk,
+            verifyInterval: verifyInterval,
             configuration: config)
         flags.plugins = plugins.plugins
         flags.hosts = plugins.given

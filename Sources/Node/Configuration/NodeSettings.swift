@@ -25,6 +25,7 @@ struct NodeSettings: Sendable {
     var state: StateLimit?
     /// The bytes of files that backlogs may take. nil for half of what is free at the start.
     var backlogDisk: Int?
+    var snapshotDisk: Int?
     /// The node may serve other machines without TLS, and without a log-in as long as no user exists.
     var isInsecure: Bool
     /// Clients must log in, even if no user exists yet.
@@ -94,6 +95,7 @@ struct NodeSettings: Sendable {
         var archive: String?
         var snapshotInterval: Int?
         var snapshotsKept: Int?
+        var snapshotDisk: String?
         var verifyInterval: Int?
         var configuration: String?
         var cluster: ClusterSettings.Flags = ClusterSettings.Flags()
@@ -102,7 +104,7 @@ struct NodeSettings: Sendable {
     static let keys = [
         "data", "log", "http", "postgres", "workers", "memory", "insecure", "allow-origin", "files", "post-to",
         "snapshots", "archive",
-        "snapshot-interval", "snapshots-kept", "state-memory", "state-disk", "backlog-disk", "safe",
+        "snapshot-interval", "snapshots-kept", "snapshot-disk", "state-memory", "state-disk", "backlog-disk", "safe",
         "admin-token-file", "proxy", "http-cert", "http-key", "http-client-ca", "name", "listen", "advertise", "join",
         "zone", "vnodes", "verify-interval", "plugins", "python", "python-timeout", "plugin-memory",
         "cluster-secret-file", "tls-cert", "tls-key", "tls-ca",
@@ -229,6 +231,9 @@ struct NodeSettings: Sendable {
         let stateMemory = try await places.text("state-memory", flags.stateMemory)
         let stateDisk = try await places.text("state-disk", flags.stateDisk)
         settings.state = try StateLimit(memory: stateMemory, disk: stateDisk, all: settings.memory)
+        if let size: String = try await places.text("snapshot-disk", flags.snapshotDisk) {
+            settings.snapshotDisk = try MemoryLimit.bytes(size, for: "snapshot-disk", least: 0)
+        }
         let backlogDisk: String? = try await places.text("backlog-disk", flags.backlogDisk)
         if let backlogDisk { settings.backlogDisk = try MemoryLimit.bytes(backlogDisk, for: "backlog-disk") }
         if let address: String = try await places.text("archive", flags.archive) {

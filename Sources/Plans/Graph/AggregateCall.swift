@@ -38,12 +38,16 @@ package struct AggregateCall: Hashable, Sendable, Codable {
         case mode
         case firstValue = "first_value"
         case lastValue = "last_value"
+        /// The number of different integers, which are cells of a sketch. It takes no row back.
+        case sketchCells = "sketch cells"
         /// Those of plug-ins, which ``AggregateCall/key`` names. The first gets all rows of a group, and the second keeps a
         /// state.
         case plugin, accumulator
 
         /// Those that SQL calls by their raw values.
-        package static let builtIn: [Function] = allCases.filter { $0 != .plugin && $0 != .accumulator }
+        package static let builtIn: [Function] = allCases.filter {
+            ![.plugin, .accumulator, .sketchCells].contains($0)
+        }
 
         /// How many of the first arguments must not be NULL for a row to count.
         package var argumentsChecked: Int {

@@ -166,6 +166,8 @@ package struct OverCall: Hashable, Sendable, Codable {
     package var arguments: [Int]
     package var frame: WindowFrame
     package var type: DataType
+    /// `IGNORE NULLS`; nil for no.
+    package var ignoresNulls: Bool?
 
     package init(function: Function, arguments: [Int], frame: WindowFrame, type: DataType) {
         self.function = function

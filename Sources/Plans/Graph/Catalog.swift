@@ -35,6 +35,12 @@ package struct Catalog: Sendable {
     package private(set) var known: KnownNodes = KnownNodes()
     /// Whether new ids get a number. Without one, nodes of wire version 6 can still run the relation.
     package var numbersIDs: Bool = false
+    /// Whether all nodes know the operators and types of this release. A session sets it for binding.
+    package var isUpgraded: Bool = true
+    /// What is known of a relation's rows. A session sets it for binding.
+    package var statistics: (@Sendable (RelationID) -> RowStatistics?)?
+    /// Whether a new version only gets a new plan.
+    package var replans: Bool = false
     /// The newest reading rules that all nodes know, if ids get a number. A session sets it for binding.
     package var readingRules: Int = ReadingRules.newest
 

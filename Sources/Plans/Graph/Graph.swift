@@ -59,6 +59,13 @@ package enum OperatorKind: Hashable, Sendable, Codable {
     /// arrival. With `newestBy`, a row does not replace one that has a greater value in that column.
     case upsert(key: [Int], newestBy: Int? = nil)
     case join(Join)
+    /// Keeps rows by these columns for ``lookup(_:)``, and passes none on.
+    case index(key: [Int])
+    case lookup(Lookup)
+    /// The changes of a join of many inputs: the sum of one path of lookups for each. In a first epoch, the first path
+    /// gives all rows.
+    case paths
+    case recursion(Recursion)
     case aggregate(Aggregate)
     case topN(TopN)
     /// Rows that functions make of each input row.
@@ -86,7 +93,7 @@ package enum OperatorKind: Hashable, Sendable, Codable {
     case exchange(key: [Int], combine: Combine? = nil)
     /// Sends every row to every worker.
     case broadcast
-    /// Repeats each row as many times as its bigint column `count` says, which is never NULL or negative. The output
+    /// Repeats each row as many times as its bigint column `count` says, which is never NULL. The output
     /// has no such column.
     case repeated(count: Int)
     /// The rows of a materialised view, kept in view shards. They also pass on to the views built on it.

@@ -50,7 +50,8 @@ package struct KnownNodes: Sendable {
         var isShareable: Bool = inputs.contains(where: \.isShareable)
         switch node.kind {
         case .view, .sink, .scan, .watermark, .records: return
-        case .aggregate, .join, .topN, .session, .over, .temporal, .asOf, .process: isShareable = true
+        case .aggregate, .join, .topN, .session, .over, .temporal, .asOf, .process, .index, .recursion:
+            isShareable = true
         default: break
         }
         guard inputs.count == node.inputs.count else { return }

@@ -13,6 +13,7 @@ extension OperatorKind.Over {
         var reach = Reach()
         for call in calls {
             switch call.function {
+            case .lag where call.ignoresNulls == true, .lead where call.ignoresNulls == true: return nil
             case .lag where call.arguments.count == 1: reach.rowsBefore = max(reach.rowsBefore, 1)
             case .lead where call.arguments.count == 1: reach.rowsAfter = max(reach.rowsAfter, 1)
             case .aggregate, .firstValue, .lastValue, .nthValue:

@@ -20,6 +20,8 @@ extension OperatorKind {
         /// A time is final once the watermark is so many microseconds past it. nil in a query, where all is final at
         /// the end.
         package var delay: Int64?
+        /// Set if no plug-in does the work. Its key is then empty.
+        package var pattern: RowPattern?
 
         package init(key: String, partitionBy: [Int], time: Int, arguments: [Int], types: [DataType]) {
             (self.key, self.partitionBy, self.time) = (key, partitionBy, time)

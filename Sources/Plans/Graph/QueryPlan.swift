@@ -26,6 +26,8 @@ package struct QueryPlan: Hashable, Sendable, Codable {
     package var shares: [RoleShare]?
     /// Whether whoever runs it scans tables without a key in the log, instead of being given their rows; nil for no.
     package var scansLogs: Bool?
+    /// Whether it wants only a sample of the relation that it scans; nil for no.
+    package var isSample: Bool?
 
     /// Rows that grow from themselves: `step` reads the newest rows, which it scans by `name`, and gives the next ones,
     /// until there are none.
@@ -103,6 +105,8 @@ extension OperatorKind {
         case .project(let expressions): expressions
         case .expand(let expand): expand.functions.flatMap(\.arguments)
         case .join(let join): [join.condition].compactMap { $0 }
+        case .recursion(let recursion): recursion.step.flatMap(\.kind.expressions)
+        case .process(let process): process.pattern?.conditions.map(\.test) ?? []
         default: []
         }
     }
@@ -119,6 +123,13 @@ extension OperatorKind {
         case .join(var join):
             join.condition = join.condition.map(change)
             return .join(join)
+        case .process(var process):
+            guard var pattern: RowPattern = process.pattern else { return self }
+            for index in pattern.conditions.indices {
+                pattern.conditions[index].test = change(pattern.conditions[index].test)
+            }
+            process.pattern = pattern
+            return .process(process)
         default: return self
         }
     }

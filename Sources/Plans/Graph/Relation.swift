@@ -98,6 +98,8 @@ package struct Relation: Hashable, Sendable, Codable {
 
     /// For a view, whether it is built from the state of what it shares (``Supply``). nil for no.
     package var sharesState: Bool?
+    /// The orders that statistics gave its joins, by what they join. New versions keep them, and so can share state.
+    package var joinOrders: [String: [Int]]?
     /// nil if it takes nothing from a former version.
     package var inheritance: Inheritance?
 

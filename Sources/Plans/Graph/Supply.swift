@@ -112,6 +112,7 @@ package struct Supply: Sendable {
         switch node.kind {
         case .over(let over): return over.anyExpiry == nil
         case .session(let session): return session.expiry == nil
+        case .index: return true
         case .join(let join):
             guard join.constant == nil, (port == 0 ? join.leftExpiry : join.rightExpiry) == nil else { return false }
             guard port == 0 ? join.kind.tracksLeft && join.kind != .semi : join.kind.tracksRight else { return true }
@@ -148,7 +149,9 @@ package struct Supply: Sendable {
 extension OperatorKind {
     package var keepsState: Bool {
         switch self {
-        case .aggregate, .join, .topN, .session, .over, .temporal, .asOf, .upsert, .versions, .gate, .process: true
+        case .aggregate, .join, .topN, .session, .over, .temporal, .asOf, .upsert, .versions, .gate, .process, .index,
+            .recursion:
+            true
         default: false
         }
     }
@@ -172,7 +175,7 @@ extension GraphNode {
                 ![.count, .min, .max, .boolAnd, .boolOr].contains(call.function)
                     && !([.sum, .avg].contains(call.function) && [.bigint, .numeric].contains(type))
             }
-        case .over, .expand, .session, .process: true
+        case .over, .expand, .session, .process, .recursion: true
         default: !kind.expressions.allSatisfy(\.onlyCompares)
         }
     }

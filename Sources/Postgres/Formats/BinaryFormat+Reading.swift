@@ -47,6 +47,12 @@ extension BinaryFormat {
             withUnsafeBytes(of: value, take)
         }
         switch wire.type {
+        case .text where wire.address != nil:
+            guard bytes.count >= 8, bytes.count == (bytes[0] == 2 ? 8 : 20), Int(bytes[1]) <= 8 * (bytes.count - 4)
+            else { throw malformed }
+            Array(
+                NetworkAddress(bytes: bytes[4...], length: Int(bytes[1])).text(showsLength: wire.address == .cidr).utf8
+            ).withUnsafeBytes(take)
         case .boolean: try give(try reader.number(UInt8.self) == 0 ? 0 : 1 as UInt8)
         case .smallint: try give(try reader.number(Int16.self))
         case .integer, .real: try give(try reader.number(Int32.self))

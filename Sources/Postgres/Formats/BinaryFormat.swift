@@ -10,9 +10,12 @@ package struct WireType: Sendable {
     let isOID: Bool
     /// Whether its texts are values of `tid`, which are two numbers in messages.
     var isRowID: Bool = false
+    /// Set if its texts are values of `inet` or `cidr`.
+    private(set) var address: TypeModifier?
 
     package init(_ column: ColumnSchema) {
         type = column.type
+        if column.modifier?.isAddress == true { address = column.modifier }
         isRowID = column.alias == PostgresType[named: "tid"]?.oid
         isOID = column.alias.flatMap { PostgresType[oid: $0] }?.length == 4 && (type.element ?? type) == .bigint
         guard let element: DataType = type.element else {
@@ -26,7 +29,11 @@ package struct WireType: Sendable {
     private init(_ type: DataType, isOID: Bool) { (self.type, scalarOID, self.isOID) = (type, 0, isOID) }
 
     /// The type of its elements or bounds.
-    func part(_ type: DataType) -> WireType { WireType(type, isOID: isOID) }
+    func part(_ type: DataType) -> WireType {
+        var part = WireType(type, isOID: isOID)
+        part.address = address
+        return part
+    }
 }
 
 /// PostgreSQL's binary form of every type. This file writes it.
@@ -59,6 +66,15 @@ package enum BinaryFormat {
         case .bigint where wire.isOID: out.put(UInt32(truncatingIfNeeded: ValueBytes.load(raw, as: Int64.self)))
         case .bigint, .double, .time: out.put(ValueBytes.load(raw, as: Int64.self))
         case .numeric: append(ValueBytes.load(raw, as: Decimal.self), to: &out)
+        case .text where wire.address != nil:
+            do {
+                let address = try NetworkAddress(parsing: raw)
+                out += [
+                    address.width == 32 ? 2 : 3, UInt8(address.length), wire.address == .cidr ? 1 : 0,
+                    UInt8(address.width / 8),
+                ]
+                out += address.bytes
+            } catch { out += raw }
         case .text where wire.isRowID:
             var (page, row): (UInt32, UInt32) = (0, 0)
             for byte in raw.dropFirst().dropLast() {

@@ -14,6 +14,7 @@ struct Bound {
 
     /// The type's name for messages.
     var typeName: String {
+        if ownType?.recordFields != nil { return expression.type.element == nil ? "record" : "record[]" }
         guard let own: PostgresType = ownType?.postgresType else { return isUnknown ? "unknown" : expression.type.name }
         return SQLText.typed(own.name) + (expression.type.element == nil ? "" : "[]")
     }
@@ -98,6 +99,8 @@ enum Coercion {
                     "numeric_scale(\(type.name),integer,integer)",
                     [expression, integer(numeric.precision), integer(numeric.scale)], type: type)
             case .enumeration(let own): own.checking(expression)
+            case .inet, .cidr: .network(modifier == .inet ? "inet" : "cidr", [expression], type: type)
+            case .record: expression
             case .searchVector: .search("vector", [expression])
             case .searchQuery: .search("query", [expression])
             case .length(let length):
@@ -139,6 +142,9 @@ enum Coercion {
     /// The ``Bound/ownType`` that all operands with a type have.
     static func ownType(of operands: [Bound]) -> TypeModifier? {
         let first: TypeModifier? = operands.first { !$0.isUnknown }?.ownType
+        if operands.contains(where: { $0.ownType?.recordFields != nil }) {
+            return TypeModifier.common(ofRows: operands.filter { !$0.isUnknown }.map(\.ownType))
+        }
         return first != nil && operands.allSatisfy { $0.isUnknown || $0.ownType == first } ? first : nil
     }
 

@@ -21,7 +21,7 @@ enum TypeNames {
     /// Known types of PostgreSQL that are not supported, with a replacement.
     private static let refused: [String: String?] = [
         "char": "text", "name": "text", "timetz": "time", "money": "numeric", "bit": nil,
-        "varbit": nil, "xml": "text", "inet": "text", "cidr": "text", "serial": "bigint", "bigserial": "bigint",
+        "varbit": nil, "xml": "text", "serial": "bigint", "bigserial": "bigint",
         "oid": "bigint", "point": nil,
     ]
 
@@ -49,7 +49,8 @@ enum TypeNames {
             throw Failure(
                 .undefinedObject, "type \"\(syntax.name)\" does not exist", at: syntax.location,
                 hint: Suggestion.hint(for: syntax.name, among: DataType.scalars.map(\.name))
-                    ?? (enums == nil ? "An enum, a tsvector or a tsquery cannot stand here. Use text and a cast." : nil)
+                    ?? (enums == nil
+                        ? "An enum, an address, a tsvector or a tsquery cannot stand here. Use text and a cast." : nil)
             )
         }
         var numbers: [Int32] = []
@@ -77,13 +78,16 @@ enum TypeNames {
 
     private static func ownType(_ syntax: TypeSyntax, _ enums: (NameSyntax) -> EnumType?) throws(Failure) -> SQLType? {
         let parts: [String] = syntax.name.split(separator: ".").map { String($0) }
-        let search: TypeModifier? = ["tsvector": .searchVector, "tsquery": .searchQuery][syntax.name]
+        let search: TypeModifier? = ["tsvector": .searchVector, "tsquery": .searchQuery, "inet": .inet, "cidr": .cidr][
+            syntax.name]
         let name: NameSyntax = try NameSyntax(parts: parts, location: syntax.location)
         guard let own: TypeModifier = search ?? enums(name).map(TypeModifier.enumeration) else { return nil }
         guard syntax.modifiers.isEmpty else {
             throw Failure(.syntaxError, "type modifier is not allowed for type \"\(syntax.name)\"", at: syntax.location)
         }
-        if search != nil, syntax.isArray { throw .unsupported("an array of \(syntax.name)", at: syntax.location) }
+        if search?.isAddress == false, syntax.isArray {
+            throw .unsupported("an array of \(syntax.name)", at: syntax.location)
+        }
         return SQLType(type: syntax.isArray ? .array(of: .text) : .text, modifier: own)
     }
 

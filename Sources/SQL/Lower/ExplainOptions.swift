@@ -61,7 +61,7 @@ package struct ExplainedPlan: Sendable {
     package var options: ExplainOptions
 }
 
-/// A guess from the form of a plan, in PostgreSQL's terms. There are no statistics of the rows.
+/// A guess from the form of a plan, in PostgreSQL's terms.
 struct PlanEstimate {
     static let opening: String = "  (cost="
 

@@ -5,6 +5,8 @@ package struct PlanLine: Hashable, Sendable {
     package var text: String
     /// The operator that the line describes, at its first occurrence.
     package var id: OperatorID?
+    /// How many rows statistics let one expect of it.
+    package var rows: Int?
 
     func indented(_ depth: Int) -> PlanLine {
         PlanLine(text: String(repeating: "  ", count: depth) + text, id: id)
@@ -30,6 +32,9 @@ enum Explanation {
             }
             shown.insert(id)
             lines.append(PlanLine(text: "\(indent)\(title)\(isShared ? " (shared)" : "")", id: id))
+            for part in lowering.steps[id]?.reversed() ?? [] {
+                lines.append(PlanLine(text: "\(indent)  Step: \(lowering.titles[part] ?? "")"))
+            }
             for input in own { walk(input, depth + 1) }
         }
         walk(root, 0)

@@ -1,4 +1,4 @@
-internal import Dataflow
+package import Dataflow
 
 /// An operator of the graph, and what the planner has proved about its rows.
 struct Lowered {
@@ -92,5 +92,32 @@ struct Lowered {
             place(time.column).map { EventTimeColumn(column: $0, offset: time.offset, sources: time.sources) }
         }
         return (placement, keys.compactMap(list), times, Set(windowBounds.compactMap(place)))
+    }
+}
+
+/// What the planner has proved of an operator's rows. Tests check it on the rows that flow.
+package struct RowClaims: Sendable {
+    package let keys: [[Int]]
+    package let isAppendOnly: Bool
+    package let isNullable: [Bool]
+    package let eventTimes: [EventTimeColumn]
+
+    init(_ rows: Lowered) {
+        keys = rows.keys
+        isAppendOnly = rows.isAppendOnly
+        isNullable = rows.isNullable
+        eventTimes = rows.eventTimes
+    }
+}
+
+extension SQLCompiler {
+    /// For the operators that `CREATE MATERIALIZED VIEW` gives. Empty for other statements.
+    package static func claims(of statement: ParsedStatement, catalog: Catalog) throws(Failure) -> [OperatorID:
+        RowClaims]
+    {
+        guard case .createView(let view) = statement.syntax, view.isMaterialized else { return [:] }
+        return try DeepStack.run { () throws(Failure) in
+            try ViewBinder.bind(view, statement.text, catalog: catalog).1.claims
+        }
     }
 }

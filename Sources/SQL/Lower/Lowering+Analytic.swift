@@ -8,6 +8,7 @@ extension Lowering {
         case .session(let session): self.session(input, session)
         case .process(let process): try self.process(input, process)
         case .over(let over): self.over(input, over)
+        case .recursion: throw PlanCheck.defect("a recursion without its step", after: "all rules")
         case .temporal(let temporal): self.temporal(input, temporal)
         case .top(let top):
             topN(input, top.partitionBy, top.orderBy, top.limit, top.emitsRowNumber, ranking: top.ranking)
@@ -27,7 +28,7 @@ extension Lowering {
             let name = call.key.functionName.replacing(PluginSignature.keyPrefix, with: "")
             let shown = call.arguments.map { ExpressionText.describe($0, input.names) }.joined(separator: ", ")
             titles.append("\(name)(\(shown))")
-            if name == "hop_windows" { hopProofs(call, input, &result) }
+            if name == "hop_windows" || name == "hop_ends" { hopProofs(call, input, &result) }
             let outputs = TableFunctionRegistry.function(key: call.key)?.columns.map(\.name) ?? []
             result.names += outputs.count == call.types.count ? outputs : call.types.map { _ in name }
             result.isNullable += call.types.map { _ in true }
@@ -151,6 +152,7 @@ extension Lowering {
             }
         if case .aggregate = call.function { return name }
         return "\(name)(\(call.arguments.map { names[$0] }.joined(separator: ", ")))"
+            + (call.ignoresNulls == true ? " IGNORE NULLS" : "")
     }
 
     // MARK: the clock

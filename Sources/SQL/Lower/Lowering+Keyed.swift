@@ -4,7 +4,13 @@ internal import Dataflow
 extension Lowering {
     // MARK: aggregate
 
-    func aggregate(_ input: Lowered, _ groupBy: [Int], _ calls: [AggregateCall]) -> Lowered {
+    func aggregate(_ input: Lowered, _ groupBy: [Int], _ given: [AggregateCall]) -> Lowered {
+        var calls: [AggregateCall] = given
+        // Where rows can go, each cell must count its own.
+        for index in calls.indices where calls[index].function == .sketchCells && !input.isAppendOnly {
+            calls[index].function = .count
+            calls[index].isDistinct = true
+        }
         if input.isPlaced(by: groupBy) || mode == .adHoc { return aggregated(input, groupBy, calls) }
         if TwoPhaseAggregation.applies(to: input, groupBy, calls) {
             if input.isAppendOnly { return twoPhase(input, groupBy, calls) }

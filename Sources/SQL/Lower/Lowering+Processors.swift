@@ -8,18 +8,20 @@ extension Lowering {
         let (time, key): (String, String) = (
             input.names[process.time], process.partitionBy.map { input.names[$0] }.joined(separator: ", ")
         )
-        let name: String = PluginSignature.titles([process.key])
-        var title: String = "Processor \(name)\(key.isEmpty ? "" : " per (\(key))") by \(time)"
+        let name: String =
+            process.pattern == nil ? "processor \(PluginSignature.titles([process.key]))" : "MATCH_RECOGNIZE"
+        var title: String =
+            "\(name.prefix(1).uppercased())\(name.dropFirst())\(key.isEmpty ? "" : " per (\(key))") by \(time)"
         var (inputs, times): ([OperatorID], [EventTimeColumn]) = ([input.id], [])
         if mode == .maintained {
             guard input.isAppendOnly else {
                 throw Failure(
-                    .invalidTableDefinition, "processor \(name) needs rows that never change", at: nil,
+                    .invalidTableDefinition, "\(name) needs rows that never change", at: nil,
                     hint: "Give it a table without a primary key, or windows with EMIT ON WINDOW CLOSE.")
             }
             guard let proof: EventTimeColumn = input.eventTime(process.time) else {
                 throw Failure(
-                    .invalidTableDefinition, "processor \(name) needs an event time, and \(time) is none",
+                    .invalidTableDefinition, "\(name) needs an event time, and \(time) is none",
                     at: nil, hint: "Create the table WITH (event_time = '…'), and pass that column as it is.")
             }
             (process.delay, times) = (proof.offset, [proof])
@@ -47,7 +49,7 @@ extension ArrivalOrder {
         guard case .process(var moved) = Analytic.process(process).mappingColumns({ rows.place[$0] }) else {
             preconditionFailure("a processor stays one")
         }
-        moved.tieBy = Self.completed([], rows, moved.partitionBy + [moved.time])
+        moved.tieBy = Self.completed(moved.tieBy, rows, moved.partitionBy + [moved.time])
         let (plan, width): (Plan, Int) = (.analytic(rows.plan, .process(moved)), rows.plan.types.count)
         return Ordered(
             plan: plan, place: rows.place + (width..<plan.types.count),

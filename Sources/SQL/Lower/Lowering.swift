@@ -16,6 +16,14 @@ final class Lowering {
     var closesWindows: Bool = false
     /// For a query.
     var estimate: PlanEstimate?
+    /// The part of a query's plan that each operator ends.
+    private(set) var plans: [OperatorID: Plan] = [:]
+    /// What is proved of the rows of a view's operators.
+    private(set) var claims: [OperatorID: RowClaims] = [:]
+    /// The view's option.
+    var recursionLimit: Int = 0
+    /// The nodes of the step of each recursion, in order. Only EXPLAIN needs them.
+    var steps: [OperatorID: [OperatorID]] = [:]
     private var nextID: Int
     /// Whether an expression of a view uses the clock in a place where it cannot.
     private(set) var usesClock = false
@@ -65,6 +73,9 @@ final class Lowering {
         return id
     }
 
+    /// Whether a view adds the operator, and does not share it.
+    func isNew(_ id: OperatorID) -> Bool { id.rawValue >= catalog.nextOperator }
+
     /// Marks a step of a view that is costly by its nature.
     func note(cost: String, of id: OperatorID) {
         guard mode == .maintained else { return }
@@ -83,40 +94,54 @@ final class Lowering {
         nodes.removeAll { !needed.contains($0.id) }
     }
 
-    func lower(_ plan: Plan) throws(Failure) -> Lowered {
+    var hasFullJoin: Bool { known.keys.contains { $0.kind.anyJoin?.kind == .full } }
+
+    func descending<Value>(_ body: () throws(Failure) -> Value) throws(Failure) -> Value {
         try DeepStack.checkWanted()
         depth += 1
         defer { depth -= 1 }
         guard depth <= Limits.planDepthMax else { throw Limits.tooDeep(at: nil) }
+        return try body()
+    }
+
+    func lower(_ plan: Plan) throws(Failure) -> Lowered {
+        let result: Lowered = try descending { () throws(Failure) in try operators(of: plan) }
+        if mode == .adHoc { plans[result.id] = plan } else { claims[result.id] = RowClaims(result) }
+        return result
+    }
+
+    /// The join of two sides that are lowered already.
+    func join(_ left: Plan, _ right: Plan, _ join: Plan.Join, over first: Lowered, _ second: Lowered) throws(Failure)
+        -> Lowered
+    {
+        if join.leftKeys.isEmpty,
+            let keyed = ProductRule.keyed(left, right, join, mode, over: (standIn(first), standIn(second)))
+        {
+            return try lower(ProjectMerge.apply(ColumnPruning.apply(keyed)))
+        }
+        let joined: Lowered = self.join(
+            first, second, join, isOneRow: (left.isAtMostOneRow, right.isAtMostOneRow),
+            isConstant: (left.isConstant, right.isConstant),
+            isLeftSmaller: Cardinality.rows(left) < Cardinality.rows(right))
+        if let other: Lowered = try cheaper(left, right, join, over: first, second, than: joined) { return other }
+        if !isRewriting, let cost: String = join.cost(left, right, ends: !joined.eventTimes.isEmpty) {
+            note(cost: cost, of: joined.id)
+        }
+        return joined
+    }
+
+    private func operators(of plan: Plan) throws(Failure) -> Lowered {
         switch plan {
         case .leaf(let leaf): return try self.leaf(leaf)
         case .values(let rows, let types): return values(rows, types)
-        case .filter(let input, let condition):
-            var result = try lower(input)
-            result.sessions = nil
-            result.id = node(
-                .filter(condition), [result.id], result.types,
-                "Filter: \(ExpressionText.describe(condition, result.names))")
-            return result
+        case .filter(let input, let condition): return filter(try lower(input), condition)
         case .project(let input, let expressions): return project(try lower(input), expressions)
         case .cross(_, _, let location):
             throw .unsupported("a join without an equality between its sides", at: location)
+        case .join where mode == .maintained && catalog.isUpgraded && !FormerRules.apply && !isRewriting:
+            return multiway(try joinTree(plan))
         case .join(let left, let right, let join):
-            let (first, second) = (try lower(left), try lower(right))
-            if join.leftKeys.isEmpty,
-                let keyed = ProductRule.keyed(left, right, join, mode, over: (standIn(first), standIn(second)))
-            {
-                return try lower(ProjectMerge.apply(ColumnPruning.apply(keyed)))
-            }
-            let joined: Lowered = self.join(
-                first, second, join, isOneRow: (left.isAtMostOneRow, right.isAtMostOneRow),
-                isConstant: (left.isConstant, right.isConstant),
-                isLeftSmaller: Cardinality.rows(left) < Cardinality.rows(right))
-            if let other: Lowered = try cheaper(left, right, join, over: first, second, than: joined) { return other }
-            if !isRewriting, let cost: String = join.cost(left, right, ends: !joined.eventTimes.isEmpty) {
-                note(cost: cost, of: joined.id)
-            }
-            return joined
+            return try self.join(left, right, join, over: try lower(left), try lower(right))
         case .asOf(let left, let right, let join): return try asOf(try lower(left), try lower(right), join)
         case .repeated(let input): return repeated(try lower(input))
         case .shared(let input, _): return try lower(input)
@@ -131,6 +156,7 @@ final class Lowering {
             var lowered: [Lowered] = []
             for input in inputs { lowered.append(try lower(input)) }
             return union(lowered)
+        case .analytic(.unionAll(let parts), .recursion(let own)): return try recursion(parts[0], parts[1], own)
         case .analytic(let input, let analytic): return try self.analytic(try lower(input), analytic)
         }
     }
@@ -152,6 +178,8 @@ final class Lowering {
         let id: OperatorID
         switch mode {
         case .adHoc: id = node(.scan(relation: leaf.id), [], leaf.types, "Scan \(leaf.name)")
+        case .maintained where leaf.isRecursive:
+            id = node(.scan(relation: leaf.id), [], leaf.types, "Newest rows of \(leaf.name)")
         case .maintained:
             guard let existing = leaf.node else { throw .unsupported("a view over \"\(leaf.name)\"", at: nil) }
             id = existing
@@ -177,6 +205,19 @@ final class Lowering {
     // MARK: linear operators
 
     private static let nameBytesMax: Int = 800
+
+    func filter(_ input: Lowered, _ condition: Expression) -> Lowered {
+        var result: Lowered = input
+        result.sessions = nil
+        result.id = node(
+            .filter(condition), [input.id], input.types, "Filter: \(ExpressionText.describe(condition, input.names))")
+        return result
+    }
+
+    /// The input itself, if these are its columns.
+    func projected(_ input: Lowered, _ values: [Expression]) -> Lowered {
+        values == input.columns ? input : project(input, values)
+    }
 
     func project(_ input: Lowered, _ expressions: [Expression]) -> Lowered {
         let types = expressions.map(\.type)
@@ -226,7 +267,7 @@ final class Lowering {
         return key.hasPrefix("tumble_pane(") ? "pane" : key.hasPrefix("tumble_start(") ? "window_start" : "window_end"
     }
 
-    private func union(_ inputs: [Lowered]) -> Lowered {
+    func union(_ inputs: [Lowered]) -> Lowered {
         var result = inputs[0]
         var lists: [[Int]]? = nil
         var isEverywhereOne = true
@@ -257,7 +298,7 @@ final class Lowering {
         return result
     }
 
-    private func repeated(_ input: Lowered) -> Lowered {
+    func repeated(_ input: Lowered) -> Lowered {
         let count = input.types.count - 1
         var (placement, _, times, bounds) = input.moved { $0 == count ? nil : $0 }
         if input.placement == .oneWorker { placement = .oneWorker }

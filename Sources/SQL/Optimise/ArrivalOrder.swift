@@ -124,6 +124,11 @@ struct ArrivalOrder {
             rows.place = rows.place.map(moved)
             rows.keys = rows.keys.filter { $0.column != count }.map { $0.mappingColumn(moved) }
             return rows
+        case .analytic(_, .recursion):
+            let columns = Array(plan.types.indices)
+            return Ordered(
+                plan: apply(plan), place: columns,
+                keys: columns.dropLast().filter { plan.types[$0] != .json }.map(Self.ascending), isByValue: true)
         case .analytic(let input, .expand(let expand)): return self.expand(ordered(input), expand)
         case .analytic(let input, .process(let process)): return self.process(input, process)
         case .analytic(let input, let analytic):

@@ -1,15 +1,64 @@
 internal import Dataflow
 
-/// Rule: three or more relations are joined in an order that keeps intermediate results small, as far as keys and
-/// filters show it.
+/// Rule: three or more relations are joined in an order that keeps intermediate results small, as far as statistics
+/// show it, or else keys and filters.
 ///
 /// The method is greedy. It begins with the pair that has the smallest estimated join, and then always adds the
-/// relation that adds least. Of equal ones, it takes the first in the text. Two relations keep their order.
+/// relation that adds least. Of equal ones, a query takes the first in the text, and a view the first by name. Two
+/// relations keep their order.
 enum JoinOrder {
     /// The order of the joins, as indices into `plans`. `columns` gives the numbers of their columns in `conditions`.
     static func ordered(_ plans: [Plan], _ columns: [Range<Int>], _ conditions: [Expression]) -> [Int] {
-        let all = Array(plans.indices)
+        var all = Array(plans.indices)
         guard plans.count > 2 else { return all }
+        let planning: Planning? = FormerRules.apply ? nil : Planning.current
+        if planning?.mode == .maintained, case let names = plans.map(\.relationNames) {
+            all.sort { names[$0] < names[$1] }
+        }
+        return planning?.order(of: plans) { ordered(all, by: $0, columns, conditions) }
+            ?? ordered(all, plans, columns, conditions)
+    }
+
+    /// Each relation is tried as the first.
+    private static func ordered(
+        _ all: [Int], by estimates: [Estimate], _ columns: [Range<Int>], _ conditions: [Expression]
+    ) -> [Int] {
+        func side(_ value: Expression) -> (part: Int, value: Expression)? {
+            all.first { value.columnsUsed.allSatisfy(columns[$0].contains) }.map { part in
+                (part, value.mappingColumns { $0 - columns[part].lowerBound })
+            }
+        }
+        // How many rows of the first index a row of the second finds.
+        var keys: [Int: [Int: [(other: RowStatistics.Values?, own: Expression)]]] = [:]
+        for case let equality? in conditions.map(JoinSides.equality) {
+            guard let first = side(equality.first), let second = side(equality.second) else { continue }
+            for (own, other) in [(first, second), (second, first)] {
+                keys[own.part, default: [:]][other.part, default: []].append(
+                    (estimates[other.part].values(of: other.value), own.value))
+            }
+        }
+        let partners: [[Int: Double]] = estimates.indices.map { keys[$0]?.mapValues(estimates[$0].partners) ?? [:] }
+        let orders: [(order: [Int], cost: Double)] = all.prefix(32).map { first in
+            var order: [Int] = [first]
+            var rows: Double = estimates[first].rows
+            var cost: Double = 0
+            var factors: [Double] = partners.map { $0[first] ?? .infinity }
+            while let next: Int = all.filter({ !order.contains($0) }).min(by: { factors[$0] < factors[$1] }) {
+                if order.count > 1 { cost += rows }
+                rows = min(max(rows * min(factors[next], estimates[next].rows), 1), 1e30)
+                order.append(next)
+                for part in all { factors[part] = min(factors[part], partners[part][next] ?? .infinity) }
+            }
+            return (order, cost)
+        }
+        // A small gain may be chance, and is no reason for another plan.
+        let least: Double = orders.map(\.cost).min() ?? 0
+        return orders.first { $0.cost <= 1.2 * least }?.order ?? all
+    }
+
+    private static func ordered(_ all: [Int], _ plans: [Plan], _ columns: [Range<Int>], _ conditions: [Expression])
+        -> [Int]
+    {
         let rows = plans.map { Cardinality.rows($0) }
         /// By which factor a relation multiplies the rows of the others. nil if nothing connects it to them.
         func factor(_ next: Int, _ placed: [Int]) -> Double? {
@@ -95,7 +144,7 @@ enum Cardinality {
     /// The number of different values in a column that is not a key.
     static func keysOf(_ plan: Plan) -> Double { max(1, base(plan) / 10) }
 
-    private static func selectivity(_ condition: Expression) -> Double {
+    static func selectivity(_ condition: Expression) -> Double {
         switch condition {
         case .call(let key, _, _):
             switch key.functionName {

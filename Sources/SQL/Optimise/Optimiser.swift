@@ -3,17 +3,28 @@ internal import Dataflow
 /// The rules in the order in which they run. Each turns a plan into an equivalent plan.
 enum Optimiser {
     static func optimise(_ plan: Plan, for mode: QueryBinder.Mode) throws(Failure) -> Plan {
-        var plan = SharedPlans.apply(plan)
-        plan = try FilterPushdown.apply(plan)
-        if !FormerRules.apply { plan = NearestRow.apply(plan) }
-        plan = ProductRule.apply(plan, mode)
-        if mode == .maintained { plan = try TemporalFilters.apply(plan) }
-        plan = GroupKeyReduction.apply(plan)
-        plan = ColumnPruning.apply(plan)
-        plan = ProjectMerge.apply(plan)
-        plan = ProjectMerge.apply(LateValues(mode: mode).apply(plan))
-        if mode == .maintained, !FormerRules.apply { plan = ProjectMerge.apply(MovingBoundary.apply(plan)) }
-        return SessionGroups.apply(UnboundedRowNumber.apply(plan))
+        let types: [DataType] = try PlanCheck.types(of: plan, after: "binding")
+        var plan: Plan = plan
+        func run(_ name: String, _ rule: (Plan) throws(Failure) -> Plan) throws(Failure) {
+            plan = try rule(plan)
+            guard try PlanCheck.types(of: plan, after: name) == types else {
+                throw PlanCheck.defect("other results", after: name)
+            }
+        }
+        try run("SharedPlans", SharedPlans.apply)
+        try run("FilterPushdown", FilterPushdown.apply)
+        if !FormerRules.apply { try run("NearestRow", NearestRow.apply) }
+        try run("ProductRule") { ProductRule.apply($0, mode) }
+        if mode == .maintained { try run("TemporalFilters", TemporalFilters.apply) }
+        try run("GroupKeyReduction", GroupKeyReduction.apply)
+        try run("ColumnPruning", ColumnPruning.apply)
+        try run("ProjectMerge", ProjectMerge.apply)
+        try run("LateValues") { ProjectMerge.apply(LateValues(mode: mode).apply($0)) }
+        if mode == .maintained, !FormerRules.apply {
+            try run("MovingBoundary") { ProjectMerge.apply(MovingBoundary.apply($0)) }
+        }
+        try run("SessionGroups") { SessionGroups.apply(UnboundedRowNumber.apply($0)) }
+        return plan
     }
 }
 

@@ -56,7 +56,15 @@ enum DeepStack {
         return await withTaskCancellationHandler {
             await withCheckedContinuation { continuation in
                 guard job.begin(continuation) else { return }
-                if !pool.submit({ job.run(body, budget) }) { job.end(nil) }
+                let isTaken: Bool = pool.submit {
+                    ThreadRescue.run {
+                        job.run(body, budget)
+                    } onTrap: {
+                        pool.replaceThread()
+                        job.fail()
+                    }
+                }
+                if !isTaken { job.end(nil) }
             }
         } onCancel: {
             job.end(nil)
@@ -116,6 +124,14 @@ enum DeepStack {
                 return nil
             }
             waiting?.resume(returning: value)
+        }
+
+        func fail() {
+            memory = nil
+            end(
+                .failure(
+                    SQLError(code: .internalError, message: "the statement could not be planned", hint: PlanCheck.hint))
+            )
         }
 
         func run(_ body: () -> Value, _ budget: MemoryBudget?) {
@@ -179,6 +195,13 @@ enum DeepStack {
             pthread_mutex_lock(mutex)
             defer { pthread_mutex_unlock(mutex) }
             return add(body) != nil
+        }
+
+        /// The calling thread is about to end.
+        func replaceThread() {
+            pthread_mutex_lock(mutex)
+            if !start() { threads -= 1 }
+            pthread_mutex_unlock(mutex)
         }
 
         /// Call this with the mutex held.

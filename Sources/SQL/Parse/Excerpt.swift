@@ -58,6 +58,7 @@ struct Excerpt {
         var result = pg_query_parse_protobuf(edited)
         defer { pg_query_free_protobuf_parse_result(result) }
         var unnamed = 0
+        var isExtended: Bool = false
         while let error = result.error?.pointee {
             let message = TreeReader.string(error.message)
             // The cursor is 1-based and counts characters.
@@ -68,15 +69,25 @@ struct Excerpt {
             {
                 throw TimeJoins.misplaced(at: location)
             }
-            guard message.hasSuffix("in FROM must have an alias"), unnamed < Limits.unnamedMax, let location,
+            if message.hasPrefix("syntax error"), !exchange(&isExtended, with: true),
+                case let more = ForeignClauses(tokens: tokens, text: text).edits, !more.isEmpty
+            {
+                edits.removeAll { old in
+                    more.contains {
+                        $0.range.contains(old.range.lowerBound) && $0.range.lowerBound < old.range.lowerBound
+                    }
+                }
+                for edit in more { replace(edit.range, with: edit.replacement) }
+            } else if message.hasSuffix("in FROM must have an alias"), unnamed < Limits.unnamedMax, let location,
                 let end = end(ofBracketAt: location)
-            else {
+            {
+                unnamed += 1
+                replace(end..<end, with: " \"\(TreeReader.unnamed)\" ")
+            } else {
                 throw Failure(
                     ParserError.code(message: message, function: TreeReader.string(error.funcname)), message,
                     at: location)
             }
-            unnamed += 1
-            replace(end..<end, with: " \"\(TreeReader.unnamed)\"")
             edited = self.edited
             pg_query_free_protobuf_parse_result(result)
             result = pg_query_parse_protobuf(edited)
@@ -95,7 +106,7 @@ struct Excerpt {
     }
 
     private mutating func replace(_ range: Range<Int>, with replacement: String) {
-        let before = edits.lastIndex { $0.range.lowerBound <= range.lowerBound }
+        let before = edits.lastIndex { ($0.range.lowerBound, $0.range.count) <= (range.lowerBound, range.count) }
         edits.insert((range, Array(replacement.utf8)), at: before.map { $0 + 1 } ?? 0)
     }
 

@@ -169,8 +169,9 @@ package struct StatementParser {
     ) throws(Failure) -> Value {
         guard count > 0 else { throw unexpected() }
         let excerpt = Excerpt(rest.prefix(count), of: text, after: lead)
-        rest = rest.dropFirst(count)
         var reader = TreeReader(arguments: arguments)
+        reader.parser = self
+        rest = rest.dropFirst(count)
         do throws(Failure) {
             return try excerpt.parse { node throws(Failure) in try read(&reader, node) }
         } catch {

@@ -67,7 +67,7 @@ struct TimeJoins {
         return !tokens.indices.dropLast().contains { has("asof", at: $0) && tokens[$0 + 1].isSymbol(".") }
     }
 
-    private func endsValue(at index: Int) -> Bool {
+    func endsValue(at index: Int) -> Bool {
         switch tokens[index].kind {
         case .symbol: tokens[index].isSymbol(")") || tokens[index].isSymbol("]")
         case .word:

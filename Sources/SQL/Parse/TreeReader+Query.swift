@@ -26,13 +26,6 @@ extension TreeReader {
             if clause.recursive != 0 { recursive = Int(clause.location) }
             for item in Self.list(clause.ctes, clause.n_ctes) {
                 let table = item.pointee.common_table_expr.pointee
-                guard table.search_clause == nil, table.cycle_clause == nil else {
-                    throw .unsupported(
-                        "SEARCH or CYCLE in WITH", at: Int(table.location),
-                        hint:
-                            "Collect the path in an array: path || id. Order by it, or stop with WHERE id <> ALL (path)."
-                    )
-                }
                 let isQuery: Bool = table.ctequery.pointee.node_case == PG_QUERY__NODE__NODE_SELECT_STMT
                 let write: WriteSyntax? =
                     isQuery ? nil : try descend(-1) { (reader) throws(Failure) in try reader.write(table.ctequery) }
@@ -41,7 +34,7 @@ extension TreeReader {
                         name: Self.string(table.ctename),
                         columns: Self.names(table.aliascolnames, table.n_aliascolnames),
                         query: write == nil ? try query(table.ctequery) : QuerySyntax(items: [], from: []),
-                        location: Int(table.location), write: write))
+                        location: Int(table.location), write: write, trails: try trails(of: table)))
             }
         }
         return QuerySyntax(
@@ -55,6 +48,27 @@ extension TreeReader {
                     locks.contains { $0.n_locked_rels == 0 },
                     !locks.contains { $0.wait_policy == PG_QUERY__LOCK_WAIT_POLICY__LockWaitError }
                 ))
+    }
+
+    private mutating func trails(of table: PgQuery__CommonTableExpr) throws(Failure) -> [TrailSyntax] {
+        var trails: [TrailSyntax] = []
+        if let search: PgQuery__CTESearchClause = table.search_clause?.pointee {
+            trails.append(
+                TrailSyntax(
+                    kind: search.search_breadth_first != 0 ? .breadth : .depth,
+                    columns: Self.names(search.search_col_list, search.n_search_col_list),
+                    name: Self.string(search.search_seq_column), location: Int(search.location)))
+        }
+        if let cycle: PgQuery__CTECycleClause = table.cycle_clause?.pointee {
+            trails.append(
+                TrailSyntax(
+                    kind: .cycle(
+                        mark: Self.string(cycle.cycle_mark_column), yes: try expression(cycle.cycle_mark_value),
+                        no: try expression(cycle.cycle_mark_default)),
+                    columns: Self.names(cycle.cycle_col_list, cycle.n_cycle_col_list),
+                    name: Self.string(cycle.cycle_path_column), location: Int(cycle.location)))
+        }
+        return trails
     }
 
     private mutating func body(_ select: PgQuery__SelectStmt) throws(Failure) -> QuerySyntax.Body {
@@ -231,6 +245,7 @@ extension TreeReader {
     }
 
     private mutating func join(_ join: PgQuery__JoinExpr) throws(Failure) -> FromSyntax {
+        if let pattern: FromSyntax = try pattern(join) { return pattern }
         let kind: FromSyntax.JoinKind
         switch join.jointype {
         case PG_QUERY__JOIN_TYPE__JOIN_INNER: kind = .inner

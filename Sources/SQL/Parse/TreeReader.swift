@@ -8,6 +8,8 @@ struct TreeReader {
     /// The values for `$1` and so on. Without them, the parameters stay.
     private let arguments: [String?]?
     private var depth = 0
+    /// At the first token of the tree, for the clauses that it lacks.
+    var parser: StatementParser?
     /// The collations that compare by bytes. Dataprism always does this.
     static let collations: Set<String> = ["C", "POSIX", "ucs_basic", "default"]
 
@@ -418,6 +420,11 @@ struct TreeReader {
             isStar: call.agg_star != 0, isDistinct: call.agg_distinct != 0, filter: try optional(call.agg_filter),
             orderBy: try sort(Self.list(call.agg_order, call.n_agg_order)), isWithinGroup: call.agg_within_group != 0)
         result.isVariadic = call.func_variadic != 0
+        if case .column(nil, ForeignClauses.mark)? = arguments.last?.kind {
+            result.arguments.removeLast()
+            result.argumentNames.removeLast()
+            result.ignoresNulls = true
+        }
         if let window = call.over?.pointee { result.over = try self.window(window) }
         return RecordCalls.unnested(result, at: location)
     }

@@ -10,6 +10,14 @@ enum Analytic: Hashable {
     case temporal(OperatorKind.Temporal)
     /// The first rows by rank. Equal rows share a rank. (For row numbers there is a separate plan.)
     case top(OperatorKind.TopN)
+    /// In a view. Its input is a union of the base and the step. Their last column is the level, which it gives as NULL.
+    case recursion(Recursion)
+
+    struct Recursion: Hashable {
+        /// Of the leaf in the step.
+        var id: RelationID
+        var isDistinct: Bool
+    }
 
     /// The output's types for these input types.
     func types(_ input: [DataType]) -> [DataType] {
@@ -21,6 +29,7 @@ enum Analytic: Hashable {
         case .process(let process): input + [.bigint] + process.types
         case .over(let over): input + over.calls.map(\.type)
         case .temporal: input
+        case .recursion: input
         case .top(let top): input + (top.emitsRowNumber ? [.bigint] : [])
         }
     }
@@ -28,7 +37,7 @@ enum Analytic: Hashable {
     /// About how many rows come from one, for the order of joins.
     var rowsPerRow: Double {
         switch self {
-        case .expand: 10
+        case .expand, .recursion: 10
         case .session, .over, .process: 1
         case .temporal: 0.5
         case .top: 0.1
@@ -44,6 +53,7 @@ enum Analytic: Hashable {
         case .process(let process): return !used.isEmpty && used.isSubset(of: process.partitionBy)
         case .over(let over): return !used.isEmpty && used.isSubset(of: over.partitionBy)
         case .temporal: return true
+        case .recursion: return false
         case .top(let top): return !used.isEmpty && used.isSubset(of: top.partitionBy)
         }
     }
@@ -57,6 +67,7 @@ enum Analytic: Hashable {
         case .session(let session): return Set(own).union(session.partitionBy).union([session.time])
         case .process(let process):
             return own.union(process.partitionBy + [process.time] + process.arguments + process.tieBy.map(\.column))
+        case .recursion: return nil
         case .over(let over): return over.tieBy.map { _ in own.union(over.columnsRead) }
         case .temporal(let temporal): return Set(own).union(temporal.bounds.map(\.column))
         case .top(let top): return Set(own).union(top.partitionBy).union(top.orderBy.map(\.column))
@@ -71,6 +82,7 @@ enum Analytic: Hashable {
                 expand.functions[index].arguments = expand.functions[index].arguments.map { $0.mappingColumns(number) }
             }
             return .expand(expand)
+        case .recursion: return self
         case .session(var session):
             session.partitionBy = session.partitionBy.map(number)
             session.time = number(session.time)

@@ -42,6 +42,8 @@ indirect enum Plan: Hashable {
         var isPlacedByKey = false
         /// Set for the versions of an upsert table. `node` is then its source.
         var versions: OperatorKind.Versions?
+        /// Whether it is the rows of a recursion, within that one's step.
+        var isRecursive: Bool = false
     }
 
     /// A join like ``OperatorKind/Join``, before it is known how long its state is kept. Until the join rules have run,

@@ -30,7 +30,8 @@ struct SliceFlow {
         }
         let all: [Int] = input.keys.sorted()
         switch kind {
-        case .filter, .exchange, .broadcast, .view, .unionAll, .expand: return input
+        case .filter, .exchange, .broadcast, .view, .unionAll, .expand, .index, .paths: return input
+        case .lookup(let lookup): return output(of: .join(lookup.join), input, port: port, width: width)
         case .temporal, .gate: return port == 0 ? input : [:]
         case .process(let process): return port == 0 ? moved(process.partitionBy, to: process.partitionBy) : [:]
         case .project(let values):

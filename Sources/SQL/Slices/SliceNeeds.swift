@@ -44,7 +44,8 @@ struct SliceNeeds {
             for (id, needed) in zip(node.inputs, inputs) {
                 outputs[id] = outputs[id].map { Self.both($0, needed) } ?? needed
             }
-            guard node.kind.keepsRows || node.kind.isExchange else { continue }
+            // Outside of the slice, the paths of a join need not agree.
+            guard node.kind.keepsRows || node.kind.isExchange || node.kind == .paths else { continue }
             if inputs.contains(where: { !$0.isEmpty }) { sieves[node.id] = inputs.map { RowSlice($0.map(\.term)) } }
             for term in terms where counts(node) && !inputs.joined().contains(where: { $0.root == term.root }) {
                 lost[term.root] = node.kind.name
@@ -69,7 +70,8 @@ struct SliceNeeds {
     func inputs(of node: GraphNode, _ terms: [Term]) -> [[Term]] {
         let width: Int = node.inputs.first.flatMap { types[$0]?.count } ?? 0
         switch node.kind {
-        case .filter, .exchange, .broadcast, .view, .unionAll: return node.inputs.map { _ in terms }
+        case .filter, .exchange, .broadcast, .view, .unionAll, .index, .paths: return node.inputs.map { _ in terms }
+        case .lookup(let lookup): return Self.sides(of: lookup.join, terms, width)
         case .project(let values): return [terms.map { $0.with($0.term.value.substituting(values)) }]
         case .repeated(let count): return [terms.map { $0.mapping { $0 < count ? $0 : $0 + 1 } }]
         case .expand(let expand):
@@ -188,7 +190,8 @@ extension OperatorKind {
     /// Whether it is a view, or has state.
     var keepsRows: Bool {
         switch self {
-        case .view, .upsert, .join, .aggregate, .topN, .session, .over, .temporal, .asOf, .versions, .gate, .process:
+        case .view, .upsert, .join, .aggregate, .topN, .session, .over, .temporal, .asOf, .versions, .gate, .process,
+            .index, .recursion:
             true
         default: false
         }

@@ -55,7 +55,7 @@ package struct SlicePlan: Sendable {
         for node in catalog.operators(ofViews: Set(roots.keys)) where node.kind.keepsRows {
             splice.rests[node.id] = node.id
             let reason: String =
-                "a \(node.kind.name) of \"\(catalog.name(of: node.owner))\" needs all rows of one input"
+                "\(DropBinder.one(node.kind.name)) of \"\(catalog.name(of: node.owner))\" needs all rows of one input"
             let isWide: Bool =
                 found.sieves[node.id]?.prefix(node.kind.takesWatermarks ? 1 : 2).contains { $0.terms.isEmpty } ?? true
             if isWide, !reasons.contains(reason) { reasons.append(reason) }
@@ -292,5 +292,5 @@ extension StatementBinder {
 }
 
 extension Expression {
-    fileprivate var readsNoSlot: Bool { if case .slot = self { false } else { children.allSatisfy(\.readsNoSlot) } }
+    var readsNoSlot: Bool { if case .slot = self { false } else { children.allSatisfy(\.readsNoSlot) } }
 }

@@ -186,7 +186,7 @@ struct Definition {
             edits[first] = (dotted(from: first).count * 2 - 1, catalog.typed(input) + (needsAlias ? alias : ""))
             // For `tumble(t, …)`, the alias goes behind the call.
             if tokens[first - 1].isSymbol("("), binder.unaliased.contains(tokens[first - 2].range.lowerBound),
-                ["tumble", "hop", "session"].contains(where: { tokens[first - 2].isWord($0, in: text) })
+                QueryBinder.windowNames.contains(where: { tokens[first - 2].isWord($0, in: text) })
             {
                 edits[tokens[(first - 1)...].bracketed.endIndex] = (1, ")" + alias)
             }

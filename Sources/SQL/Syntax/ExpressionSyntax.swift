@@ -107,6 +107,7 @@ struct CallSyntax: Sendable {
     var over: WindowSyntax?
     /// The arguments are a whole row's, which is written out now.
     var isOfRows = false
+    var ignoresNulls: Bool = false
 
     /// Without a schema, and without the version of a plug-in's function.
     var plainName: String { String(name.split(separator: ".").last?.prefix { $0 != "@" } ?? "?column?") }

@@ -124,6 +124,7 @@ struct CommonTableSyntax: Sendable {
     var location: Int
     /// The statement whose RETURNING gives the rows. The query is empty then.
     var write: WriteSyntax?
+    var trails: [TrailSyntax] = []
 }
 
 struct SelectSyntax: Sendable {
@@ -140,6 +141,9 @@ struct SelectSyntax: Sendable {
     var areSetsDistinct = false
     var having: ExpressionSyntax?
     var windows: [(name: String, window: WindowSyntax)] = []
+
+    /// See ``ForeignClauses``. A well-formed one is one expression.
+    var qualify: [ExpressionSyntax]? { windows.first { $0.name == ForeignClauses.mark }?.window.partitionBy }
 }
 
 /// An element of FROM.
@@ -149,6 +153,7 @@ indirect enum FromSyntax: Sendable {
     case function(TableFunctionSyntax, AliasSyntax?, location: Int)
     case join(FromSyntax, FromSyntax, JoinKind, JoinCondition, AliasSyntax?)
     case asOf(AsOfSyntax, AliasSyntax?)
+    case pattern(FromSyntax, PatternSyntax, AliasSyntax?)
     case sample(FromSyntax, percent: ExpressionSyntax, seed: ExpressionSyntax?)
     /// Rows that the session gives under this id, with each one's place behind these columns. Only the binder makes it.
     case rows(RelationID, [Scope.Column])
@@ -158,7 +163,7 @@ indirect enum FromSyntax: Sendable {
         switch self {
         case .relation(let name, _): name.location
         case .subquery, .rows: -1
-        case .sample(let table, _, _): table.location
+        case .sample(let table, _, _), .pattern(let table, _, _): table.location
         case .function(_, _, let location): location
         case .join(let left, _, _, _, _): left.location
         case .asOf(let join, _): join.left.location

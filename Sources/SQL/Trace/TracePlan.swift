@@ -37,7 +37,8 @@ package struct TracePlan: Sendable {
         var below: [(node: GraphNode, view: RelationID)] = []
         var open: [OperatorID] = last.inputs
         while let id: OperatorID = open.popLast() {
-            guard own[id] == nil, let node: GraphNode = unstored.first(where: { $0.id == id }) ?? catalog.node(id)
+            guard own[id] == nil,
+                let node: GraphNode = (unstored.first { $0.id == id } ?? catalog.node(id))?.withPlainJoins
             else { continue }
             if case .view(let input) = node.kind {
                 read.insert(input.id)

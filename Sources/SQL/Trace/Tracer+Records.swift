@@ -43,6 +43,8 @@ extension Tracer {
         case .aggregate(let aggregate):
             return [first.having(aggregate.groupBy, in: RowValueSet(rows, aggregate.groupBy.indices, equality: .sql))]
         case .unionAll: return step.inputs.map { $0.rows.having(0..<width, in: RowValueSet(rows, 0..<width)) }
+        // Any row of an input may have led to them.
+        case .recursion: return step.inputs.map(\.rows)
         case .over(let over): return [same(over.partitionBy, among: first)]
         case .process(let process): return [same(process.partitionBy, among: first)]
         case .session(let session):

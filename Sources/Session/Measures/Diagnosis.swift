@@ -10,7 +10,7 @@ package struct Cause {
 
     enum Kind: String {
         case source, `operator`, worker, partitions, sink, log, node, build, stopped, expectation, capacity, disk,
-            function
+            function, plan
         case hotKey = "hot key"
     }
 
@@ -520,7 +520,7 @@ package struct Diagnosis {
             finding:
                 "\(subject.capitalised) keeps \(load.entries) entries in \(Figure.bytes(Double(load.bytes))). \(end)\(total).",
             helps: .nodes, advice: "More nodes help. Or keep less: use fewer columns, a filter, or a window that ends.")
-        guard case .join = node.kind,
+        guard node.kind.anyJoin != nil || node.kind.name == "index",
             let input: OperatorID = node.inputs.first(where: { measures.operators[$0]?.hot?.share ?? 0 >= 0.5 }),
             var hot: Cause = hotKey(input)
         else { return [cause] }

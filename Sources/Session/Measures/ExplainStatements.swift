@@ -18,7 +18,8 @@ struct ExplainWhy: OwnStatement {
             var diagnosis: Diagnosis = Diagnosis(await Survey(context.coordinator, catalog, context.rights))
             let causes: [Cause] = diagnosis.causes(of: relation)
             let head: [Cause] = causes.contains { $0.problem == .late } ? [] : [diagnosis.summary(of: relation)]
-            return (head + causes).enumerated().map { ($0 + 1, $1) }
+            let advice: [Cause] = await diagnosis.betterPlan(for: relation, context)
+            return (head + causes + advice).enumerated().map { ($0 + 1, $1) }
         }
     }
 }

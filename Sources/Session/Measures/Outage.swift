@@ -206,6 +206,8 @@ struct Outage {
                 return .partly("New rows of its other inputs are joined with the old rows of the stopped one.")
             }
             return .frozen("Its join is by time, so new rows of the other side soon find no partners.")
+        case .lookup where frozen != nil && inputs.contains(where: \.moves):
+            return .partly("New rows of its other inputs are joined with the old rows of the stopped one.")
         case .asOf(let join) where join.waits && inputs.first?.moves == false:
             return frozen ?? .frozen("Its rows come only with those of its left side, which has no new ones.")
         default: break
@@ -259,7 +261,7 @@ struct Outage {
             case .aggregate(let aggregate):
                 guard column < aggregate.groupBy.count else { return false }
                 column = aggregate.groupBy[column]
-            case .join, .asOf:
+            case .join, .asOf, .lookup:
                 guard let width: Int = next?.types.count, column >= width else { break }
                 (column, next) = (column - width, node.inputs.last.flatMap { survey.wiring.nodes[$0] })
             default: break

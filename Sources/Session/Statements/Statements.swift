@@ -6,7 +6,8 @@ extension SQLSession {
         SQLCompiler.definitions + [
             PlanRelease.self, StageRelease.self, ApplyRelease.self, DiffRelease.self, SwitchRelease.self,
             RollbackRelease.self, DiscardRelease.self, FinishRelease.self, ShowReleases.self,
-            Replay.self, Backfill.self, RetryLetters.self, CorrectLetters.self, DismissLetters.self, UndoAmendment.self,
+            Replan.self, ShowStatistics.self, Replay.self, Backfill.self, RetryLetters.self, CorrectLetters.self,
+            DismissLetters.self, UndoAmendment.self,
             SetRowSecurity.self, ResumeView.self, Rename.self, ColumnAlteration.self, SetDeadLetters.self,
             OrderSink.self, Subscribe.self,
             ExplainWhy.self, ExplainStop.self, Verify.self, Erase.self, Trace.self,

@@ -2,7 +2,7 @@ internal import Coordination
 internal import Dataflow
 internal import SQL
 
-/// What follows VACUUM and ANALYZE. State is tidied as it changes, and plans use no statistics. So only the names are checked.
+/// What follows VACUUM and ANALYZE. State is tidied as it changes, so both only have statistics taken anew.
 private struct Upkeep {
     private var targets: [(name: NameSyntax, columns: [String])] = []
 
@@ -28,7 +28,11 @@ private struct Upkeep {
                 throw Failure(.undefinedColumn, "column \"\(column)\" of relation \"\(name.name)\" does not exist")
             }
         }
-        return .action(tag, needs: [], isReadOnly: true) { _ in StatementResult(.session(tag)) }
+        let ids: [RelationID] = targets.compactMap { binder.catalog[$0.name]?.id }
+        return .action(tag, needs: [], isReadOnly: true) { context in
+            context.sessions.statistics.forget { ids.isEmpty || ids.contains($0) }
+            return StatementResult(.session(tag))
+        }
     }
 }
 

@@ -36,7 +36,8 @@ final class CatalogueType: Sendable {
     var isByValue: Bool { [1, 2, 4, 8].contains(length) }
     var isRange: Bool { !isArray && scalar.type.bound != nil }
     var storage: String {
-        length > 0 || !isArray && scalar.isVector || name == "tsquery" ? "p" : name == "numeric" ? "m" : "x"
+        length > 0 || !isArray && scalar.isVector || name == "tsquery"
+            ? "p" : ["numeric", "inet", "cidr"].contains(name) ? "m" : "x"
     }
 
     var alignment: String {
@@ -65,6 +66,7 @@ final class CatalogueType: Sendable {
         if isArray || scalar.isVector { return "A" }
         if isEnum { return "E" }
         if ["tid", "xid", "tsvector", "tsquery"].contains(name) { return "U" }
+        if name == "inet" || name == "cidr" { return "I" }
         if name == "void" || name == "char" { return name == "void" ? "P" : "Z" }
         switch scalar.type {
         case .boolean: return "B"
@@ -82,7 +84,7 @@ final class CatalogueType: Sendable {
         if isEnum { return "enum_" + ending }
         let isJoined: Bool =
             ["B", "N", "S", "Z", "A"].contains(category) && name != "numeric"
-            || ["bytea", "tid", "xid", "tsvector", "tsquery"].contains(name)
+            || ["bytea", "tid", "xid", "tsvector", "tsquery", "inet", "cidr"].contains(name)
         return name + (isJoined ? "" : "_") + ending
     }
 

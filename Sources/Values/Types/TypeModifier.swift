@@ -12,13 +12,17 @@ package enum TypeModifier: Hashable, Sendable, Codable {
     indirect case enumeration(EnumType)
     /// A text in the form of a `tsvector` or a `tsquery`.
     case searchVector, searchQuery
+    /// A text in the form of an `inet` or a `cidr`.
+    case inet, cidr
+    /// A text in the form of a row with these fields.
+    indirect case record([RecordField])
 
     package var enumType: EnumType? { if case .enumeration(let type) = self { type } else { nil } }
 
     /// Whether SQL takes its texts for another type.
     package var isOwnType: Bool {
         switch self {
-        case .enumeration, .searchVector, .searchQuery: true
+        case .enumeration, .searchVector, .searchQuery, .inet, .cidr, .record: true
         case .numeric, .length, .fraction, .fields: false
         }
     }
@@ -28,7 +32,7 @@ package enum TypeModifier: Hashable, Sendable, Codable {
         let element = type.element ?? type
         let suffix = type.element == nil ? "" : "[]"
         switch modifier {
-        case nil, .enumeration, .searchVector, .searchQuery: return type.name
+        case nil, .enumeration, .searchVector, .searchQuery, .inet, .cidr, .record: return type.name
         case .numeric(let numeric): return "\(element.name)(\(numeric.precision),\(numeric.scale))\(suffix)"
         case .length(let length):
             return "\(element == .text ? "character varying" : element.name)(\(length))\(suffix)"
@@ -72,6 +76,9 @@ package enum TypeModifier: Hashable, Sendable, Codable {
             return .interval(value.cut(to: fields.last, digits: fields.digits))
         case (.enumeration(let type), .text(let text)) where type.place(of: text) == nil:
             throw EnumType.refusal(of: text, by: type.name)
+        case (.inet, .text(let text)), (.cidr, .text(let text)):
+            return .text(
+                try NetworkAddress(parsing: text.utf8, isNetwork: self == .cidr).text(showsLength: self == .cidr))
         case (.searchVector, .text(let text)):
             return .text(String(decoding: try SearchVector(parsing: text.utf8).text, as: UTF8.self))
         case (.searchQuery, .text(let text)):
@@ -130,5 +137,17 @@ package struct NumericModifier: Hashable, Sendable, Codable {
     package init(precision: Int, scale: Int) {
         self.precision = precision
         self.scale = scale
+    }
+}
+
+package struct RecordField: Hashable, Sendable, Codable {
+    package var name: String
+    package var type: DataType
+    package var ownType: TypeModifier?
+
+    package init(name: String, type: DataType, ownType: TypeModifier?) {
+        self.name = name
+        self.type = type
+        self.ownType = ownType
     }
 }

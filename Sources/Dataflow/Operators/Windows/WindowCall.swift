@@ -16,6 +16,7 @@ class WindowCall {
         -> WindowCall
     {
         var frame: Frame { Frame(call.frame, orderBy: over.orderBy, types: partition.store.types) }
+        if call.ignoresNulls == true { return NonNullCall(call, frame, partition) }
         return switch call.function {
         case .rowNumber, .rank, .denseRank: RankCall(call, partition)
         case .percentRank, .cumeDist, .ntile: ShareCall(call, partition)

@@ -12,7 +12,7 @@ enum AggregateNames {
     static let all: [String] = (AggregateCall.Function.builtIn.map(\.rawValue) + others.keys).sorted()
 
     static func function(_ name: String) -> AggregateCall.Function? {
-        name == "plugin" || name == "accumulator" ? nil : AggregateCall.Function(rawValue: name) ?? others[name]
+        AggregateCall.Function.builtIn.first { $0.rawValue == name } ?? others[name]
     }
 
     /// Whether a call without OVER is an aggregate. first_value and last_value can be either, so they count here.
@@ -61,7 +61,7 @@ enum AggregateNames {
         case .regrCount: return [Signature(arguments: [.double, .double], result: .bigint)]
         case .percentileCont: return each([.double, .interval])
         case .count, .min, .max, .arrayAgg, .jsonbAgg, .jsonbObjectAgg, .jsonAgg, .jsonObjectAgg, .percentileDisc,
-            .mode, .firstValue, .lastValue, .plugin, .accumulator:
+            .mode, .firstValue, .lastValue, .plugin, .accumulator, .sketchCells:
             return []
         }
     }

@@ -14,8 +14,8 @@ extension ExpressionBinder {
         var type: DataType
         /// The type of the final result. For example, a sum of reals is computed as a double.
         var shownAs: DataType?
-        /// The enum whose ranks it takes and gives.
-        var ranked: EnumType?
+        /// The type whose ranks it takes and gives.
+        var ranked: TypeModifier?
         /// That of a plug-in's aggregate.
         var key: String?
 
@@ -141,7 +141,7 @@ extension ExpressionBinder {
     }
 
     static func shown(_ result: Expression, _ use: AggregateUse) -> Expression {
-        if let own: EnumType = use.ranked { return own.label(of: result) }
+        if let own: TypeModifier = use.ranked { return own.value(ofRank: result) }
         guard let type = use.shownAs, let cast = FunctionRegistry.cast(from: use.type, to: type) else { return result }
         return .call(cast.functionKey, [result], type: type)
     }
@@ -181,16 +181,16 @@ extension ExpressionBinder {
                     : "\(call.name) is not an ordered-set aggregate, so it cannot have WITHIN GROUP", at: location)
         }
         if isOrderedSet { return try orderedSet(function, call, filter, location) }
-        var arguments = try bindAll(call.arguments)
+        var arguments = try bindAll(call.arguments).map { own throws(Failure) in try asJSON(own, for: call.name) }
         for index in arguments.indices { arguments[index].location = call.arguments[index].location }
         if function == .count, arguments.isEmpty {
             throw Failure(
                 .wrongObjectType, "\(call.name)(*) must be used to call a parameterless aggregate function",
                 at: location)
         }
-        let ranked: EnumType? =
-            function == .min || function == .max ? try arguments.first?.chosenEnum(in: call.name) : nil
-        if ranked != nil { arguments[0] = Bound(expression: arguments[0].sortKey, location: location) }
+        let ranked: TypeModifier? =
+            function == .min || function == .max ? try arguments.first?.rankedType(in: call.name) : nil
+        if ranked != nil { arguments[0] = Bound(expression: try arguments[0].sortKey, location: location) }
         let (values, type) = try typed(function, call, arguments, location)
         var use = AggregateUse(function: function, arguments: values, filter: filter, type: type)
         use.ranked = ranked
@@ -204,10 +204,12 @@ extension ExpressionBinder {
         // json_agg writes each row on its own line.
         if call.isOfRows, function == .jsonAgg { use.arguments.append(.literal(.boolean(true), type: .boolean)) }
         var order = try sortUses(call.orderBy)
-        if use.isDistinct, order.isEmpty, arguments[0].enumType != nil {
-            order = [SortUse(expression: arguments[0].sortKey, descending: false, nullsFirst: false)]
+        if use.isDistinct, order.isEmpty, try arguments[0].sortKey != arguments[0].expression {
+            order = [SortUse(expression: try arguments[0].sortKey, descending: false, nullsFirst: false)]
         }
-        let keys: [Expression] = values + arguments.filter { $0.enumType != nil }.map(\.sortKey)
+        let keys: [Expression] =
+            try values
+            + arguments.filter { use.isDistinct && $0.ownType != nil }.map { own throws(Failure) in try own.sortKey }
         if use.isDistinct, let other = order.firstIndex(where: { !keys.contains($0.expression) }) {
             throw Failure(
                 .invalidColumnReference,
@@ -319,10 +321,10 @@ extension ExpressionBinder {
             }
             argument.expression = value
         }
-        let value = argument.sortKey
+        let value = try argument.sortKey
         try Resolution.checkOrder(of: value.type, at: item.expression.location)
         var use = AggregateUse(function: function, arguments: [value], filter: filter, type: value.type)
-        use.ranked = try argument.chosenEnum(in: call.name)
+        use.ranked = try argument.rankedType(in: call.name)
         use.orderBy = [
             SortUse(
                 expression: value, descending: item.descending, nullsFirst: item.nullsFirst ?? item.descending)

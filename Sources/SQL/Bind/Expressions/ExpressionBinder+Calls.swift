@@ -14,10 +14,11 @@ extension ExpressionBinder {
     ]
 
     func call(_ written: CallSyntax, _ location: Int) throws(Failure) -> Bound {
-        let call = try withoutWholeRows(Self.exact(written), location)
+        let call = try withoutWholeRows(try Self.withoutNulls(Self.exact(written), location), location)
         if let own: Expression = try pluginCall(call, location) { return Bound(expression: own, location: location) }
         if let own: Expression = try recordedCall(call, location) { return Bound(expression: own, location: location) }
         if let own: Bound = try callInSQL(call, location) { return own }
+        if let own: Bound = try foreignAggregate(call, location) { return own }
         if call.isVariadic {
             return Bound(expression: ConstantFolding.fold(try variadic(call, location)), location: location)
         }
@@ -85,7 +86,9 @@ extension ExpressionBinder {
 
     /// Turns `approx_percentile(x, 0.9)` into the exact percentile, also with WITHIN GROUP.
     private static func exact(_ written: CallSyntax) -> CallSyntax {
-        guard written.name == "approx_percentile", written.over == nil else { return written }
+        guard written.name == "approx_percentile", written.over == nil,
+            written.arguments.count + written.orderBy.count != 3
+        else { return written }
         var call = written
         call.name = "percentile_disc"
         if !call.isWithinGroup, call.arguments.count == 2 {
@@ -127,6 +130,7 @@ extension ExpressionBinder {
     private func function(_ call: CallSyntax, _ location: Int) throws(Failure) -> Expression {
         let name = call.name
         var operands = try placed(call, try printed(try bindAll(call.arguments), call.arguments, for: name), location)
+        for index in operands.indices { operands[index] = try asJSON(operands[index], for: name) }
         if name == "age", operands.count == 1 {
             // Measured from the last midnight.
             let type = operands[0].type == .timestamp ? DataType.timestamp : .timestamptz
@@ -138,7 +142,7 @@ extension ExpressionBinder {
         }
         if name == "tumble_start" || name == "tumble_end" { try checkWindowSize(operands, name) }
         if let own: Expression = try Coercion.ownType(of: operands)?.enumType?.function(name, operands) { return own }
-        if let found: Bound = try Self.search(name, operands, location) {
+        if let found: Bound = try Self.ofOwnTypes(name, operands, location) {
             searchTypes[name] = found.ownType
             return found.expression
         }

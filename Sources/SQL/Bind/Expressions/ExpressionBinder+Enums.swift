@@ -32,16 +32,35 @@ extension EnumType {
     }
 }
 
+extension TypeModifier {
+    /// A value that sorts as the type does. nil if its text does.
+    func rank(of value: Expression) throws(Failure) -> Expression? {
+        if isAddress { return .network("rank", [value], type: value.type) }
+        return try recordFields.map { fields throws(Failure) in try RecordValue(value, fields).rank }
+            ?? enumType?.rank(of: value)
+    }
+
+    /// Not for rows.
+    func value(ofRank rank: Expression) -> Expression {
+        enumType?.label(of: rank)
+            ?? .call(
+                "split_part(text,text,integer)",
+                [rank, .literal(.text(" "), type: .text), .literal(.integer(2), type: .integer)], type: .text)
+    }
+}
+
 extension Bound {
     var enumType: EnumType? { ownType?.enumType }
 
     /// What it is sorted by.
-    var sortKey: Expression { enumType?.rank(of: expression) ?? expression }
+    var sortKey: Expression { get throws(Failure) { try ownType?.rank(of: expression) ?? expression } }
 
     /// The enum whose label the result of a choice by order stands for.
-    func chosenEnum(in construct: String) throws(Failure) -> EnumType? {
-        guard enumType != nil, expression.type != .text else { return enumType }
-        throw .unsupported("\(construct) of arrays of an enum", at: location, hint: "Use ORDER BY with LIMIT 1.")
+    func rankedType(in construct: String) throws(Failure) -> TypeModifier? {
+        guard let ownType, try sortKey != expression else { return nil }
+        guard expression.type != .text || ownType.recordFields != nil else { return ownType }
+        let what: String = enumType == nil ? "type \(typeName)" : "arrays of an enum"
+        throw .unsupported("\(construct) of \(what)", at: location, hint: "Use ORDER BY with LIMIT 1.")
     }
 }
 
@@ -62,16 +81,31 @@ extension ExpressionBinder {
             ["=", "<>", "<", "<=", ">", ">="].contains(symbol),
             operands.allSatisfy({ Coercion.isPossible(from: $0.type, to: own.expression.type) })
         else { return operands }
-        guard operands.allSatisfy({ $0.ownType == nil || $0.enumType?.oid == own.enumType?.oid }) else {
+        let isAddress: Bool = own.ownType?.isAddress == true
+        guard
+            operands.allSatisfy({
+                $0.ownType == nil
+                    || $0.enumType?.oid == own.enumType?.oid && $0.ownType?.isAddress == isAddress
+                        && $0.ownType?.recordFields?.count == own.ownType?.recordFields?.count
+            })
+        else {
             throw Failure(
                 .undefinedFunction,
                 "operator does not exist: \(operands.map(\.typeName).joined(separator: " \(symbol) "))", at: location,
                 hint: "Cast both to text.")
         }
+        // The same address has another text as a cidr.
+        let common: TypeModifier? = isAddress && operands.contains { $0.ownType != .cidr } ? .inet : own.ownType
+        let isTextEnough: Bool = operands.allSatisfy {
+            $0.ownType?.recordFields?.contains(where: \.type.hasSeveralEncodings) != true
+        }
         return try operands.map { (operand) throws(Failure) in
-            guard let value: Expression = try Coercion.coerce(operand, to: own.expression.type, modifier: own.ownType)
-            else { return operand }
-            let rank: Expression? = symbol == "=" || symbol == "<>" ? nil : own.enumType?.rank(of: value)
+            guard var value: Expression = try Coercion.coerce(operand, to: own.expression.type, modifier: common) else {
+                return operand
+            }
+            if isAddress, operand.ownType != common { value = Coercion.applying(common, to: value, isExplicit: false) }
+            let rank: Expression? =
+                (symbol == "=" || symbol == "<>") && isTextEnough ? nil : try common?.rank(of: value)
             return Bound(expression: rank ?? value, location: operand.location)
         }
     }
@@ -79,11 +113,12 @@ extension ExpressionBinder {
 
 extension BoundQuery {
     /// For a query whose ORDER BY can name only its columns.
-    mutating func orderEnumsByRank() {
+    mutating func orderByRank() throws(Failure) {
         for (place, key) in orderBy.enumerated() {
-            guard let type: EnumType = columns[key.column].label.modifier?.enumType else { continue }
+            guard let rank: Expression = try columns[key.column].label.modifier?.rank(of: plan.columns[key.column])
+            else { continue }
             orderBy[place].column = plan.types.count
-            plan = .project(plan, plan.columns + [type.rank(of: plan.columns[key.column])])
+            plan = .project(plan, plan.columns + [rank])
         }
     }
 }

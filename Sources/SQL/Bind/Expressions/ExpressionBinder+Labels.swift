@@ -23,7 +23,9 @@ struct TypeLabel: Hashable {
 
     /// Itself, if a value of this type can have it.
     func fitted(to type: DataType) -> TypeLabel {
-        if ownType != nil, type != .text, type.element != .text || ownType?.enumType == nil { return TypeLabel() }
+        if ownType != nil, type != .text, type.element != .text || ownType == .searchVector || ownType == .searchQuery {
+            return TypeLabel()
+        }
         guard let alias, alias.type != type, alias.type != type.element else { return self }
         return TypeLabel()
     }
@@ -32,6 +34,9 @@ struct TypeLabel: Hashable {
     static func common(_ first: BoundQuery.Column, _ second: BoundQuery.Column) -> TypeLabel {
         let own: TypeLabel = TypeLabel(alias: first.label.alias, modifier: first.label.modifier)
         if own == TypeLabel(alias: second.label.alias, modifier: second.label.modifier) { return own }
+        if let rows: TypeModifier = .common(ofRows: [own.modifier, second.label.modifier]) {
+            return TypeLabel(modifier: rows)
+        }
         if first.isOpen || second.isOpen {
             return TypeLabel(
                 alias: first.label.alias ?? second.label.alias, modifier: first.label.ownType ?? second.label.ownType)
@@ -56,6 +61,11 @@ extension ExpressionBinder {
     ]
 
     func label(of syntax: ExpressionSyntax) -> TypeLabel {
+        if case .column(nil, let name) = syntax.kind, let row: TypeModifier = rowTypes[syntax.location],
+            table(name) != nil
+        {
+            return TypeLabel(modifier: row)
+        }
         if case .column(let qualifier, let name) = syntax.kind { return label(ofColumn: name, in: qualifier) }
         var label: TypeLabel = label(ofComputed: syntax)
         label.origin = nil
@@ -65,6 +75,7 @@ extension ExpressionBinder {
     private func label(ofComputed syntax: ExpressionSyntax) -> TypeLabel {
         switch syntax.kind {
         case .cast(_, let type): return label(of: type)
+        case .row, .star: return TypeLabel(modifier: rowTypes[syntax.location])
         case .unary, .binary: return TypeLabel(modifier: operatorTypes[syntax.location])
         case .ofOneRow(let value, _): return TypeLabel(modifier: label(of: value).ownType)
         case .input(let index): return scope.columns[index].label
@@ -75,6 +86,9 @@ extension ExpressionBinder {
         case .branches(_, let branches, let otherwise):
             return label(ofAll: branches.map(\.value) + [otherwise].compactMap { $0 })
         case .field(let base, let name):
+            if let field: RecordField = label(of: base).ownType?.recordFields?.first(where: { $0.name == name }) {
+                return TypeLabel(modifier: field.ownType)
+            }
             switch base.kind {
             case .column(nil, let table), .star(let table?): return label(ofColumn: name, in: table)
             default: return RecordCalls.field(name, of: base).map(label(of:)) ?? TypeLabel()
@@ -94,7 +108,9 @@ extension ExpressionBinder {
             let values: [ExpressionSyntax] = call.isWithinGroup ? call.orderBy.map(\.expression) : call.arguments
             return TypeLabel(modifier: label(ofAll: values).ownType)
         }
-        guard Self.passing.contains(call.name), let first: ExpressionSyntax = call.arguments.first else {
+        guard Self.passing.contains(call.name) || Self.pickers[call.name] != nil,
+            let first: ExpressionSyntax = call.arguments.first
+        else {
             return TypeLabel()
         }
         return label(of: first).ofElements
@@ -111,7 +127,7 @@ extension ExpressionBinder {
     }
 
     func label(ofAll operands: [ExpressionSyntax]) -> TypeLabel {
-        var (aliases, types): (Set<PostgresType?>, Set<TypeModifier?>) = ([], [])
+        var (aliases, types): (Set<PostgresType?>, [TypeModifier?]) = ([], [])
         for operand in operands {
             switch operand.kind {
             case .null, .string, .integer: continue
@@ -119,12 +135,12 @@ extension ExpressionBinder {
             default:
                 let own: TypeLabel = label(of: operand)
                 aliases.insert(own.alias)
-                types.insert(own.ownType)
+                types.append(own.ownType)
             }
         }
         return TypeLabel(
             alias: aliases.count == 1 ? aliases.first ?? nil : nil,
-            modifier: types.count == 1 ? types.first ?? nil : nil)
+            modifier: Set(types).count == 1 ? types[0] : TypeModifier.common(ofRows: types))
     }
 
     private func label(of type: TypeSyntax) -> TypeLabel {

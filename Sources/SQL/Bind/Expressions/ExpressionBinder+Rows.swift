@@ -43,13 +43,6 @@ extension ExpressionBinder {
         }
     }
 
-    /// The error for a whole row in a place where only its columns can be used.
-    static func refusal(ofWholeRow name: String, at location: Int) -> Failure {
-        .unsupported(
-            "a whole row (\(name)) in this place", at: location,
-            hint: "Name its columns, or make it a jsonb: to_jsonb(\(name)).")
-    }
-
     // MARK: Tests and comparisons
 
     /// A test of whole rows, rewritten with their columns. nil for other expressions.
@@ -62,10 +55,7 @@ extension ExpressionBinder {
             return ExpressionSyntax(kind: .isNull(fields, negated: negated), location: location)
         case .binary(let symbol, let left, let right) where Self.comparisons.contains(symbol):
             guard let same = try sameRows(left, right, location) else { return nil }
-            guard symbol == "=" || symbol == "<>" else {
-                throw .unsupported(
-                    "an order of whole rows", at: location, hint: "Compare their columns: (t.a, t.b) < (u.a, u.b).")
-            }
+            guard symbol == "=" || symbol == "<>" else { return nil }
             let test = symbol == "=" ? same.test : ExpressionSyntax(kind: .not(same.test), location: location)
             guard let isThere = Self.conjunction(same.isThere.compactMap { $0 }, location) else { return test }
             return Self.choice(isThere, test, otherwise: nil, location)
@@ -118,14 +108,14 @@ extension ExpressionBinder {
         row.names.map { ExpressionSyntax(kind: .column(qualifier: row.table, name: $0), location: location) }
     }
 
-    private static func fields(_ syntax: ExpressionSyntax, _ row: TableColumns?) -> [ExpressionSyntax]? {
+    static func fields(_ syntax: ExpressionSyntax, _ row: TableColumns?) -> [ExpressionSyntax]? {
         if let row { return fields(row, syntax.location) }
         if case .row(let items) = syntax.kind { return items }
         return nil
     }
 
     /// Whether an outer join has not left out the row. nil if it never does.
-    private func presence(of row: TableColumns, _ location: Int) throws(Failure) -> ExpressionSyntax? {
+    func presence(of row: TableColumns, _ location: Int) throws(Failure) -> ExpressionSyntax? {
         guard row.isOptional else { return nil }
         guard let firm = row.firm else {
             throw .unsupported(
@@ -178,6 +168,10 @@ extension ExpressionBinder {
                 result.arguments[index] = object
                 if index == 0 { result.isOfRows = true }
             }
+        } else if call.name == "row_to_json", call.arguments.count == 1,
+            label(of: call.arguments[0]).ownType?.recordFields != nil
+        {
+            result.name = "to_json"
         } else if call.name == "row_to_json", !call.isOfRows {
             guard let first = call.arguments.first, let object = try json(first, isText: true) else {
                 throw Failure(

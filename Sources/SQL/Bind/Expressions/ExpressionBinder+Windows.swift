@@ -24,11 +24,12 @@ extension ExpressionBinder {
         var frame: WindowFrame
         var type: DataType
         var location: Int
+        var ignoresNulls: Bool = false
 
         /// Equal calls may be at different places in the text.
         static func == (a: WindowUse, b: WindowUse) -> Bool {
             a.function == b.function && a.arguments == b.arguments && a.partitionBy == b.partitionBy
-                && a.orderBy == b.orderBy && a.frame == b.frame
+                && a.orderBy == b.orderBy && a.frame == b.frame && a.ignoresNulls == b.ignoresNulls
         }
 
         func hash(into hasher: inout Hasher) {
@@ -81,7 +82,9 @@ extension ExpressionBinder {
                 case .nthValue: .nthValue
                 case .aggregate(let use): .aggregate(use.call(place))
                 }
-            return OverCall(function: function, arguments: arguments.map(place), frame: frame, type: type)
+            var call = OverCall(function: function, arguments: arguments.map(place), frame: frame, type: type)
+            if ignoresNulls { call.ignoresNulls = true }
+            return call
         }
     }
 
@@ -119,6 +122,7 @@ extension ExpressionBinder {
         defer { setRefusal = refusal }
         if WindowNames.all.contains(call.name) {
             try bindFunction(call, location, &use)
+            use.ignoresNulls = call.ignoresNulls
         } else if try isPlugin(call, .aggregate) || AggregateNames.isKnown(call.name) {
             if call.isDistinct {
                 throw Failure(.featureNotSupported, "DISTINCT is not implemented for window functions", at: location)

@@ -40,6 +40,11 @@ final class ExpressionBinder {
     var values: [Expression]?
     /// Whether its expressions may need other rows: those of sub-queries, or of outer queries.
     var readsOtherRows: Bool = true
+    typealias Intercept = (ExpressionSyntax) throws(Failure) -> Bound?
+    /// Binds the expressions that have another meaning in this clause.
+    var intercept: Intercept?
+    /// The types of the rows that were bound, by their places.
+    var rowTypes: [Int: TypeModifier] = [:]
     /// In a row policy, what `current_user` stands for.
     var user: String?
     /// Binds sub-queries. nil if none are allowed.
@@ -87,7 +92,7 @@ final class ExpressionBinder {
     }
 
     func bind(_ syntax: ExpressionSyntax) throws(Failure) -> Bound {
-        var bound: Bound = try plain(syntax)
+        var bound: Bound = if let own: Bound = try intercept?(syntax) { own } else { try plain(syntax) }
         if let type: DataType = bound.type, (type.element ?? type) == .text, bound.ownType == nil {
             bound.ownType = label(of: syntax).fitted(to: type).ownType
         }
@@ -112,6 +117,7 @@ final class ExpressionBinder {
         case .cast(let operand, let type): return try cast(operand, type, location)
         case .nullIf(let first, let second): return try nullIf(first, second, location)
         case .field(let base, let name): return try field(base, name, location)
+        case .row, .star(_?): return try record(syntax, of: try wholeRow(syntax))
         default: return Bound(expression: ConstantFolding.fold(try typed(syntax)), location: location)
         }
     }
@@ -122,7 +128,8 @@ final class ExpressionBinder {
         do throws(Failure) { return try named(qualifier, name, location) } catch {
             guard qualifier == nil, error.code == .undefinedColumn else { throw error }
             if let whole = whole(name, location) { return whole }
-            throw table(name) == nil ? error : Self.refusal(ofWholeRow: name, at: location)
+            guard let row: TableColumns = table(name) else { throw error }
+            return try record(ExpressionSyntax(kind: .star(qualifier: name), location: location), of: row)
         }
     }
 
@@ -131,9 +138,16 @@ final class ExpressionBinder {
         if let row = try wholeRow(base) { return try named(row.table, name, location) }
         if let part = Self.member(name, of: base) { return try bind(part) }
         if let part = RecordCalls.field(name, of: base) ?? numberedField(name, of: base) { return try bind(part) }
+        let row: Bound = try bind(base)
+        if row.type == .text, let fields: [RecordField] = row.ownType?.recordFields {
+            guard let index: Int = fields.firstIndex(where: { $0.name == name }) else {
+                throw Failure(
+                    .undefinedColumn, "could not identify column \"\(name)\" in record data type", at: location)
+            }
+            return try RecordValue(row.expression, fields).field(index, at: location)
+        }
         throw Failure(
-            .wrongObjectType,
-            "column notation .\(name) applied to type \(try bind(base).typeName), which is not a composite type",
+            .wrongObjectType, "column notation .\(name) applied to type \(row.typeName), which is not a composite type",
             at: location)
     }
 
@@ -236,8 +250,10 @@ final class ExpressionBinder {
         case .unary(let symbol, let operand): return try operation(symbol, [try bind(operand)], location)
         case .binary(let symbol, let left, let right):
             let isRow = [left, right].map { if case .row = $0.kind { true } else { false } }
-            if isRow[0] != isRow[1] {
-                let other = try bind(isRow[0] ? right : left).typeName
+            let operands: [Bound] = try pair(left, right)
+            if isRow[0] != isRow[1], symbol != "||", case let other = operands[isRow[0] ? 1 : 0].typeName,
+                other != "record"
+            {
                 throw Failure(
                     .undefinedFunction,
                     "operator does not exist: \(isRow[0] ? "record" : other) \(symbol) \(isRow[0] ? other : "record")",
@@ -246,12 +262,19 @@ final class ExpressionBinder {
                         "No operator matches the given name and argument types. You might need to add explicit type casts."
                 )
             }
-            return try operation(symbol, try printed(try pair(left, right), [left, right], for: symbol), location)
+            return try operation(symbol, try printed(operands, [left, right], for: symbol), location)
         case .and(let operands): return .and(try conditions(operands, "AND"))
         case .or(let operands): return .or(try conditions(operands, "OR"))
         case .not(let operand): return .not(try condition(operand, "NOT"))
         case .isNull(let operand, let negated):
-            let test = ConstantFolding.fold(.isNull(try bind(operand).expression))
+            let value: Bound = try bind(operand)
+            if let fields = fields(ofRecord: operand, value), !fields.isEmpty {
+                return .and(
+                    try bindAll(fields.map(\.value)).map {
+                        negated ? .not(.isNull($0.expression)) : .isNull($0.expression)
+                    })
+            }
+            let test = ConstantFolding.fold(.isNull(value.expression))
             return negated ? .not(test) : test
         case .isTruth(let operand, let truth, let negated): return try truthTest(operand, truth, negated)
         case .isDistinct(let left, let right, let negated):
@@ -299,19 +322,16 @@ final class ExpressionBinder {
         case .exists(let query): return try existsSubquery(query, location)
         case .quantified(let operand, let symbol, let isAll, let query):
             return try quantifiedSubquery(operand, symbol, isAll: isAll, query, location)
-        case .row:
-            throw .unsupported(
-                "a row value in this place", at: location,
-                hint: "Rows can be compared with rows: (a, b) = (1, 2), (a, b) < (1, 2), (a, b) IN ((1, 2), (3, 4)).")
+
         case .grouping(let operands):
             return try grouping(operands, location)
         case .assigned(let value, let column): return try assigned(value, to: column)
         case .input(let index): return reference(index, at: location)
         case .ofOneRow(let value, let clause): return try ofOneRow(value, in: clause)
         case .defaultValue: throw Failure(.syntaxError, "DEFAULT is not allowed in this context", at: location)
-        case .star(let qualifier?): throw Self.refusal(ofWholeRow: qualifier, at: location)
+
         case .star: throw Failure(.syntaxError, "\"*\" is not allowed here", at: location)
-        case .null, .string, .parameter, .call, .column, .cast, .nullIf, .field:
+        case .null, .string, .parameter, .call, .column, .cast, .nullIf, .field, .row:
             preconditionFailure("bound by bind(_:)")
         }
     }
@@ -408,9 +428,11 @@ final class ExpressionBinder {
     {
         let (given, word): ([Bound], String) = (try bindAll(operands), isGreatest ? "GREATEST" : "LEAST")
         let (unified, common) = try Coercion.unify(given, in: word)
-        let own: EnumType? = try Bound(expression: unified[0], location: location, ownType: Coercion.ownType(of: given))
-            .chosenEnum(in: word)
-        let (values, type): ([Expression], DataType) = own.map { (unified.map($0.rank), .integer) } ?? (unified, common)
+        let own: TypeModifier? = try Bound(
+            expression: unified[0], location: location, ownType: Coercion.ownType(of: given)
+        ).rankedType(in: word)
+        let values: [Expression] = try unified.map { value throws(Failure) in try own?.rank(of: value) ?? value }
+        let type: DataType = own == nil ? common : values[0].type
         try Resolution.checkOrder(of: type, at: nil)
         let isLong: Bool = values.count > Self.rivalsMax
         /// Each operand is compared with all others, so a long list goes by halves, and copies none.
@@ -426,7 +448,7 @@ final class ExpressionBinder {
             }
         }
         let winner: Expression = try best(values[...])
-        return own?.label(of: winner) ?? winner
+        return own?.value(ofRank: winner) ?? winner
     }
 
     private static let rivalsMax: Int = 16
@@ -484,7 +506,7 @@ final class ExpressionBinder {
             bound = Bound(
                 expression: try array(elements, element: element, operand.location), location: operand.location)
         } else {
-            bound = try bind(operand, for: target.type)
+            bound = try bind(operand, for: target.type).leavingAddress(for: target.modifier)
             if (target.type.element ?? target.type) == .text { bound = try printed(bound, label(of: operand)) }
         }
         guard let value = try Coercion.coerce(bound, to: target.type, .explicit, modifier: target.modifier) else {
@@ -502,7 +524,7 @@ final class ExpressionBinder {
     }
 
     func operation(_ symbol: String, _ operands: [Bound], _ location: Int) throws(Failure) -> Expression {
-        if let found: Bound = try Self.search(symbol, operands, location) {
+        if let found: Bound = try Self.ofOwnTypes(symbol, operands, location) {
             operatorTypes[location] = found.ownType
             return found.expression
         }
@@ -552,7 +574,7 @@ final class ExpressionBinder {
             if let type = operand.type, type != .text, let text = try Coercion.coerce(operand, to: .text, .explicit) {
                 result.append(Bound(expression: text, location: operand.location))
             } else {
-                result.append(operand)
+                result.append(operand.leavingAddress(for: nil))
             }
         }
         return result

@@ -39,7 +39,7 @@ extension QueryBinder {
         case .subquery(_, _, let isLateral): isLateral
         case .function(let function, _, _): !isWindow(function)
         case .join(let left, let right, _, _, _): hasLateralPart(left) || hasLateralPart(right)
-        case .relation, .asOf, .sample, .rows: false
+        case .relation, .asOf, .sample, .rows, .pattern: false
         }
     }
 
@@ -84,6 +84,8 @@ extension QueryBinder {
             if Self.isWindow(function) { return try window(function, alias, location) }
             return try expand((.values([[]], types: []), Scope()), function, alias, location, .inner, .cross)
         case .rows(let id, let columns): return rows(given: id, columns)
+        case .pattern(let table, let pattern, let alias):
+            return try PatternBinder(pattern, over: try source(table), self).bind(as: alias)
         case .sample(let table, let percent, let seed): return try sample(try source(table), percent, seed)
         case .asOf(let join, let alias):
             return try aliased(try asOf(try source(join.left), try source(join.right), join), alias)

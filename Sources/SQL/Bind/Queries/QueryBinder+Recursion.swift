@@ -51,6 +51,14 @@ extension QueryBinder {
         let baseSyntax =
             body.map { QuerySyntax(with: query.with, body: $0, orderBy: []) } ?? first[0].adding(query.with)
         var base = try bind(baseSyntax, isTop: false)
+        var stepSyntax: QuerySyntax = last.adding(query.with)
+        if !table.trails.isEmpty {
+            try Self.rename(&base.columns, table.columns, of: table.name, at: table.location)
+            let names: [String] = base.columns.map(\.name)
+            recursions.removeSubrange(known...)
+            base = try bind(try TrailSyntax.adding(to: baseSyntax, of: table, names, isFirst: true), isTop: false)
+            stepSyntax = try TrailSyntax.adding(to: stepSyntax, of: table, names, isFirst: false)
+        }
         base.plan = base.visiblePlan
         var shown = base.columns
         try Self.rename(&shown, table.columns, of: table.name, at: table.location)
@@ -62,9 +70,10 @@ extension QueryBinder {
         let outers: [Int] = base.plan.outerColumns.sorted()
         let own = rows(name, shown, for: outers)
         commonTables[commonTables.count - 1][table.name] = own
+        commonTables[commonTables.count - 1][table.name]?.hiddenNames = table.trails.flatMap(\.names)
         let before = recursions.count
         recursionUses[name] = []
-        let step = try bind(last.adding(query.with), isTop: false)
+        let step = try bind(stepSyntax, isTop: false)
         let uses = recursionUses[name] ?? []
         guard !uses.isEmpty else {
             // It is bound again like any other table.
@@ -101,19 +110,22 @@ extension QueryBinder {
         second = try carrying(outers, second, at: location)
         if mode == .maintained {
             return BoundQuery(
-                plan: try unrolled(first.plan, second.plan, own.plan, isAll, at: location), columns: shown)
+                plan: try inView(first.plan, second.plan, own, isAll, at: location), columns: shown)
         }
         (first.orderBy, second.orderBy) = ([], [])
         recursions.append(Recursion(name: name, base: first, step: second, isDistinct: !isAll))
         return own
     }
 
-    /// The table in a view.
-    private func unrolled(_ base: Plan, _ step: Plan, _ own: Plan, _ isAll: Bool, at location: Int) throws(Failure)
-        -> Plan
+    private func inView(_ base: Plan, _ step: Plan, _ table: BoundQuery, _ isAll: Bool, at location: Int)
+        throws(Failure) -> Plan
     {
+        let own: Plan = table.plan
         let isReadOnce: Bool = RecursionLevels.reads(.shared(own), in: step) == 1
         if isReadOnce, let plan = try RecursionLevels.unrolled(base, step, own: .shared(own), isDistinct: !isAll) {
+            return plan
+        }
+        if isReadOnce, let plan: Plan = RecursionLevels.looped(base, step, own: table, isDistinct: !isAll) {
             return plan
         }
         // A plain view needs only the columns now. Each of its readers binds it again.
@@ -124,7 +136,8 @@ extension QueryBinder {
                 hint: "Join what it reads, or compute it in the query that reads the table.")
         }
         throw .unsupported(
-            "WITH RECURSIVE without a bound on its levels in a view", at: location,
+            "in a view without a bound on its levels, a recursive part that groups, ranks or pads its own rows",
+            at: location,
             hint:
                 "Count the levels, and bound them: SELECT …, 1 AS level … UNION ALL SELECT …, level + 1 … WHERE level < 20. There can be \(RecursionLevels.levelsMax)."
         )

@@ -83,8 +83,11 @@ extension QueryBinder {
         var distinctOn = try select.distinctOn.map { (syntaxes) throws(Failure) in
             try self.distinctOn(syntaxes, binder, &items, columns, sort)
         }
+        // It is the last item until the windows are computed.
+        let qualify: Expression? = try self.qualify(select, binder)
         var selection = Selection(
-            plan: plan, items: items, having: having, windows: binder.windows, sets: binder.sets)
+            plan: plan, items: items + [qualify].compactMap(\.self), having: having, windows: binder.windows,
+            sets: binder.sets)
         selection.findLate(binder.subqueries)
         var keys = grouped.keys
         if !keys.slots(.set).isEmpty {
@@ -103,6 +106,10 @@ extension QueryBinder {
             try expandBelow(&selection)
             number(&selection)
         }
+        if qualify != nil {
+            if !selection.late.isEmpty, selection.sets.isEmpty { try placeLate(&selection, binder) }
+            selection.plan = .filter(selection.plan, selection.items.removeLast())
+        }
         if let on: [Int] = distinctOn, pickBeforeSets(&selection, on: on, sort) { distinctOn = nil }
         if !selection.sets.isEmpty { expand(&selection) }
         if !selection.late.isEmpty { try placeLate(&selection, binder) }
@@ -120,10 +127,29 @@ extension QueryBinder {
         return BoundQuery(plan: selection.plan, columns: columns, orderBy: sort, scope: scope)
     }
 
+    /// It may also name the items of the list.
+    private func qualify(_ select: SelectSyntax, _ binder: ExpressionBinder) throws(Failure) -> Expression? {
+        guard let conditions: [ExpressionSyntax] = select.qualify else { return nil }
+        guard conditions.count == 1 else {
+            throw Failure(.syntaxError, "QUALIFY takes one condition", at: conditions.last?.location)
+        }
+        binder.clause = "QUALIFY"
+        binder.allowsSets = false
+        binder.intercept = { [unowned binder] syntax throws(Failure) in
+            guard case .column(nil, let name) = syntax.kind, !binder.scope.columns.contains(where: { $0.name == name }),
+                let item: ExpressionSyntax = select.items.first(where: { $0.alias == name })?.expression
+            else { return nil }
+            let own: ExpressionBinder.Intercept? = binder.intercept.take()
+            defer { binder.intercept = own }
+            return try binder.bind(item)
+        }
+        return try binder.condition(conditions[0], "QUALIFY")
+    }
+
     /// Adds the sub-queries whose operands are known now.
     private func placeLate(_ selection: inout Selection, _ binder: ExpressionBinder) throws(Failure) {
         var uses = binder.subqueries
-        for (number, use) in selection.late { uses[number] = use }
+        for (number, use) in exchange(&selection.late, with: []) { uses[number] = use }
         (selection.plan, selection.items) = try SubqueryPlacement(uses: uses) { (expression) throws(Failure) in
             expression
         }.place(selection.plan, selection.items)
@@ -160,6 +186,16 @@ extension QueryBinder {
             let location = syntax.location
             if case .star(let name?) = syntax.kind, !scope.has(name), let outer: TableColumns = binder.table(name) {
                 let own = try list(ExpressionBinder.fields(outer, location).map { ($0, nil) }, scope, binder)
+                columns += own.columns
+                items += own.items
+                continue
+            }
+            if case .star(let name?) = syntax.kind, !scope.has(name),
+                binder.label(ofColumn: name, in: nil).ownType?.recordFields != nil,
+                case let row = ExpressionSyntax(kind: .column(qualifier: nil, name: name), location: location),
+                let fields = binder.fields(ofRecord: row, try binder.bind(row))
+            {
+                let own = try list(fields.map { ($0.value, nil) }, scope, binder)
                 columns += own.columns
                 items += own.items
                 continue
@@ -576,7 +612,7 @@ extension QueryBinder {
                     items.append(expression)
                 }
             }
-            if let rank: Expression = (own ?? columns[column].label).modifier?.enumType?.rank(of: items[column]) {
+            if let rank: Expression = try (own ?? columns[column].label).modifier?.rank(of: items[column]) {
                 column = items.firstIndex(of: rank) ?? items.count
                 if column == items.count { items.append(rank) }
             }

@@ -2,11 +2,11 @@ internal import Dataflow
 
 /// Functions in FROM for windows of time. They return the table's columns and the bounds of each row's window.
 extension QueryBinder {
-    static let windowNames = ["tumble", "hop", "session"]
+    static let windowNames = ["tumble", "hop", "cumulate", "session"]
 
     static func isWindow(_ function: TableFunctionSyntax) -> Bool {
         function.calls.count == 1
-            && (windowNames.contains(function.calls[0].name) || function.calls[0].name == "cumulate"
+            && (windowNames.contains(function.calls[0].name)
                 || PluginRegistry.processor(named: function.calls[0].name) != nil)
     }
 
@@ -14,6 +14,7 @@ extension QueryBinder {
     private static let usage = [
         "tumble": "tumble(table, time column, INTERVAL '10 seconds')",
         "hop": "hop(table, time column, INTERVAL '2 seconds', INTERVAL '10 seconds')",
+        "cumulate": "cumulate(table, time column, INTERVAL '1 hour', INTERVAL '1 day')",
         "session": "session(table PARTITION BY column, time column, INTERVAL '10 seconds')",
     ]
 
@@ -30,11 +31,12 @@ extension QueryBinder {
         let counts: ClosedRange<Int> =
             switch call.name {
             case "tumble": 3...4
-            case "hop": 4...5
+            case "hop", "cumulate": 4...5
             case "session": 3...(3 + 32)
             default:
                 throw .unsupported(
-                    "window table function \(call.name)", at: location, hint: "There are tumble, hop and session.")
+                    "window table function \(call.name)", at: location,
+                    hint: "There are tumble, hop, cumulate and session.")
             }
         guard counts.contains(call.arguments.count) else {
             throw Failure(
@@ -58,7 +60,7 @@ extension QueryBinder {
         let scope = try Self.scope(all, alias, default: name, at: location)
         switch call.name {
         case "tumble": return (try tumble(call, input, time.expression, binder), scope)
-        case "hop": return (try hop(call, input, time.expression, binder), scope)
+        case "hop", "cumulate": return (try hop(call, input, time.expression, binder), scope)
         default: return (try session(call, input, time.expression, binder), scope)
         }
     }
@@ -85,11 +87,16 @@ extension QueryBinder {
             throw Failure(
                 .invalidParameterValue, "a row would be in more than \(WindowLimits.hopsMax) windows",
                 at: call.arguments[3].location,
-                hint: "hop takes the slide first, then the size.")
+                hint: "\(call.name) takes the slide first, then the size.")
+        }
+        guard call.name == "hop" || size.span.isMultiple(of: slide.span) else {
+            throw Failure(
+                .invalidParameterValue, "the size of cumulating windows must be a multiple of their step",
+                at: call.arguments[3].location, hint: Self.usage[call.name])
         }
         let offset = try self.offset(call.arguments.count > 4 ? call.arguments[4] : nil, binder)
         let windows = OperatorKind.Expand.Call(
-            key: "hop_windows(\(time.type.name),interval,interval)",
+            key: "hop_\(call.name == "hop" ? "windows" : "ends")(\(time.type.name),interval,interval)",
             arguments: [
                 offset.earlier(time), .literal(.interval(slide), type: .interval),
                 .literal(.interval(size), type: .interval),
@@ -151,7 +158,7 @@ extension QueryBinder {
     }
 
     /// A size, slide or gap. It must be a positive constant.
-    private func length(_ syntax: ExpressionSyntax, _ what: String, _ binder: ExpressionBinder) throws(Failure)
+    func length(_ syntax: ExpressionSyntax, _ what: String, _ binder: ExpressionBinder) throws(Failure)
         -> Interval
     {
         let value = try interval(syntax, what, binder)

@@ -23,6 +23,8 @@ struct BoundQuery {
     var recursion: String?
     /// For a table of WITH: how many queries are around it. Its plan may read the columns of the innermost.
     var depth: Int = 0
+    /// For a table of WITH: the columns that `*` leaves out.
+    var hiddenNames: [String] = []
     /// For a SELECT: the columns of FROM.
     var scope = Scope()
 
@@ -116,6 +118,9 @@ final class QueryBinder {
             let before = relationCount
             var recursive: BoundQuery?
             if let location = query.recursive { recursive = try self.recursive(table, at: location) }
+            if recursive == nil, !table.trails.isEmpty {
+                throw Failure(.syntaxError, "WITH query is not recursive", at: table.location)
+            }
             var bound: BoundQuery
             if let recursive { bound = recursive } else { bound = try bind(table.query, isTop: false) }
             // They count where it is used.
@@ -131,14 +136,14 @@ final class QueryBinder {
         case .values(let rows):
             result = try values(rows)
             result.orderBy = try outputOrder(query.orderBy, result.columns)
-            result.orderEnumsByRank()
+            try result.orderByRank()
         case .set(let operation, let isAll, let queries):
             result = try bind(queries[0], isTop: false)
             for query in queries.dropFirst() {
                 result = try set(operation, isAll: isAll, result, try bind(query, isTop: false))
             }
             result.orderBy = try outputOrder(query.orderBy, result.columns)
-            result.orderEnumsByRank()
+            try result.orderByRank()
             result.scope = Scope()
         }
         if result.columns.count > Limits.columnsMax {
@@ -301,7 +306,9 @@ final class QueryBinder {
             return (
                 .shared(frames.dropFirst(table.depth).reduce(table.plan) { $1.movedIn($0) }),
                 table.columns.map {
-                    Scope.Column(name: $0.name, type: $0.type, isNullable: $0.isNullable, label: $0.label)
+                    Scope.Column(
+                        name: $0.name, type: $0.type, isNullable: $0.isNullable,
+                        isHidden: table.hiddenNames.contains($0.name), label: $0.label)
                 }
             )
         }

@@ -1,7 +1,7 @@
 internal import Dataflow
 
-/// WITH RECURSIVE in views. A dataflow has no loops, so each level gets operators of its own. Constants must show which
-/// level is the last: a column counts the levels, and a condition limits it.
+/// WITH RECURSIVE in views. If a column counts a few levels, and a condition limits it, each level gets operators of its own
+/// on all workers. Otherwise one operator runs the step in a loop.
 enum RecursionLevels {
     /// Each level keeps the state of its joins.
     static let levelsMax = 64
@@ -31,7 +31,60 @@ enum RecursionLevels {
     }
 }
 
+extension RecursionLevels {
+    /// nil unless each row of the step follows from one row of the level before.
+    static func looped(_ base: Plan, _ step: Plan, own: BoundQuery, isDistinct: Bool) -> Plan? {
+        let types: [DataType] = base.types
+        var leaf = Plan.Leaf(
+            id: RelationID("\(own.recursion ?? "") \(types.map(\.name))"), name: own.recursion ?? "", node: nil,
+            names: own.columns.map(\.name) + ["level"],
+            types: types + [.bigint], isNullable: types.map { _ in true } + [false], isAppendOnly: false, key: [],
+            eventTimes: [])
+        leaf.isRecursive = true
+        let marked: Plan = step.replacing(.shared(own.plan), by: .selecting(.leaf(leaf), Array(types.indices)))
+        guard let next: Plan = withLevel(marked) else { return nil }
+        let first: Plan = .project(base, base.columns + [.literal(.null, type: .bigint)])
+        let rows: Plan = .selecting(
+            .analytic(.unionAll([first, next]), .recursion(.init(id: leaf.id, isDistinct: isDistinct))),
+            Array(types.indices))
+        // The operator tells 1.0 from 1.00.
+        return isDistinct && types.contains(where: \.hasSeveralEncodings)
+            ? .aggregate(rows, groupBy: Array(types.indices), calls: []) : rows
+    }
+
+    /// The same plan, with the level of the recursion's row as one more column.
+    private static func withLevel(_ plan: Plan) -> Plan? {
+        if case .leaf = plan { return .selecting(plan, plan.types.indices + [plan.types.count - 1]) }
+        var inputs: [Plan] = plan.inputs
+        guard let side: Int = inputs.firstIndex(where: \.readsRecursion), let rows: Plan = withLevel(inputs[side])
+        else { return nil }
+        let level: Int = inputs[...side].reduce(0) { $0 + $1.types.count }
+        inputs[side] = rows
+        switch plan {
+        case .shared: return rows
+        case .project(_, let values): return .project(rows, values + [rows.columns[level]])
+        case .aggregate(_, let groupBy, []): return .aggregate(rows, groupBy: groupBy + [level], calls: [])
+        case .join(_, _, let join) where join.kind == .inner || side == 0 && join.kind != .full: break
+        case .filter, .cross, .analytic(_, .expand): break
+        default: return nil
+        }
+        let wider: Plan = plan.with(inputs: inputs).mappingExpressions {
+            $0.mappingColumns { $0 < level ? $0 : $0 + 1 }
+        }
+        return .selecting(wider, wider.types.indices.filter { $0 != level } + [level])
+    }
+}
+
 extension Plan {
+    /// Whether it is a part of a recursion's step, and depends on that one's rows.
+    var readsRecursion: Bool {
+        switch self {
+        case .leaf(let leaf): leaf.isRecursive
+        case .analytic(_, .recursion): false
+        default: inputs.contains(where: \.readsRecursion)
+        }
+    }
+
     fileprivate func replacing(_ part: Plan, by other: Plan) -> Plan {
         self == part ? other : with(inputs: inputs.map { $0.replacing(part, by: other) })
     }

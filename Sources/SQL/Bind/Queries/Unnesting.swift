@@ -402,7 +402,7 @@ struct Unnesting {
         case .top(var top):
             top.partitionBy += inner.carried.map(\.column)
             moved = .top(top)
-        case .temporal: throw .unsupported("an outer column in this place of a sub-query", at: nil)
+        case .temporal, .recursion: throw .unsupported("an outer column in this place of a sub-query", at: nil)
         }
         let plan = Plan.analytic(inner.plan, moved)
         let added = (inner.plan.types.count..<plan.types.count).map { $0 }

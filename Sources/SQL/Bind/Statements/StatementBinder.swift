@@ -51,7 +51,14 @@ package struct StatementBinder {
         case .explain(let inner, let options) where !options.isAnalyze: return try explain(inner, options)
         case .explain(.query(let query), let options):
             let (plan, relations, lowering) = try ViewBinder.bind(query, catalog: catalog.forPlans)
-            let lines: [PlanLine] = Self.lines(plan, lowering, showsCosts: options.showsCosts == true)
+            var lines: [PlanLine] = Self.lines(plan, lowering, showsCosts: options.showsCosts == true)
+            for index in lines.indices {
+                guard let part: Plan = lines[index].id.flatMap({ lowering.plans[$0] }),
+                    let statistics = catalog.statistics
+                else { continue }
+                try DeepStack.checkWanted()
+                lines[index].rows = Estimate(part, statistics).map { Int($0.rows.rounded()) }
+            }
             return .analyze(plan, relations: relations, ExplainedPlan(lines: lines, options: options))
         case .explain:
             throw .unsupported(
@@ -152,6 +159,11 @@ package struct StatementBinder {
         }
         if deployment.graph.nodes.contains(where: { $0.kind.expressions.contains(where: \.isVolatile) }) {
             throw .volatile("a volatile function", at: nil)
+        }
+        if !catalog.isUpgraded, deployment.needsUpgrade {
+            throw Failure(
+                .objectNotInPrerequisiteState, "\"\(name.text)\" uses SQL that some nodes do not know",
+                hint: "Upgrade all nodes first.")
         }
         guard isExplained else { return .create(deployment, ifNotExists: ifNotExists) }
         let head = "View \(deployment.relation.name), inlined where it is named"

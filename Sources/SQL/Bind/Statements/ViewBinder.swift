@@ -25,10 +25,11 @@ enum ViewBinder {
             mode: .maintained, owner: id, catalog: catalog, unshared: catalog.sharing == .withState ? unshared : nil)
         let options: ViewOptions = try ViewOptions(create)
         lowering.closesWindows = options.closesWindows
+        lowering.recursionLimit = options.recursionLimit
+        let planning = Planning(.maintained, create.isMaterialized ? catalog : Catalog())
         var result: Lowered
         do throws(Failure) {
-            result = try lowering.lower(
-                try Optimiser.optimise(ArrivalOrder(mode: .maintained).apply(query.visiblePlan), for: .maintained))
+            result = try lowering.lower(try planning.optimise(ArrivalOrder(mode: .maintained).apply(query.visiblePlan)))
             if lowering.usesClock {
                 throw .unsupported("this use of now() in a view", at: nil, hint: TemporalFilters.hint)
             }
@@ -50,7 +51,13 @@ enum ViewBinder {
             relation.plugins = binder.calledPlugins
             return (Deployment(relation: relation, graph: Graph()), lowering)
         }
-        let key = result.bestKey ?? []
+        var key = result.bestKey ?? []
+        // Another order of joins may show another key. Sinks and subscribers know the old one.
+        if catalog.replans, let old: Relation = catalog.replaced.flatMap({ catalog[$0] }),
+            !key.isEmpty || !lowering.hasFullJoin
+        {
+            key = old.key
+        }
         if !key.isEmpty { result = lowering.placed(result, by: key) }
         result = try options.windows(of: result, lowering)
         let shown = key.map { columns[$0].name }.joined(separator: ", ")
@@ -64,6 +71,7 @@ enum ViewBinder {
             eventTimes: result.eventTimes, dependencies: dependencies, statement: statement)
         if binder.bindings.contains(where: { $0.key != $0.value.label }) { relation.bindings = binder.bindings }
         (relation.memory, relation.freshness) = (options.memory, options.freshness)
+        if !planning.orders.isEmpty { relation.joinOrders = planning.orders }
         relation.plugins = binder.calledPlugins
         relation.exclusions = binder.exclusions.isEmpty ? nil : binder.exclusions.sorted()
         var deployment: Deployment = Deployment(relation: relation, graph: Graph(nodes: lowering.nodes))
@@ -166,7 +174,7 @@ enum ViewBinder {
         try PlanCheck.check(query.plan, nil)
         let lowering = Lowering(mode: .adHoc, owner: "", catalog: catalog)
         let answer = ArrivalOrder(mode: .adHoc).presented(query)
-        let optimised: Plan = try Optimiser.optimise(answer.plan, for: .adHoc)
+        let optimised: Plan = try Planning(.adHoc, catalog).optimise(answer.plan)
         lowering.estimate = PlanEstimate(optimised, of: query)
         let result = try lowering.lower(optimised)
         let plan = QueryPlan(

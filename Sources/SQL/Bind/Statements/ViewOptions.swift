@@ -8,6 +8,7 @@ struct ViewOptions {
     /// For how many microseconds a closed window stays.
     private var keep: (length: Int64, location: Int)?
     private let emitsOnClose: Int?
+    private(set) var recursionLimit: Int = 1_000_000
 
     init(_ create: CreateViewSyntax) throws(Failure) {
         (emitsOnClose, isBackground) = (create.emitsOnClose, !create.waitsForRows)
@@ -18,6 +19,11 @@ struct ViewOptions {
             case "background":
                 guard let flag: Bool = option.flag else { throw Self.invalid(option, "It is true or false.") }
                 isBackground = flag
+            case "recursion_limit":
+                guard let levels = Int(option.value), levels > 0 else {
+                    throw Self.invalid(option, "It is a number of levels, such as 1000.")
+                }
+                recursionLimit = levels
             case "keep":
                 guard let length: Int64 = OptionType.microseconds(option.value) else {
                     throw Self.invalid(option, "It is a length of time without months, such as '7 days'.")
@@ -28,7 +34,7 @@ struct ViewOptions {
                     .invalidParameterValue, "unknown option \"\(option.name)\" of a materialized view",
                     at: option.location,
                     hint:
-                        "Its options are memory = '512MB', freshness = '5 seconds', keep = '7 days' and background = true."
+                        "Its options are memory = '512MB', freshness = '5 seconds', keep = '7 days', recursion_limit = 1000 and background = true."
                 )
             }
         }

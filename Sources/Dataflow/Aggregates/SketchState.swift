@@ -1,0 +1,61 @@
+/// Counts the different cells of ``SketchFunctions`` in each group.
+final class SketchState: AggregateState {
+    private struct Group {
+        var count: Int64 = 0
+        /// The cells in order while they are few, and then one bit for each.
+        var words: [UInt32] = []
+
+        private static let listedMax: Int64 = 256
+
+        mutating func add(_ cell: UInt32) {
+            if count > Self.listedMax {
+                let word = Int(cell / 32)
+                if word >= words.count { words += repeatElement(0, count: word + 1 - words.count) }
+                if words[word] & 1 << (cell % 32) == 0 { count += 1 }
+                words[word] |= 1 << (cell % 32)
+                return
+            }
+            let place: Int = words.firstIndex { $0 >= cell } ?? words.count
+            guard place == words.count || words[place] != cell else { return }
+            words.insert(cell, at: place)
+            count += 1
+            guard count > Self.listedMax else { return }
+            for cell in exchange(&words, with: []).reversed() { add(cell) }
+            count = Self.listedMax + 1
+        }
+    }
+
+    private var groups: [Group] = []
+    private var wordCount: Int = 0
+
+    override func grow(to end: Int) { groups += repeatElement(Group(), count: max(end - groups.count, 0)) }
+
+    private func change(_ slot: Int32, _ body: (inout Group) -> Void) {
+        wordCount -= groups[Int(slot)].words.capacity
+        body(&groups[Int(slot)])
+        wordCount += groups[Int(slot)].words.capacity
+    }
+
+    override func update(
+        _ slots: UnsafeBufferPointer<Int32>, _ argument: Column?, _ weights: UnsafeBufferPointer<Int64>?
+    ) {
+        argument?.withValues(as: Int32.self) { cells in
+            for row in slots.indices where weights?[row] != 0 { change(slots[row]) { $0.add(UInt32(cells[row])) } }
+        }
+    }
+
+    override func results(_ slots: UnsafeBufferPointer<Int32>, _ failures: inout [RowError]) -> Column {
+        Column.bigints(slots.map { groups[Int($0)].count })
+    }
+
+    override func clear(_ slot: Int32) { change(slot) { $0 = Group() } }
+
+    override func pass(_ slot: Int32, _ bytes: inout StateBytes) {
+        change(slot) { group in
+            bytes.pass(&group.count)
+            bytes.pass(&group.words, empty: 0) { $1.pass(&$0) }
+        }
+    }
+
+    override var byteCount: Int { groups.capacity * MemoryLayout<Group>.stride + 4 * wordCount }
+}

@@ -1,0 +1,173 @@
+/// Rows by key, for the lookups of any number of views. Until its worker's epoch ends, it has them both without and with
+/// that epoch's changes.
+///
+/// If its key is that of a table, it keeps only the changes: see ``TableLookup``.
+final class IndexOperator: Operator {
+    /// The rows of the last epoch, unless they are in ``cold``.
+    private var stored: Arrangement
+    /// It has the changes too. ``formerCold`` has not.
+    private var cold: ColdStore?
+    private var formerCold: ColdVersion?
+    private var changes = HeldRows()
+    /// Made of the changes when a lookup needs them. Over a table, these are only the rows that have gone.
+    private var overlay: Arrangement?
+    private var changedKeys: KeyTable?
+    /// Whether it had no rows before this epoch.
+    private(set) var wasEmpty: Bool = false
+
+    init(key: [Int], types: [DataType]) {
+        stored = Arrangement(types: types, key: key, strict: key, expiry: nil, isTallied: false)
+    }
+
+    override var lookup: TableLookup? {
+        didSet {
+            guard lookup != nil else { return }
+            if stored.rows.count > 0 { stored = stored.renewed() }
+            cold = cold?.fork(nil)
+        }
+    }
+
+    // MARK: Changes
+
+    override func beginEpoch(watermarks: [RelationID: Int64]) { wasEmpty = lookup?.isEmpty ?? (stateEntries == 0) }
+
+    override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
+        let rows: Delta = stored.withoutNullKeys(delta)
+        guard rows.count > 0, lookup == nil || !wasEmpty else { return }
+        if lookup == nil, let cold {
+            if formerCold == nil { formerCold = cold.version }
+            cold.add(rows)
+            cold.sealIfFull()
+        } else if wasEmpty {
+            stored.encode(rows)
+            stored.add(rows)
+        } else {
+            changes.append(rows)
+        }
+    }
+
+    /// Most updates change no column of an index.
+    override func flush(_ emit: (Delta) -> Void) { if lookup == nil { changes.consolidate(types: stored.types) } }
+
+    func endEpoch() {
+        overlay = nil
+        for rows in changes.all where lookup == nil && stop?.endsWork() != true {
+            stored.encode(rows)
+            stored.add(rows)
+        }
+        abandonEpoch()
+        stored = stored.renewedIfEmpty()
+    }
+
+    override func abandonEpoch() {
+        changes = HeldRows()
+        overlay = nil
+        changedKeys = nil
+        formerCold = nil
+        wasEmpty = false
+    }
+
+    // MARK: Lookups
+
+    /// Once it has flushed: finds the partners of rows whose keys `side` has just encoded.
+    func match(_ rows: Delta, of side: Arrangement, seesChanges: Bool, until stop: StopFlag?, _ body: (Pairs) -> Void) {
+        func match(in own: Arrangement) {
+            own.match(rows, of: side, until: stop) {
+                body(Pairs(batch: $0, stored: $1, weights: $2, store: own.rows, columns: nil))
+            }
+        }
+        guard seesChanges || !wasEmpty else { return }
+        if let lookup {
+            var found: TableLookup.Found = lookup.find(side.encoded)
+            guard !seesChanges, !changes.all.isEmpty else { return found.withPairs(body) }
+            let gone: Arrangement = overlay ?? findGoneRows()
+            var slots = [Int32](repeating: -1, count: rows.count)
+            changedKeys?.find(side.encoded, &slots)
+            found.numbers = zip(found.places, found.numbers).filter { slots[Int($0.0)] < 0 }.map(\.1)
+            found.places.removeAll { slots[Int($0)] >= 0 }
+            found.withPairs(body)
+            match(in: gone)
+        } else if let cold {
+            read(side.encoded, from: seesChanges ? cold.version : formerCold ?? cold.version, cold.disk, match)
+        } else {
+            match(in: stored)
+            guard seesChanges, !changes.all.isEmpty else { return }
+            let new: Arrangement = overlay ?? arranged(changes.all)
+            overlay = new
+            match(in: new)
+        }
+    }
+
+    private func arranged(_ parts: [Delta]) -> Arrangement {
+        let made = Arrangement(types: stored.types, key: stored.key, strict: stored.key, expiry: nil, isTallied: false)
+        for rows in parts where rows.count > 0 {
+            made.encode(rows)
+            made.add(rows)
+        }
+        return made
+    }
+
+    private func findGoneRows() -> Arrangement {
+        changes.consolidate(types: stored.types)
+        let keys = KeyTable(encoder: stored.keys.encoder)
+        for rows in changes.all {
+            var slots = [Int32](repeating: 0, count: rows.count)
+            stored.encode(rows)
+            keys.findOrInsert(stored.encoded, &slots)
+        }
+        let gone: Arrangement = arranged(
+            changes.all.filter { $0.weights != nil }.map { rows in rows.kept { rows.weight(at: $0) < 0 }.negated() })
+        changedKeys = keys
+        overlay = gone
+        return gone
+    }
+
+    /// Keys with many rows come in parts.
+    private func read(_ wanted: EncodedKeys, from version: ColdVersion, _ disk: ColdDisk, _ body: (Arrangement) -> Void)
+    {
+        func pass(_ batch: ColdBatch) {
+            var parts: [Delta] = []
+            version.codec.decode(batch) { parts.append($1) }
+            if !parts.isEmpty { body(arranged(parts)) }
+        }
+        let keys: [UInt64] = ColdCodec.keys((0..<wanted.count).map(wanted.hash(at:)))
+        let large: [UInt64] = version.large(among: keys)
+        for key in large { version.forEachBatch(key...key, on: disk, pass) }
+        var rest: ArraySlice<UInt64> = keys.without(large)[...]
+        var count: Int = 64
+        while !rest.isEmpty {
+            let batch: ColdBatch = version.read(Array(rest.prefix(count)), on: disk)
+            rest = rest.dropFirst(count)
+            count = min(max(ColdVersion.batchBytes / (batch.byteCount / count + 1), 8), 4 * count)
+            pass(batch)
+        }
+    }
+
+    // MARK: State
+
+    /// It may also go within an epoch, before it has flushed.
+    override func spill(to disk: ColdDisk) -> Bool {
+        let store = ColdStore(key: stored.key, on: disk)
+        store.add(all: stored.table)
+        stored.keys.willChangeAll()
+        stored = arranged([])
+        cold = store
+        if lookup == nil { for rows in exchange(&changes, with: HeldRows()).all { process(rows, port: 0) { _ in } } }
+        return true
+    }
+
+    override var tables: [StateTable] {
+        if let cold { return [StateTable(cold, key: stored.key, types: stored.types)] }
+        var table: StateTable = stored.table
+        table.drop = stored.drop(key:)
+        return [table]
+    }
+
+    override var stateEntries: Int { cold?.rowCount ?? stored.rows.count }
+
+    override var stateBytes: Int {
+        stored.byteCount + (cold?.memoryBytes ?? 0) + (overlay?.byteCount ?? 0) + (changedKeys?.byteCount ?? 0)
+    }
+
+    override var diskBytes: Int? { cold?.diskBytes }
+}

@@ -1,0 +1,49 @@
+/// One step of a multiway join. Its rows wait until the index has all changes of the epoch.
+final class LookupOperator: Operator {
+    private let spec: OperatorKind.Lookup
+    /// It has no rows, and only encodes keys.
+    private let side: Arrangement
+    private let partnerTypes: [DataType]
+    private var waiting = HeldRows()
+    var index: Worker.Node?
+
+    init(_ spec: OperatorKind.Lookup, left: [DataType], right: [DataType]) {
+        self.spec = spec
+        side = Arrangement(
+            types: left, key: spec.join.leftKeys, strict: spec.join.leftKeys, expiry: nil, isTallied: false)
+        partnerTypes = right
+    }
+
+    override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
+        let findsNothing: Bool = !spec.seesChanges && (index?.operation as? IndexOperator)?.wasEmpty == true
+        let mayCancel: Bool = spec.consolidates && (delta.weights != nil || !waiting.all.isEmpty)
+        if findsNothing || index?.isDone == true && !mayCancel { take(delta, emit) } else { waiting.append(delta) }
+    }
+
+    override func flush(_ emit: (Delta) -> Void) {
+        if spec.consolidates { waiting.consolidate(types: side.types) }
+        for rows in exchange(&waiting, with: HeldRows()).all where stop?.endsWork() != true { take(rows, emit) }
+    }
+
+    private func take(_ all: Delta, _ emit: (Delta) -> Void) {
+        guard let index = index?.operation as? IndexOperator else { return }
+        let isOuter: Bool = spec.join.kind == .left
+        if isOuter, case let alone = side.withNullKeys(all), alone.count > 0 { emit(padded(alone)) }
+        let rows: Delta = side.withoutNullKeys(all)
+        guard rows.count > 0 else { return }
+        let longest: Int = rows.longestText
+        var partners = [Int64](repeating: 0, count: isOuter ? rows.count : 0)
+        side.encode(rows)
+        index.match(rows, of: side, seesChanges: spec.seesChanges, until: stop) { pairs in
+            if isOuter { for (row, weight) in zip(pairs.batch, pairs.weights) { partners[Int(row)] += weight } }
+            pairs.forEachPiece(with: rows, longest: longest) { emit($0.joined(to: rows, port: 0)) }
+        }
+        if partners.contains(0) { emit(padded(rows.kept { partners[$0] == 0 })) }
+    }
+
+    private func padded(_ rows: Delta) -> Delta {
+        Delta(
+            columns: rows.columns + partnerTypes.map { Column.repeating(.null, type: $0, count: rows.count) },
+            weights: rows.weights, count: rows.count)
+    }
+}

@@ -1,0 +1,48 @@
+/// Pairs of a row of a batch and a stored row, with the stored row's weight.
+struct Pairs {
+    var batch: UnsafeBufferPointer<Int32>
+    var stored: UnsafeBufferPointer<Int32>
+    var weights: UnsafeBufferPointer<Int64>
+    /// Has the stored rows, in these columns or in all.
+    let store: RowStore
+    let columns: [Int]?
+
+    func gather(column: Int) -> Column { store.gather(column: columns?[column] ?? column, stored) }
+
+    /// - Parameter longest: the batch's ``Delta/longestText``.
+    func forEachPiece(with rows: Delta, longest: Int, _ body: (Pairs) -> Void) {
+        Pieces.forEach(of: batch.count, longest: longest + store.longestText) {
+            rows.textBytes(at: Int(batch[$0])) + store.textBytes(of: stored[$0])
+        } _: { piece in
+            body(
+                Pairs(
+                    batch: .init(rebasing: batch[piece]), stored: .init(rebasing: stored[piece]),
+                    weights: .init(rebasing: weights[piece]), store: store, columns: columns))
+        }
+    }
+
+    /// The columns of the batch come first if it is of port 0.
+    func joined(to rows: Delta, port: Int) -> Delta {
+        let own: Delta = batch.elementsEqual(0..<Int32(rows.count)) ? rows : rows.gather(batch)
+        let others: [Column] = (columns?.indices ?? store.types.indices).map(gather(column:))
+        var result = Delta(columns: port == 0 ? own.columns + others : others + own.columns, count: own.count)
+        guard own.weights != nil || weights.contains(where: { $0 != 1 }) else { return result }
+        result.weights = Column(type: .bigint, count: own.count) { (out: UnsafeMutableBufferPointer<Int64>) in
+            for row in 0..<own.count { out[row] = own.weight(at: row) * weights[row] }
+        }
+        return result
+    }
+}
+
+extension TableLookup.Found {
+    func withPairs(_ body: (Pairs) -> Void) {
+        guard !places.isEmpty else { return }
+        places.withUnsafeBufferPointer { batch in
+            numbers.withUnsafeBufferPointer { stored in
+                [Int64](repeating: 1, count: batch.count).withUnsafeBufferPointer {
+                    body(Pairs(batch: batch, stored: stored, weights: $0, store: store, columns: columns))
+                }
+            }
+        }
+    }
+}

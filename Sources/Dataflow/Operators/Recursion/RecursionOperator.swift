@@ -1,0 +1,103 @@
+/// Runs the step of a recursion on a worker of its own, with one epoch for each round, until nothing changes.
+final class RecursionOperator: Operator {
+    private let spec: OperatorKind.Recursion
+    private let step = Worker(index: 0, workerCount: 1)
+    private let rows: any RecursiveRows
+    /// There has been no round yet.
+    private var isDue: Bool = true
+
+    /// Copies of one row. With more, the product of two weights could overflow.
+    private static let weightMax: Int64 = 1 << 31
+
+    private final class Callback: Outlet {
+        private let body: (Delta) -> Void
+
+        init(_ body: @escaping (Delta) -> Void) { self.body = body }
+
+        func consume(_ delta: Delta) { body(delta) }
+    }
+
+    private struct Outlets: OutletProvider {
+        let rows: Callback
+        let errors: Callback
+
+        func outlet(view: OperatorKind.View, types: [DataType]) -> any Outlet { rows }
+        func outlet(sink: OperatorKind.Sink, types: [DataType]) -> any Outlet { rows }
+        func errorOutlet(owner: RelationID) -> any Outlet { errors }
+    }
+
+    init(_ spec: OperatorKind.Recursion, types: [DataType]) throws(GraphError) {
+        self.spec = spec
+        rows = spec.isDistinct ? RankedRows(types: types) : LevelledRows(types: types)
+        super.init()
+        let end = GraphNode(
+            id: OperatorID(spec.step.count), kind: .view(.init(id: "", key: [])),
+            inputs: [OperatorID(spec.step.count - 1)], types: types + [.bigint], owner: "")
+        try step.install(
+            spec.step + [end],
+            outlets: Outlets(
+                rows: Callback(rows.derive), errors: Callback { [unowned self] in errors?.consume($0) }))
+        step.pause = { [unowned self] in if stop?.endsWork() == true { step.end() } }
+        step.refuse = { [unowned self] in refuse($0) }
+    }
+
+    private func refuse(_ reason: String) {
+        if let stop { LongWork.asking(stop) { _ = LongWork.refuse(reason) } }
+        step.end()
+    }
+
+    override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
+        guard port == 0 else { return push([delta], to: port) }
+        var first: Delta = delta
+        first.columns.append(Column.repeating(.bigint(0), type: .bigint, count: delta.count))
+        rows.derive(first)
+    }
+
+    private func push(_ batches: [Delta], to node: Int) {
+        if step.isEpochComplete { step.beginEpoch(watermarks: [:]) }
+        for batch in batches { step.push(batch, source: OperatorID(node)) }
+    }
+
+    override func flush(_ emit: (Delta) -> Void) {
+        // Operators that have read a snapshot flush once before they take rows.
+        if exchange(&isDue, with: false) { push([], to: 0) }
+        if !step.isEpochComplete { step.finishSources() }
+        var levels: Int = 0
+        var bytes: Int = 0
+        while !step.stop.isSet, let next: [Delta] = rows.next(emit) {
+            let added: [Delta] = next.filter { $0.weights(contain: { $0 > 0 }) }
+            if !added.isEmpty { levels += 1 }
+            bytes += added.reduce(0) { $0 + $1.byteCount }
+            guard levels <= spec.levelsMax else {
+                return refuse(
+                    "WITH RECURSIVE has not ended after \(spec.levelsMax) levels; let a condition, UNION or CYCLE end it, or raise the view's option recursion_limit"
+                )
+            }
+            let most: Int = ProcessMemory.bytesMax ?? 2 << 30
+            guard bytes <= most, !added.contains(where: { $0.weights(contain: { $0 > Self.weightMax }) }) else {
+                return refuse(
+                    "WITH RECURSIVE makes more rows than a node can keep; let a condition, UNION or CYCLE end it")
+            }
+            push(next, to: 0)
+            step.finishSources()
+        }
+    }
+
+    /// They have no way back to a snapshot, because a round cannot be left in its middle.
+    override var tables: [StateTable] {
+        (rows.tables + step.installed.flatMap { $0.operation?.tables ?? [] }).map { own in
+            var table: StateTable = own
+            table.drop = nil
+            return table
+        }
+    }
+
+    override var stateEntries: Int { step.nodes.values.reduce(rows.count) { $0 + $1.operation.stateEntries } }
+    override var stateBytes: Int { rows.byteCount + step.stateBytes }
+}
+
+extension Delta {
+    fileprivate func weights(contain test: (Int64) -> Bool) -> Bool {
+        weights?.withValues(as: Int64.self) { $0.contains(where: test) } ?? test(1)
+    }
+}

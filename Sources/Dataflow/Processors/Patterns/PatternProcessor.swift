@@ -1,0 +1,110 @@
+/// `MATCH_RECOGNIZE`. A key's state is its rows from the first one at which a match may still begin.
+///
+/// The searches of all keys of a call go side by side, so that each condition is computed over whole columns.
+// SAFETY: its operator makes it, and only that one's thread uses it.
+final class PatternProcessor: KeyedProcessor, @unchecked Sendable {
+    let signature = PluginSignature(
+        kind: .processor, name: "MATCH_RECOGNIZE", version: 1, arguments: [], results: [], plugin: "", help: "")
+    private let pattern: RowPattern
+    private let types: [DataType]
+    private let conditions: [(values: PatternValues, test: CompiledExpression)]
+    private let results: PatternValues
+    /// So many rows before a match are read.
+    private let back: Int
+    private let countsMatches: Bool
+    /// A query's rows end, and so do its open matches.
+    private let ends: Bool
+    private var searches: [PatternSearch] = []
+
+    /// nil if the operator has no pattern.
+    init?(_ spec: OperatorKind.Process, types input: [DataType]) throws(GraphError) {
+        guard let pattern: RowPattern = spec.pattern else { return nil }
+        let types: [DataType] = spec.arguments.map { input[$0] }
+        let reads: [RowPattern.Read] = pattern.results + pattern.conditions.flatMap(\.reads)
+        self.pattern = pattern
+        self.types = types
+        conditions = try pattern.conditions.map { own throws(GraphError) in
+            (try PatternValues(own.reads, types: types), try CompiledExpression(own.test))
+        }
+        results = try PatternValues(pattern.results, types: types)
+        back = reads.map { if case .value(_, let place) = $0 { place.back } else { 0 } }.max() ?? 0
+        countsMatches = reads.contains(.number)
+        ends = spec.delay == nil
+    }
+
+    func run(_ call: ProcessorCall) throws(RowFailure) -> ProcessorAnswer {
+        let rows = PatternRows(call, types: types)
+        for variable in conditions.indices { judgeAll(as: variable, rows) }
+        while searches.count < rows.keys.count { searches.append(PatternSearch(pattern, results: results)) }
+        for key in rows.keys.indices { searches[key].begin(key, of: rows, until: call.until) }
+        var open: [Int] = Array(rows.keys.indices)
+        var asking: [[Int]] = conditions.map { _ in [] }
+        while !open.isEmpty, !LongWork.isOver {
+            for key in open {
+                guard let variable: Int = searches[key].run(rows) else { continue }
+                conditions[variable].values.note(searches[key], rows)
+                asking[variable].append(key)
+            }
+            open.removeAll(keepingCapacity: true)
+            for variable in asking.indices where !asking[variable].isEmpty {
+                for (key, verdict) in zip(asking[variable], verdicts(of: variable, rows)) {
+                    searches[key].verdict = verdict
+                }
+                open += asking[variable]
+                asking[variable].removeAll(keepingCapacity: true)
+            }
+        }
+        return answer(to: call, rows)
+    }
+
+    /// A condition that reads nothing of the match is computed once for all rows.
+    private func judgeAll(as variable: Int, _ rows: PatternRows) {
+        let isPlain: Bool = conditions[variable].values.noteAll(rows)
+        rows.verdicts += isPlain ? verdicts(of: variable, rows) : Array(repeating: .unknown, count: rows.times.count)
+        if !isPlain { rows.readsMatch = true }
+    }
+
+    private func verdicts(of variable: Int, _ rows: PatternRows) -> [PatternRows.Verdict] {
+        DecimalScratch.scoped {
+            var errors: [RowError] = []
+            let values: Delta = conditions[variable].values.take(rows, &errors)
+            var own: [RowError] = []
+            let truth: Column = conditions[variable].test.evaluate(values.columns, count: values.count, errors: &own)
+            var verdicts: [PatternRows.Verdict] = truth.withValues(as: UInt8.self) { flags in
+                (0..<values.count).map { flags[$0] != 0 && !truth.isNull($0) ? .yes : .no }
+            }
+            for error in own + errors {
+                verdicts[error.row] = .failed(Int32(rows.reasons.count))
+                rows.reasons.append(RowFailure(error.code, error.message))
+            }
+            return verdicts
+        }
+    }
+
+    private func answer(to call: ProcessorCall, _ rows: PatternRows) -> ProcessorAnswer {
+        var errors: [RowError] = []
+        var made: Delta = results.take(rows, &errors)
+        var matches: [(key: Int32, time: Int64)] = rows.matches
+        for error in errors {
+            let match: (key: Int32, time: Int64) = matches[error.row]
+            rows.failures.append(
+                .init(key: Int(match.key), time: match.time, row: nil, reason: RowFailure(error.code, error.message)))
+        }
+        if case let failed = Set(errors.map(\.row)), !failed.isEmpty {
+            made = made.kept { !failed.contains($0) }
+            matches = matches.indices.filter { !failed.contains($0) }.map { matches[$0] }
+        }
+        let states = ColumnBuilder(type: .bytea, capacity: rows.keys.count)
+        var wakes: [Int64] = []
+        for (key, search) in zip(rows.keys, searches) {
+            let kept: Range<Int> = max(key.rows.lowerBound, search.start - back)..<key.rows.upperBound
+            rows.write(
+                PatternRows.Key(rows: kept, start: search.start, matches: countsMatches ? search.matches : 0),
+                to: states)
+            wakes.append(search.start == kept.upperBound || pattern.within == nil && !ends ? .max : search.deadline)
+        }
+        return ProcessorAnswer(
+            states: states.finish(), wakes: wakes, taken: zip(call.ends, [0] + call.ends).map { $0 - $1 },
+            keys: matches.map(\.key), times: matches.map(\.time), columns: made.columns, failures: rows.failures)
+    }
+}

@@ -1,0 +1,193 @@
+/// Searches the rows of one key for matches, by backtracking. It stops where the answer depends on rows still to come.
+final class PatternSearch {
+    private let steps: [RowPattern.Step]
+    private let skip: RowPattern.Skip
+    private let within: Int64?
+    private let showsAllRows: Bool
+    private let results: PatternValues
+
+    private var key: Int = 0
+    private var range: Range<Int> = 0..<0
+    private var until: Int64 = .min
+    /// When all that was read so far had come. That is the time of a match.
+    private var clock: Int64 = .min
+    private(set) var matches: Int64 = 0
+
+    /// The first row of the present attempt, and the time at which it can take no more.
+    private(set) var start: Int = 0
+    private(set) var deadline: Int64 = .max
+    /// Its rows. Each has the place of the one before it of the same variable, or −1.
+    private(set) var matched: [(variable: Int, previous: Int)] = []
+    private var lasts: [Int]
+    private var choices: [(step: Int, count: Int)] = []
+    private var step: Int = 0
+    /// The last row that it has tried, and how many tries it has made.
+    private var furthest: Int = 0
+    private var tries: Int = 0
+    /// Of the last matched row, once ``run(_:)`` has asked for it.
+    var verdict: PatternRows.Verdict?
+
+    /// For one attempt.
+    private static let rowsMax: Int = 10_000
+    private static let triesMax: Int = 1_000_000
+    /// The end of a query's rows.
+    private static let end: Int64 = .max - 1
+
+    init(_ pattern: RowPattern, results: PatternValues) {
+        steps = pattern.steps
+        skip = pattern.skip
+        within = pattern.within
+        showsAllRows = pattern.showsAllRows
+        self.results = results
+        lasts = pattern.conditions.map { _ in -1 }
+    }
+
+    func begin(_ key: Int, of rows: PatternRows, until: Int64) {
+        self.key = key
+        self.until = until
+        range = rows.keys[key].rows
+        matches = rows.keys[key].matches
+        clock = .min
+        verdict = nil
+        attempt(at: rows.keys[key].start, rows)
+    }
+
+    private func attempt(at row: Int, _ rows: PatternRows) {
+        cut(to: 0)
+        choices.removeAll(keepingCapacity: true)
+        start = row
+        furthest = row
+        step = 0
+        tries = 0
+        guard row < range.upperBound else { return }
+        clock = max(clock, rows.times[row])
+        deadline = within.map { min(rows.times[row], Self.end - $0) + $0 } ?? Self.end
+    }
+
+    /// Returns the variable whose condition it needs for its last row. nil when it can do no more.
+    func run(_ rows: PatternRows) -> Int? {
+        if let known: PatternRows.Verdict = verdict.take() { follow(known, rows) }
+        while start < range.upperBound {
+            let row: Int = start + matched.count
+            switch steps[step] {
+            case .jump(let next): step = next
+            case .choice(let first, let second):
+                choices.append((second, matched.count))
+                step = first
+            case .accept: accept(rows)
+            case .row where row == range.upperBound || rows.times[row] >= deadline:
+                if row == range.upperBound, until < deadline { return nil }
+                if within != nil { clock = max(clock, deadline) }
+                backtrack(rows)
+            case .row(let variable):
+                if tries & 0xFFF == 0xFFF, LongWork.isOver { return nil }
+                guard take(row, as: variable, rows) else { continue }
+                let known: PatternRows.Verdict = rows.verdicts[variable * rows.times.count + row]
+                if case .unknown = known { return variable }
+                follow(known, rows)
+            }
+        }
+        return nil
+    }
+
+    /// Returns false if the search has gone on elsewhere.
+    private func take(_ row: Int, as variable: Int, _ rows: PatternRows) -> Bool {
+        clock = max(clock, rows.times[row])
+        furthest = max(furthest, row)
+        tries += 1
+        // If verdicts depend on rows alone, what has led nowhere once does so again.
+        if !rows.readsMatch, steps.count <= 64 {
+            guard rows.visits[row] & 1 << step == 0 else {
+                backtrack(rows)
+                return false
+            }
+            rows.visits[row] |= 1 << step
+        }
+        guard matched.count < Self.rowsMax, tries <= Self.triesMax else {
+            let cause: String = tries <= Self.triesMax ? "\(Self.rowsMax) rows" : "\(Self.triesMax) tries"
+            let message: String =
+                "a match needs more than \(cause), so its rows were passed over; add WITHIN, or narrow the pattern"
+            fail(RowFailure(.programLimitExceeded, message), goingOnAt: furthest, rows)
+            return false
+        }
+        push(variable)
+        return true
+    }
+
+    private func push(_ variable: Int) { matched.append((variable, exchange(&lasts[variable], with: matched.count))) }
+
+    private func cut(to count: Int) {
+        while matched.count > count, let last = matched.popLast() { lasts[last.variable] = last.previous }
+    }
+
+    private func follow(_ verdict: PatternRows.Verdict, _ rows: PatternRows) {
+        switch verdict {
+        case .yes: step += 1
+        case .no, .unknown: backtrack(rows)
+        case .failed(let reason): fail(rows.reasons[Int(reason)], goingOnAt: start + 1, rows)
+        }
+    }
+
+    private func backtrack(_ rows: PatternRows) {
+        guard let choice = choices.popLast() else {
+            // A later start has a later deadline, so it may get further.
+            return within == nil ? attempt(at: start + 1, rows) : goOn(at: start + 1, rows)
+        }
+        cut(to: choice.count)
+        step = choice.step
+    }
+
+    private func fail(_ reason: RowFailure, goingOnAt row: Int, _ rows: PatternRows) {
+        rows.failures.append(.init(key: key, time: rows.times[start], row: nil, reason: reason))
+        goOn(at: row, rows)
+    }
+
+    private func goOn(at row: Int, _ rows: PatternRows) {
+        for tried in start...furthest { rows.visits[tried] = 0 }
+        attempt(at: max(row, start + 1), rows)
+    }
+
+    private func accept(_ rows: PatternRows) {
+        let next: Int? =
+            switch skip {
+            case .pastLastRow: start + matched.count
+            case .toNextRow: start + 1
+            case .to(let place): row(at: place)
+            }
+        guard let next, next > start else {
+            let message: String = "AFTER MATCH SKIP TO names no row behind the first of this match"
+            return fail(RowFailure(.invalidParameterValue, message), goingOnAt: start + 1, rows)
+        }
+        func show() {
+            results.note(self, rows)
+            rows.matches.append((Int32(key), clock))
+        }
+        if showsAllRows {
+            let variables: [Int] = matched.map(\.variable)
+            cut(to: 0)
+            for variable in variables {
+                push(variable)
+                show()
+            }
+        } else {
+            show()
+        }
+        matches += 1
+        goOn(at: next, rows)
+    }
+
+    /// nil if there is no such row.
+    func row(at place: RowPattern.Place) -> Int? {
+        var index: Int = place.isFirst ? place.offset : matched.count - 1 - place.offset
+        if let variable: Int = place.variable {
+            var left: Int = place.offset
+            index = place.isFirst ? 0 : lasts[variable]
+            while matched.indices.contains(index), matched[index].variable != variable || left > 0 {
+                if matched[index].variable == variable { left -= 1 }
+                index = place.isFirst ? index + 1 : matched[index].previous
+            }
+        }
+        guard matched.indices.contains(index), start + index - place.back >= range.lowerBound else { return nil }
+        return start + index - place.back
+    }
+}

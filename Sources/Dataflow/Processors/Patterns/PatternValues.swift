@@ -1,0 +1,104 @@
+/// Notes which rows some reads mean for many matches, and then gives all their values at once.
+final class PatternValues {
+    private final class Part {
+        /// nil unless it reads one row.
+        var place: RowPattern.Place?
+        var state: AggregateState?
+        let read: RowPattern.Read
+        var rows: [Int32] = []
+        /// Of an aggregate: the match of each row.
+        var slots: [Int32] = []
+        var numbers: [Int64] = []
+
+        init(_ read: RowPattern.Read) { self.read = read }
+    }
+
+    private let parts: [Part]
+    private var count: Int = 0
+
+    init(_ reads: [RowPattern.Read], types: [DataType]) throws(GraphError) {
+        parts = try reads.map { read throws(GraphError) in
+            let part = Part(read)
+            if case .value(_, let place) = read { part.place = place }
+            if case .aggregate(var call, _) = read {
+                // An ordered aggregate sorts by the rows' positions, which are a column after the others.
+                if call.function.isOrdered {
+                    call.orderBy = [SortKey(column: types.count, descending: false, nullsFirst: false)]
+                }
+                part.state = try AggregateState.make(call, inputTypes: types + [.bigint], isAppendOnly: true)
+            }
+            return part
+        }
+    }
+
+    func note(_ search: PatternSearch, _ rows: PatternRows) {
+        for part in parts {
+            if let place: RowPattern.Place = part.place {
+                part.rows.append(Int32(search.row(at: place) ?? rows.times.count))
+                continue
+            }
+            guard case .aggregate(let call, let variable) = part.read else {
+                part.numbers.append(
+                    part.read == .number ? search.matches + 1 : Int64(search.matched.last?.variable ?? -1))
+                continue
+            }
+            let values: Column? = call.function.argumentsChecked == 0 ? nil : call.argument.map { rows.columns[$0] }
+            for (row, own) in zip(search.start..., search.matched)
+            where own.variable == variable ?? own.variable && values?.isNull(row) != true {
+                part.rows.append(Int32(row))
+                part.slots.append(Int32(count))
+            }
+            if part.rows.count > Delta.rowsMax { update(part, rows) }
+        }
+        count += 1
+    }
+
+    /// Notes each row as the last of a match. Returns false, and does nothing, if more of the match is read.
+    func noteAll(_ rows: PatternRows) -> Bool {
+        let places: [RowPattern.Place] = parts.compactMap(\.place).filter {
+            $0.variable == nil && !$0.isFirst && $0.offset == 0
+        }
+        guard places.count == parts.count else { return false }
+        count = rows.times.count
+        for (part, place) in zip(parts, places) {
+            for key in rows.keys {
+                for row in key.rows {
+                    part.rows.append(Int32(row - place.back < key.rows.lowerBound ? count : row - place.back))
+                }
+            }
+        }
+        return true
+    }
+
+    private func update(_ part: Part, _ rows: PatternRows) {
+        guard case .aggregate(let call, _) = part.read else { return }
+        part.state?.grow(to: count + 1)
+        guard !part.rows.isEmpty else { return }
+        var columns: [Column] = part.rows.withUnsafeBufferPointer { own in
+            call.arguments.map { rows.columns[$0].gather(own) }
+        }
+        if call.function.isOrdered { columns.append(Column.bigints(part.rows.map { Int64($0) })) }
+        part.slots.withUnsafeBufferPointer { part.state?.update($0, columns, nil) }
+        part.rows.removeAll(keepingCapacity: true)
+        part.slots.removeAll(keepingCapacity: true)
+    }
+
+    /// A row for each match that was noted.
+    func take(_ rows: PatternRows, _ errors: inout [RowError]) -> Delta {
+        defer { count = 0 }
+        let columns: [Column] = parts.map { part in
+            if case .value(let column, _) = part.read {
+                defer { part.rows.removeAll(keepingCapacity: true) }
+                return part.rows.withUnsafeBufferPointer { rows.columns[column].gather($0) }
+            }
+            guard let state: AggregateState = part.state else {
+                return Column.bigints(exchange(&part.numbers, with: []))
+            }
+            update(part, rows)
+            let slots: [Int32] = RowSieve.all(0..<Int32(count))
+            defer { slots.forEach(state.clear) }
+            return slots.withUnsafeBufferPointer { state.results($0, &errors) }
+        }
+        return Delta(columns: columns, count: count)
+    }
+}

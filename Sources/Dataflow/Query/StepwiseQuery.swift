@@ -1,0 +1,213 @@
+/// Reads the few rows that a query needs in several steps, all of one epoch: the rounds of a recursion, the first rows of
+/// an order until a page is full, and each use of a relation that it names twice.
+///
+/// It gives up if the rows are many, or if anything fails. The query then runs in the ordinary way.
+package struct StepwiseQuery: Sendable {
+    /// The results of a fragment over all rows of a relation. nil if there is an error.
+    package typealias Fetch = @Sendable (RelationID, QueryFragment) async -> [Delta]?
+    /// What is left of the query, and the rows of its scans.
+    package typealias Rest = (plan: QueryPlan, rows: [RelationID: [Delta]])
+
+    /// A plan in which each use of a relation has a scan with a name of its own.
+    private struct Split {
+        var rest: QueryPlan
+        var fragments: [RelationID: QueryFragment]
+        var relations: [RelationID: Relation] = [:]
+        let links: JoinLinks
+
+        init(_ given: QueryPlan, _ catalog: Catalog) {
+            var plan: QueryPlan = given
+            plan.recursions = nil
+            let uses: [RelationID: RelationID] = plan.separateScans { catalog[$0] != nil }
+            (fragments, rest) = plan.split { uses[$0] != nil }
+            relations = uses.compactMapValues { catalog[$0] }
+            for (id, relation) in relations { fragments[id]?.indexes = relation.keptIndexes.map(\.keys) }
+            links = JoinLinks(rest)
+        }
+
+        /// Whether a key or an index finds its rows by their values.
+        func isLookedUp(_ id: RelationID) -> Bool {
+            switch fragments[id].map({ RowAccess($0, key: relations[id]?.key ?? []).path }) {
+            case .keys, .nothing: true
+            case .index(let scan): !scan.fixed.isEmpty || scan.range?.values != nil
+            case .all, nil: false
+            }
+        }
+
+        /// The scan whose first rows give those of the answer, unless it is better to begin with another.
+        var leader: (relation: RelationID, order: [SortKey])? {
+            guard let own = links.leader, fragments.count > 1, let fragment: QueryFragment = fragments[own.relation],
+                fragment.top == nil, !fragment.hasGroups, rest.limit ?? .max < QueryFragment.topMax - rest.offset,
+                !fragments.keys.contains(where: { $0 != own.relation && isLookedUp($0) })
+            else { return nil }
+            return own
+        }
+    }
+
+    private let query: QueryPlan
+    private let catalog: Catalog
+    private let main: Split
+
+    private static let bytesMax: Int = 16 << 20
+    /// One run may look so often whether it is to stop. It does not have a thread of its own.
+    private static let looksMax: Int = 256
+
+    /// All relations that it scans must be in shards. nil if there is nothing to gain.
+    package init?(_ query: QueryPlan, _ catalog: Catalog) {
+        let recursions: [QueryPlan.Recursion] = query.recursions ?? []
+        guard !recursions.isEmpty || query.graph.nodes.contains(where: { $0.inputs.count > 1 }), query.hidden == nil,
+            query.isAnalyzed != true, query.wanted == nil, query.isPlain,
+            recursions.allSatisfy({ $0.base.isPlain && $0.step.isPlain })
+        else { return nil }
+        self.query = query
+        self.catalog = catalog
+        main = Split(query, catalog)
+        let repeats: Bool = Set(main.relations.values.map(\.id)).count < main.relations.count
+        guard
+            !recursions.isEmpty || main.leader != nil || repeats && main.fragments.keys.contains(where: main.isLookedUp)
+        else { return nil }
+    }
+
+    @concurrent
+    package func read(in room: MemoryBudget.Share, _ given: Fetch) async -> Rest? {
+        func fetch(_ id: RelationID, _ own: QueryFragment) async -> [Delta]? {
+            var fragment: QueryFragment = own
+            fragment.shares = query.shares
+            guard let rows: [Delta] = await given(id, fragment),
+                room.set(rows.reduce(room.bytes) { $0 + $1.byteCount }),
+                room.bytes <= Self.bytesMax, !Task.isCancelled
+            else { return nil }
+            return rows
+        }
+        var known: [RelationID: [Delta]] = [:]
+        for recursion in query.recursions ?? [] {
+            guard let rows: [Delta] = await rows(of: recursion, known, fetch) else { return nil }
+            known[recursion.name] = rows
+        }
+        guard let (id, order) = main.leader, let limit: Int = query.limit, let relation: Relation = main.relations[id]
+        else {
+            return await read(main, known, fetch).map { (main.rest, $0) }
+        }
+        var count: Int = limit + query.offset + 1
+        while count <= QueryFragment.topMax, let fragment: QueryFragment = main.fragments[id]?.first(count, by: order) {
+            guard let first: [Delta] = await fetch(relation.id, fragment) else { return nil }
+            let isAll: Bool = first.reduce(0) { $0 + $1.count } < count
+            known[id] = isAll ? first : Self.rows(first, before: count - 1, by: order)
+            guard let rows: [RelationID: [Delta]] = await read(main, known, fetch) else { return nil }
+            if isAll { return (main.rest, rows) }
+            guard let answer: QueryResult = Self.run(main.rest, rows) else { return nil }
+            if answer.rowCount == limit { return (main.rest, rows) }
+            count *= 8
+        }
+        return nil
+    }
+
+    /// Rows that tie with the one at this place may have been left out where they are. So none of them counts.
+    private static func rows(_ rows: [Delta], before place: Int, by order: [SortKey]) -> [Delta] {
+        let first: Delta = SortedRows(rows, by: order)[0..<place + 1]
+        let keys: [Column] = order.map { first.columns[$0.column] }
+        return [first.kept { row in !keys.allSatisfy { RowOrder.equal($0, row, $0, place) } }].filter { $0.count > 0 }
+    }
+
+    private func read(
+        _ split: Split, _ known: [RelationID: [Delta]], _ fetch: (RelationID, QueryFragment) async -> [Delta]?
+    ) async -> [RelationID: [Delta]]? {
+        var rows: [RelationID: [Delta]] = known
+        var waiting: [RelationID] = split.fragments.keys.filter { known[$0] == nil }.sorted()
+        while !waiting.isEmpty {
+            let id: RelationID = waiting.remove(at: split.links.next(among: waiting, split.fragments, read: rows))
+            guard let fragment: QueryFragment = split.fragments[id], let relation: Relation = split.relations[id],
+                let own: [Delta] = await fetch(
+                    relation.id, split.links.narrowed(fragment, of: id, by: rows) ?? fragment)
+            else { return nil }
+            rows[id] = own
+        }
+        return rows
+    }
+
+    private func rows(
+        of recursion: QueryPlan.Recursion, _ given: [RelationID: [Delta]],
+        _ fetch: (RelationID, QueryFragment) async -> [Delta]?
+    ) async -> [Delta]? {
+        let step = Split(recursion.step, catalog)
+        var split = Split(recursion.base, catalog)
+        var known: [RelationID: [Delta]] = given
+        var rounds = RecursionRounds(recursion, of: query)
+        while rounds.bytes <= (step.fragments.isEmpty ? Self.bytesMax / 64 : Self.bytesMax),
+            let rows: [RelationID: [Delta]] = await read(split, known, fetch),
+            let made: QueryResult = Self.run(split.rest, rows)
+        {
+            do { known[recursion.name] = try rounds.add(made.batches) { Task.isCancelled } } catch { return nil }
+            if known[recursion.name] == nil { return rounds.all }
+            split = step
+        }
+        return nil
+    }
+
+    private static func run(_ plan: QueryPlan, _ rows: [RelationID: [Delta]]) -> QueryResult? {
+        var looks: Int = 0
+        do {
+            return try QueryRunner.run(plan, scans: rows, hold: { QueryRunner.tooMuchMemory($0, limit: 2 * bytesMax) })
+            {
+                looks += 1
+                return looks > looksMax
+            }
+        } catch { return nil }
+    }
+}
+
+extension QueryFragment {
+    fileprivate func first(_ count: Int, by order: [SortKey]) -> QueryFragment {
+        var node: GraphNode = nodes[nodes.count - 1]
+        node.inputs = [exchange(&node.id, with: OperatorID(-1))]
+        node.kind = .topN(
+            .init(partitionBy: [], orderBy: order, limit: count, emitsRowNumber: false, inputIsAppendOnly: true))
+        var result: QueryFragment = self
+        result.nodes.append(node)
+        return result
+    }
+}
+
+extension QueryPlan {
+    /// Whether it can run twice, and nobody notices.
+    var isPlain: Bool {
+        graph.nodes.allSatisfy { node in
+            node.pluginKeys.isEmpty && !node.kind.expressions.contains { $0.isVolatile || $0.callsSystem || $0.sleeps }
+        }
+    }
+
+    /// Copies each scan, with the filters and projections behind it, for each reader. Returns the relation of each new name.
+    fileprivate mutating func separateScans(_ isKept: (RelationID) -> Bool) -> [RelationID: RelationID] {
+        var chains: [OperatorID: [GraphNode]] = [:]
+        var names: [RelationID: RelationID] = [:]
+        var nodes: [GraphNode] = []
+        var last: Int = graph.nodes.map(\.id.rawValue).max() ?? 0
+        func copy(_ id: OperatorID) -> OperatorID {
+            guard let chain: [GraphNode] = chains[id] else { return id }
+            for var node in chain {
+                node.inputs = node.inputs.map { _ in OperatorID(last) }
+                last += 1
+                node.id = OperatorID(last)
+                if case .scan(let relation) = node.kind {
+                    names[RelationID("? \(last)")] = relation
+                    node.kind = .scan(relation: RelationID("? \(last)"))
+                }
+                nodes.append(node)
+            }
+            return OperatorID(last)
+        }
+        for var node in graph.nodes {
+            if case .scan(let relation) = node.kind, isKept(relation) {
+                chains[node.id] = [node]
+            } else if node.kind.looksAtRowsAlone, let chain: [GraphNode] = chains[node.inputs[0]] {
+                chains[node.id] = chain + [node]
+            } else {
+                node.inputs = node.inputs.map(copy)
+                nodes.append(node)
+            }
+        }
+        output = copy(output)
+        graph.nodes = nodes
+        return names
+    }
+}

@@ -1,0 +1,100 @@
+/// For row values. In plans they are texts in PostgreSQL's form, such as `(1,"a b",)`.
+package enum RecordFunctions {
+    /// A field's text as it stands in a row.
+    package static let quote: String = "record_quote"
+    /// The texts of all fields, as the text of an array.
+    package static let fields: String = "record_fields"
+    /// A text in the order of rows. The second argument has a letter for each field: see ``letter(for:)``.
+    package static let rank: String = "record_rank"
+
+    private static let sorted: [DataType] = [.text, .numeric, .double, .timestamptz, .interval]
+
+    /// Says as which type a field is compared. nil if it cannot be.
+    package static func letter(for type: DataType) -> String? {
+        switch type {
+        case .text, .boolean, .uuid, .bytea, .time: "0"
+        case .smallint, .integer, .bigint, .numeric: "1"
+        case .real, .double: "2"
+        case .date, .timestamp, .timestamptz: "3"
+        case .interval: "4"
+        default: nil
+        }
+    }
+
+    static let all: [ScalarFunction] = [
+        RowKernels.bytes(quote, [.text], "") { (row, out) throws(RowFailure) in
+            let text: UnsafeBufferPointer<UInt8> = row.text(0)
+            guard text.isEmpty || text.contains(where: "\"\\(), \t\n\r\u{B}\u{C}".utf8.contains) else {
+                return out.append(text)
+            }
+            out.append([0x22] + text.flatMap { $0 == 0x22 || $0 == 0x5C ? [$0, $0] : [$0] } + [0x22])
+        },
+        RowKernels.bytes(fields, [.text], "") { (row, out) throws(RowFailure) in
+            let items: [[UInt8]] = split(row.text(0)).map { field in
+                guard let field else { return Array("NULL".utf8) }
+                return [0x22] + field.flatMap { $0 == 0x22 || $0 == 0x5C ? [0x5C, $0] : [$0] } + [0x22]
+            }
+            out.append([0x7B] + items.joined(separator: [0x2C]) + [0x7D])
+        },
+        ranking, ModifierFunctions.array(ranking),
+    ]
+
+    private static let ranking: ScalarFunction = RowKernels.bytes(rank, [.text, .text], "") {
+        (row, out) throws(RowFailure) in
+        for (field, letter) in zip(split(row.text(0)), row.text(1)) {
+            var bytes: [UInt8] = [field == nil ? 1 : 0]
+            if let field { bytes += try key(field, as: sorted[Int(letter - 0x30)]) }
+            out.append(bytes.flatMap { [0x41 + $0 >> 4, 0x41 + $0 & 15] })
+        }
+    }
+
+    private static func split(_ text: UnsafeBufferPointer<UInt8>) -> [[UInt8]?] {
+        var fields: [[UInt8]?] = [nil]
+        var rest: Slice<UnsafeBufferPointer<UInt8>> = text.dropFirst().dropLast()
+        var isQuoted: Bool = false
+        while let byte: UInt8 = rest.popFirst() {
+            if byte == 0x2C, !isQuoted {
+                fields.append(nil)
+                continue
+            }
+            if fields[fields.count - 1] == nil { fields[fields.count - 1] = [] }
+            let escapes: Bool = byte == 0x5C || byte == 0x22 && isQuoted && rest.first == byte
+            if byte == 0x22, !escapes {
+                isQuoted.toggle()
+            } else {
+                fields[fields.count - 1]?.append(escapes ? rest.popFirst() ?? byte : byte)
+            }
+        }
+        return fields
+    }
+
+    private static func key(_ number: some FixedWidthInteger & SignedInteger) -> [UInt8] {
+        withUnsafeBytes(of: (number ^ .min).bigEndian) { Array($0) }
+    }
+
+    private static func key(_ text: [UInt8], as type: DataType) throws(RowFailure) -> [UInt8] {
+        if type == .numeric { return key(ofNumber: text) }
+        let value: Datum
+        do { value = try TextFormat.parse(String(decoding: text, as: UTF8.self), as: type) } catch {
+            throw RowFailure(error.code, error.message)
+        }
+        switch value {
+        case .timestamptz(let time): return key(time)
+        case .interval(let interval): return key(interval.span)
+        case .double(let number):
+            let size = Int64(abs(number).bitPattern)
+            return key(number < 0 ? -size : size)
+        default: return text + [0]
+        }
+    }
+
+    private static func key(ofNumber text: [UInt8]) -> [UInt8] {
+        let isNegative: Bool = text.first == UInt8(ascii: "-")
+        var digits: ArraySlice<UInt8> = text.dropFirst(isNegative ? 1 : 0)
+        if digits.contains(UInt8(ascii: ".")) { while digits.last == 0x30 { digits.removeLast() } }
+        // Infinity and NaN come last, in this order.
+        let whole: Int32 = digits.first ?? 0 > 0x39 ? .max : Int32(digits.prefix { $0 >= 0x30 }.count)
+        let size: [UInt8] = key(whole) + digits.filter { $0 >= 0x30 } + [0]
+        return isNegative ? size.map(~) : size
+    }
+}

@@ -1,0 +1,44 @@
+extension OperatorKind {
+    /// Finds the partners of input 0's rows in input 1, which is an ``OperatorKind/index(key:)``. It keeps nothing.
+    ///
+    /// Output: the columns of both. See `docs/decisions/0101-multiway-joins.md`.
+    package struct Lookup: Hashable, Sendable, Codable {
+        /// An inner join on keys alone, or a left join on a unique key.
+        package var join: Join
+        /// Whether it sees the index with the epoch's changes, or as it was before them.
+        package var seesChanges: Bool
+        /// Whether changes that undo each other are left out first.
+        package var consolidates: Bool
+
+        package init(_ join: Join, seesChanges: Bool, consolidates: Bool) {
+            self.join = join
+            self.seesChanges = seesChanges
+            self.consolidates = consolidates
+        }
+    }
+
+    /// Of a join, or of a lookup.
+    package var anyJoin: Join? {
+        switch self {
+        case .join(let join): join
+        case .lookup(let lookup): lookup.join
+        default: nil
+        }
+    }
+}
+
+extension GraphNode {
+    /// Turns the nodes of a multiway join into ordinary joins that give the same rows.
+    package var withPlainJoins: GraphNode {
+        var node: GraphNode = self
+        switch kind {
+        case .index(let key): node.kind = .exchange(key: key)
+        case .lookup(let lookup): node.kind = .join(lookup.join)
+        case .paths:
+            node.kind = .exchange(key: [])
+            node.inputs = [inputs[0]]
+        default: break
+        }
+        return node
+    }
+}

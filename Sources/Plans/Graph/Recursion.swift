@@ -1,0 +1,20 @@
+extension OperatorKind {
+    /// `WITH RECURSIVE` in a view: the rows of input 0, and all that a step makes of them, again and again.
+    ///
+    /// All its inputs are on one worker. See `docs/decisions/0102-recursive-views.md`.
+    package struct Recursion: Hashable, Sendable, Codable {
+        /// Numbered from 0. Node *n* scans input *n*, but node 0 has the recursion's own rows. The last node gives the
+        /// next rows. Both have one more bigint at the end, which the step only passes on.
+        package var step: [GraphNode]
+        /// UNION without ALL.
+        package var isDistinct: Bool
+        /// One change may run through so many levels.
+        package var levelsMax: Int
+
+        package init(step: [GraphNode], isDistinct: Bool, levelsMax: Int) {
+            self.step = step
+            self.isDistinct = isDistinct
+            self.levelsMax = levelsMax
+        }
+    }
+}

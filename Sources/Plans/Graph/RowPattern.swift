@@ -1,0 +1,64 @@
+/// `MATCH_RECOGNIZE`, compiled. Columns are the arguments of its ``OperatorKind/Process``.
+package struct RowPattern: Hashable, Sendable, Codable {
+    package enum Step: Hashable, Sendable, Codable {
+        /// Takes the next row if it meets the condition of this variable.
+        case row(Int)
+        /// Goes on at `first`. If that leads to no match, it goes on at `second`.
+        case choice(first: Int, second: Int)
+        case jump(Int)
+        case accept
+    }
+
+    /// One of the rows matched so far.
+    package struct Place: Hashable, Sendable, Codable {
+        /// nil for any.
+        package var variable: Int?
+        package var isFirst: Bool = false
+        /// So many rows of the variable are passed over.
+        package var offset: Int = 0
+        /// From there, it goes back by so many rows of the partition.
+        package var back: Int = 0
+
+        package init(variable: Int?) { self.variable = variable }
+    }
+
+    /// A value of the rows matched so far.
+    package enum Read: Hashable, Sendable, Codable {
+        case value(column: Int, Place)
+        case aggregate(AggregateCall, variable: Int?)
+        /// The last row's variable, as a bigint.
+        case variable
+        /// Of the match in its partition, from 1.
+        case number
+    }
+
+    package struct Condition: Hashable, Sendable, Codable {
+        /// The row in question counts as matched.
+        package var reads: [Read]
+        /// Its columns are the reads.
+        package var test: Expression
+
+        package init(reads: [Read], test: Expression) {
+            self.reads = reads
+            self.test = test
+        }
+    }
+
+    /// Where the search goes on after a match.
+    package enum Skip: Hashable, Sendable, Codable {
+        case pastLastRow, toNextRow
+        case to(Place)
+    }
+
+    package var steps: [Step] = []
+    /// For each variable.
+    package var conditions: [Condition] = []
+    package var results: [Read] = []
+    package var skip: Skip = .pastLastRow
+    /// Whether a match gives results after each of its rows, and not only after the last.
+    package var showsAllRows: Bool = false
+    /// A match takes less than so many microseconds.
+    package var within: Int64?
+
+    package init() {}
+}

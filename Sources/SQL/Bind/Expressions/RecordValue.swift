@@ -1,0 +1,123 @@
+internal import Dataflow
+
+/// A row as one value. See ``RecordFunctions``.
+struct RecordValue {
+    let text: Expression
+    let fields: [RecordField]
+
+    init(_ text: Expression, _ fields: [RecordField]) {
+        self.text = text
+        self.fields = fields
+    }
+
+    init(_ values: [Bound], names: [String]? = nil) throws(Failure) {
+        fields = values.enumerated().map {
+            RecordField(name: names?[$0] ?? "f\($0 + 1)", type: $1.expression.type, ownType: $1.ownType)
+        }
+        var parts: [Expression] = try values.map { value throws(Failure) in
+            let own: Expression = try .formula(
+                value.type == .boolean ? "left(a::text, 1)" : "a::text", value.expression)
+            return .coalesce(
+                [.call("\(RecordFunctions.quote)(text)", [own], type: .text), .literal(.text(""), type: .text)],
+                type: .text)
+        }
+        // In pairs, so that the expression stays flat.
+        while parts.count > 1 {
+            parts = try stride(from: 0, to: parts.count, by: 2).map { [parts] index throws(Failure) in
+                index + 1 < parts.count ? try .formula("a || ',' || b", parts[index], parts[index + 1]) : parts[index]
+            }
+        }
+        text = ConstantFolding.foldAll(try .formula("'(' || a || ')'", parts.first ?? .literal(.text(""), type: .text)))
+    }
+
+    func field(_ index: Int, at location: Int) throws(Failure) -> Bound {
+        let all: Expression = .call("\(RecordFunctions.fields)(text)", [text], type: .text)
+        let own = Bound(expression: try .formula("(a::text[])[\(index + 1)]", all), location: location)
+        let value: Expression = try Coercion.coerce(own, to: fields[index].type, .explicit) ?? own.expression
+        return Bound(expression: value, location: location, ownType: fields[index].ownType)
+    }
+
+    /// Also of an array of rows.
+    var rank: Expression {
+        get throws(Failure) {
+            let letters: [String] = try fields.map { field throws(Failure) in
+                guard field.ownType == nil,
+                    let letter: String = RecordFunctions.letter(for: field.type == .character ? .text : field.type)
+                else {
+                    throw .unsupported(
+                        "an order of rows with a field of type \(Bound(expression: .literal(.null, type: field.type), location: -1, ownType: field.ownType).typeName)",
+                        at: nil, hint: "Compare their fields.")
+                }
+                return letter
+            }
+            return .call(
+                "\(RecordFunctions.rank)(\(text.type.name),text)",
+                [text, .literal(.text(letters.joined()), type: .text)], type: text.type)
+        }
+    }
+}
+
+extension TypeModifier {
+    /// The type for rows of all these types. nil unless all are rows with the same number of fields.
+    static func common(ofRows types: [TypeModifier?]) -> TypeModifier? {
+        guard var fields: [RecordField] = types.first??.recordFields,
+            types.allSatisfy({ $0?.recordFields?.count == fields.count })
+        else { return nil }
+        for other in types.compactMap({ $0?.recordFields }) {
+            // NULL has no type of its own, and counts as a text.
+            for index in fields.indices
+            where fields[index].type == .text || Coercion.isPossible(from: fields[index].type, to: other[index].type) {
+                fields[index].type = other[index].type
+            }
+        }
+        return .record(fields)
+    }
+}
+
+extension ExpressionBinder {
+    /// `ROW(…)`, or a table's whole row.
+    func record(_ syntax: ExpressionSyntax, of table: TableColumns? = nil) throws(Failure) -> Bound {
+        var items: [ExpressionSyntax] = []
+        for item in Self.fields(syntax, table) ?? [] {
+            if case .star = item.kind, let row: TableColumns = try wholeRow(item) {
+                items += Self.fields(row, item.location)
+            } else {
+                items.append(item)
+            }
+        }
+        let row = try RecordValue(try bindAll(items), names: table?.names)
+        var result = Bound(expression: row.text, location: syntax.location, ownType: .record(row.fields))
+        rowTypes[syntax.location] = result.ownType
+        if let table, let isThere: ExpressionSyntax = try presence(of: table, syntax.location) {
+            result.expression = try .formula("CASE WHEN a THEN b END", try value(isThere), row.text)
+        }
+        return result
+    }
+
+    /// Of a value that has been bound: the expressions for its fields. nil if it is no row.
+    func fields(ofRecord syntax: ExpressionSyntax, _ bound: Bound) -> [(name: String, value: ExpressionSyntax)]? {
+        guard bound.type == .text else { return nil }
+        return bound.ownType?.recordFields?.map {
+            ($0.name, ExpressionSyntax(kind: .field(syntax, $0.name), location: syntax.location))
+        }
+    }
+
+    /// A row with its fields' names, in JSON. All other values stay.
+    func asJSON(_ bound: Bound, for function: String) throws(Failure) -> Bound {
+        guard function.contains("json"), let fields: [RecordField] = bound.ownType?.recordFields else { return bound }
+        guard bound.type == .text else {
+            throw .unsupported(
+                "an array of rows in \(function)", at: bound.location, hint: "Collect the rows with json_agg.")
+        }
+        var members: [Bound] = []
+        for (index, field) in fields.enumerated() {
+            let value: Bound = try RecordValue(bound.expression, fields).field(index, at: bound.location)
+            members += [.unknown(field.name, at: bound.location), try asJSON(value, for: function)]
+        }
+        let object: Expression = try apply(
+            function.contains("jsonb") ? "jsonb_build_object" : "row_to_json", members, bound.location)
+        return Bound(
+            expression: try .formula("CASE WHEN a IS NOT NULL THEN b END", bound.expression, object),
+            location: bound.location)
+    }
+}

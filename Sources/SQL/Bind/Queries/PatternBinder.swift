@@ -1,0 +1,222 @@
+internal import Dataflow
+
+/// Binds `MATCH_RECOGNIZE` as a processor. That gives the values which the measures read, and a projection does the rest.
+final class PatternBinder {
+    private let syntax: PatternSyntax
+    private let input: QueryBinder.Source
+    private let queries: QueryBinder
+    /// What is computed of each row before the search.
+    private var arguments: [Expression] = []
+    /// Of the expressions that are being bound. Their columns are these reads.
+    private var reads: [(read: RowPattern.Read, type: DataType)] = []
+    /// The variable whose condition that is. nil for the measures.
+    private var defined: Int?
+    private var timeType: DataType = .timestamp
+
+    /// In a measure, it stands for the time of the match.
+    private static let timeColumn: Int = -1
+
+    init(_ syntax: PatternSyntax, over input: QueryBinder.Source, _ queries: QueryBinder) {
+        self.syntax = syntax
+        self.input = input
+        self.queries = queries
+    }
+
+    private func rowBinder() -> ExpressionBinder { queries.rowBinder(input.scope.columns, clause: "MATCH_RECOGNIZE") }
+
+    func bind(as alias: AliasSyntax?) throws(Failure) -> QueryBinder.Source {
+        let keys: [Bound] = try rowBinder().bindAll(syntax.partitionBy)
+        for key in keys { try Resolution.checkEquality(of: key.type, at: key.location) }
+        let order: [ExpressionBinder.SortUse] = try rowBinder().sortUses(syntax.orderBy)
+        guard let time: Expression = order.first?.expression, ClockTypes.all.contains(time.type), !order[0].descending
+        else {
+            throw Failure(
+                .datatypeMismatch, "ORDER BY of MATCH_RECOGNIZE must begin with an ascending timestamp",
+                at: syntax.orderBy.first?.expression.location)
+        }
+        timeType = time.type
+        var pattern: RowPattern = try compiled()
+        let results: [(value: Bound, name: String)] = try results(keys: keys, order: order.map(\.expression))
+        pattern.results = reads.map(\.read)
+        var values: [Expression] = keys.map(\.expression) + [time]
+        var process = OperatorKind.Process(
+            key: "", partitionBy: Array(keys.indices), time: keys.count,
+            arguments: arguments.map { values.place(of: $0) }, types: reads.map(\.type))
+        process.tieBy = order.dropFirst().map { $0.key { values.place(of: $0) } }
+        process.pattern = pattern
+        let matches: Plan = .analytic(.project(input.plan, values), .process(process))
+        let shown: [Expression] = results.map {
+            $0.value.expression.mappingColumns { $0 == Self.timeColumn ? keys.count : values.count + 1 + $0 }
+        }
+        let columns: [Scope.Column] = (zip(keys, syntax.partitionBy).map { ($0, $1.columnName().name) } + results).map {
+            value, name in
+            Scope.Column(
+                name: name, type: value.expression.type, isNullable: true, label: TypeLabel(modifier: value.ownType))
+        }
+        return (
+            .project(matches, matches.columns.prefix(keys.count) + shown),
+            try QueryBinder.scope(columns, alias, default: nil, at: syntax.location)
+        )
+    }
+
+    /// Without its results.
+    private func compiled() throws(Failure) -> RowPattern {
+        guard !syntax.term.mayBeEmpty else {
+            throw .unsupported(
+                "a pattern that matches no row at all", at: syntax.location, hint: "Let it need one, as a+ does.")
+        }
+        var pattern = RowPattern()
+        try syntax.term.compile(into: &pattern.steps, at: syntax.location)
+        pattern.steps.append(.accept)
+        pattern.skip = syntax.skip
+        pattern.showsAllRows = syntax.showsAllRows
+        if let within: ExpressionSyntax = syntax.within {
+            pattern.within = Int64(try queries.length(within, "WITHIN", rowBinder()).span)
+        }
+        for variable in syntax.variables.indices {
+            defined = variable
+            let written: ExpressionSyntax =
+                syntax.definitions[variable] ?? ExpressionSyntax(kind: .boolean(true), location: syntax.location)
+            let test: Expression = try matchBinder().condition(written, "DEFINE")
+            guard !test.isVolatile, !test.callsSystem else {
+                throw .unsupported("a volatile or system function in DEFINE", at: written.location)
+            }
+            pattern.conditions.append(.init(reads: exchange(&reads, with: []).map(\.read), test: test))
+        }
+        defined = nil
+        return pattern
+    }
+
+    /// With ALL ROWS PER MATCH, the columns of the order come before the measures, and all others behind them.
+    private func results(keys: [Bound], order: [Expression]) throws(Failure) -> [(value: Bound, name: String)] {
+        let measures: [(value: Bound, name: String)] = try syntax.measures.map { own throws(Failure) in
+            (try matchBinder().bind(own.value), own.name)
+        }
+        guard syntax.showsAllRows else { return measures }
+        func own(_ index: Int) -> (value: Bound, name: String) {
+            let column: Scope.Column = input.scope.columns[index]
+            let value = Bound(
+                expression: .column(index, type: column.type), location: syntax.location, ownType: column.label.ownType)
+            return (read(value, at: RowPattern.Place(variable: nil)), column.name)
+        }
+        let rest: [Int] = try input.scope.star(nil, at: syntax.location).filter {
+            !keys.map(\.expression.columnIndex).contains($0)
+        }
+        let first: [Int] = order.compactMap(\.columnIndex).filter(rest.contains)
+        return first.map(own) + measures + rest.filter { !first.contains($0) }.map(own)
+    }
+
+    // MARK: Values of a match
+
+    private func matchBinder() -> ExpressionBinder {
+        let binder: ExpressionBinder = queries.rowBinder([], clause: "MATCH_RECOGNIZE")
+        binder.intercept = valueOfMatch
+        return binder
+    }
+
+    private func column(for read: RowPattern.Read, _ type: DataType) -> Expression {
+        if !reads.contains(where: { $0.read == read }) { reads.append((read, type)) }
+        return .column(reads.firstIndex { $0.read == read } ?? 0, type: type)
+    }
+
+    private func read(_ value: Bound, at given: RowPattern.Place) -> Bound {
+        var place: RowPattern.Place = given
+        // That is the row in question.
+        if place.variable == defined, !place.isFirst, place.offset == 0 { place.variable = nil }
+        let own: Expression = column(
+            for: .value(column: arguments.place(of: value.expression), place), value.expression.type)
+        return Bound(expression: own, location: value.location, ownType: value.ownType)
+    }
+
+    private func valueOfMatch(_ written: ExpressionSyntax) throws(Failure) -> Bound? {
+        if case .column = written.kind { return try navigate(written, RowPattern.Place(variable: nil)) }
+        guard case .call(let call) = written.kind, call.over == nil else { return nil }
+        let value: Expression
+        switch (call.name, call.arguments.count) {
+        case ("first", 1...2), ("last", 1...2), ("prev", 1...2):
+            return try navigate(written, RowPattern.Place(variable: nil))
+        case ("next", _):
+            throw .unsupported(
+                "NEXT in MATCH_RECOGNIZE", at: written.location,
+                hint: "Add a variable for the next row, and use PREV there.")
+        case ("match_number", 0): value = column(for: .number, .bigint)
+        case ("match_rowtime", 0) where defined == nil: value = .column(Self.timeColumn, type: timeType)
+        case ("classifier", 0):
+            let names: Expression = .literal(.array(syntax.variables.map(Datum.text), .text), type: .array(of: .text))
+            value = try .formula("a[b::integer + 1]", names, column(for: .variable, .bigint))
+        case _ where AggregateNames.isKnown(call.name): value = try aggregate(call, written.location)
+        default: return nil
+        }
+        return Bound(expression: value, location: written.location)
+    }
+
+    /// `PREV(FIRST(a.x, 1), 2)`, or a part of that.
+    private func navigate(
+        _ written: ExpressionSyntax, _ outer: RowPattern.Place, allowed: [String] = ["prev", "first", "last"]
+    ) throws(Failure) -> Bound {
+        var place: RowPattern.Place = outer
+        guard case .call(let call) = written.kind, allowed.contains(call.name), (1...2).contains(call.arguments.count)
+        else {
+            let value: Bound = try ofOneVariable(&place.variable, written.location) { binder throws(Failure) in
+                try binder.bind(written)
+            }
+            return read(value, at: place)
+        }
+        guard
+            case .integer(let count) = call.arguments.dropFirst().first?.kind ?? .integer(call.name == "prev" ? 1 : 0),
+            (0...1_000).contains(count)
+        else {
+            throw Failure(
+                .invalidParameterValue, "the offset of \(call.name) must be a number from 0 to 1000",
+                at: call.arguments[1].location)
+        }
+        if call.name == "prev" { place.back = Int(count) } else { place.offset = Int(count) }
+        place.isFirst = call.name == "first"
+        return try navigate(call.arguments[0], place, allowed: call.name == "prev" ? ["first", "last"] : [])
+    }
+
+    private func aggregate(_ call: CallSyntax, _ location: Int) throws(Failure) -> Expression {
+        var variable: Int?
+        let use: ExpressionBinder.AggregateUse = try ofOneVariable(&variable, location) { binder throws(Failure) in
+            try binder.aggregateUse(call, location)
+        }
+        guard !use.isDistinct, use.filter == nil, use.orderBy.isEmpty, use.function.argumentsChecked < 2, use.key == nil
+        else {
+            throw .unsupported(
+                "this form of \(call.name) in MATCH_RECOGNIZE", at: location, hint: "Collect the values with array_agg."
+            )
+        }
+        return ExpressionBinder.shown(
+            column(for: .aggregate(use.call { arguments.place(of: $0) }, variable: variable), use.type), use)
+    }
+
+    /// Binds something over one row, and finds the variable that its columns name.
+    private func ofOneVariable<Value>(
+        _ variable: inout Int?, _ location: Int, _ bind: (ExpressionBinder) throws(Failure) -> Value
+    ) throws(Failure) -> Value {
+        var named: Set<Int?> = []
+        let binder: ExpressionBinder = rowBinder()
+        binder.intercept = { [self] written throws(Failure) in
+            switch written.kind {
+            case .column(let qualifier, let name):
+                let own: Int? = syntax.variables.firstIndex { $0 == qualifier }
+                named.insert(own)
+                return own == nil
+                    ? nil
+                    : try rowBinder().bind(
+                        ExpressionSyntax(kind: .column(qualifier: nil, name: name), location: written.location))
+            case .star(let qualifier?) where syntax.variables.contains(qualifier):
+                named.insert(syntax.variables.firstIndex(of: qualifier))
+                return Bound(expression: .literal(.boolean(true), type: .boolean), location: written.location)
+            default: return nil
+            }
+        }
+        let value: Value = try bind(binder)
+        guard named.count < 2 else {
+            throw Failure(
+                .invalidColumnReference, "all columns in this call must be of one pattern variable", at: location)
+        }
+        variable = named.first ?? nil
+        return value
+    }
+}

@@ -1,0 +1,88 @@
+internal import Actors
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import Synchronization
+
+/// The statistics that plans on this node have needed lately. They come from samples, so they cost ingest nothing.
+final class StatisticsCache: Sendable {
+    private struct Entry {
+        /// nil if the relation could not be read.
+        let statistics: RowStatistics?
+        let time: ContinuousClock.Instant = .now
+    }
+
+    /// For one statement. It notes the relations whose statistics it lacks.
+    final class Use: Sendable {
+        private let cache: StatisticsCache
+        private let since: ContinuousClock.Instant
+        private let missed = Mutex<Set<RelationID>>([])
+
+        init(_ cache: StatisticsCache, ageMax: Duration) {
+            self.cache = cache
+            since = .now - ageMax
+        }
+
+        func statistics(of id: RelationID) -> RowStatistics? {
+            if let entry: Entry = cache.entries.withLock({ $0[id] }), entry.time >= since { return entry.statistics }
+            missed.withLock { _ = $0.insert(id) }
+            return nil
+        }
+
+        /// Returns whether that has given any.
+        func sampleMissed(_ catalog: Catalog, _ coordinator: Coordinator) async -> Bool {
+            var found: Bool = false
+            for relation in catalog.relations(among: missed.withLock { exchange(&$0, with: []) })
+            where await cache.refresh(relation, coordinator) != nil { found = true }
+            return found
+        }
+    }
+
+    private let entries = Mutex<[RelationID: Entry]>([:])
+
+    /// How old they may be for a query.
+    static let ageMax: Duration = .seconds(30)
+    private static let bytesMax: Int = 32 << 20
+
+    func forget(_ isStale: (RelationID) -> Bool) { entries.withLock { $0 = $0.filter { !isStale($0.key) } } }
+
+    func refresh(_ relation: Relation, _ coordinator: Coordinator) async -> RowStatistics? {
+        var found: RowStatistics?
+        // A plan can do without.
+        do { found = try await Self.sample(relation, coordinator) } catch { found = nil }
+        entries.withLock { entries in
+            entries = entries.filter { $0.value.time >= .now - Self.ageMax }
+            if entries.values.reduce(0, { $0 + ($1.statistics?.sample.byteCount ?? 0) }) > Self.bytesMax {
+                entries = [:]
+            }
+            entries[relation.id] = Entry(statistics: found)
+        }
+        return found
+    }
+
+    /// Of a table without a key, it has the first records of each partition.
+    static func sample(_ relation: Relation, _ coordinator: Coordinator) async throws -> RowStatistics {
+        guard await coordinator.catalog().0.isUpgraded else {
+            throw SessionError(.statement, .objectNotInPrerequisiteState, "statistics need all nodes to be upgraded")
+        }
+        let columns: [ColumnSchema] = relation.schema?.sourceColumns ?? relation.columns
+        let node = GraphNode(
+            id: OperatorID(1), kind: .scan(relation: relation.id), inputs: [], types: columns.map(\.type), owner: "")
+        var plan = QueryPlan(graph: Graph(nodes: [node]), output: node.id, columns: columns)
+        plan.isSample = true
+        plan.scansLogs = true
+        let read: ViewRead = try await coordinator.read(
+            [relation.id], for: plan, after: Frontier(), needsClock: false, timeout: .milliseconds(50))
+        if let failure: QueryError = read.failure { throw failure }
+        var parts: [Delta] = read.rows[relation.id] ?? []
+        var count: Int = parts.reduce(0) { sum, rows in (0..<rows.count).reduce(sum) { $0 + Int(rows.weight(at: $1)) } }
+        if let scan: TableScan = read.scans[relation.id] {
+            count = scan.recordCount
+            while parts.reduce(0, { $0 + $1.byteCount }) < 1 << 20, let more: [Delta] = try await scan.next() {
+                parts += more
+            }
+        }
+        let none = Delta(columns: node.types.map { Column(nulls: 0, of: $0) }, count: 0)
+        return RowStatistics(rows: Double(count), sample: RowStatistics.sample(of: parts) ?? none)
+    }
+}
