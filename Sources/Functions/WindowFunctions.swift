@@ -5,7 +5,7 @@ enum WindowFunctions {
     }
 
     /// The most windows that one row may be in. The row is copied for each.
-    static let hopsMax = 1000
+    static let hopsMax = 1500
 
     /// Windows that cumulate all begin at a multiple of the size, and end one step after the other.
     private static func hop(_ type: DataType, cumulates: Bool = false) -> TableFunction {

@@ -131,6 +131,14 @@ import Testing
         #expect(control.deploy([Fixture.view("v", id: 2, of: table)]) == .accepted)
     }
 
+    @Test func theOldestGoUntilTheOthersFit() {
+        let all = (0..<5).map { Control().manifest(Epoch(Int64($0)), to: 1) }
+        let sizes = Dictionary(uniqueKeysWithValues: all.map { ($0.allFiles[0], 10) })
+        #expect(SnapshotManifest.surplus(of: all, but: [0, 4], sizes: sizes, bytesMax: 50) == ([], 50))
+        #expect(SnapshotManifest.surplus(of: all, but: [0, 4], sizes: sizes, bytesMax: 35) == ([1, 2], 30))
+        #expect(SnapshotManifest.surplus(of: all, but: [0, 4], sizes: sizes, bytesMax: 5) == ([1, 2, 3], 20))
+    }
+
     @Test func theNewestAreKeptAndOneADay() {
         let day: Int64 = 86_400_000_000
         let control = Control()

@@ -24,6 +24,8 @@ final class PipelineHarness {
     var moves: Moves?
     /// Whether operators and views go to disk at random.
     let spills: Bool
+    /// nil if the planner's claims are not checked. Checks make operators build all columns.
+    private var checks: [ClaimCheck]?
     /// Partitions per table.
     private let partitions: [String: Int]
 
@@ -80,6 +82,7 @@ final class PipelineHarness {
     ) {
         if moves { self.moves = Moves() }
         self.partitions = partitions
+        if !moves, seed % 3 == 0 { checks = [] }
         spills = maySpill && seed % (moves ? 5 : 13) < 2
         rng = SeededGenerator(seed: seed)
         self.workers = (0..<workers).map { Worker(index: $0, workerCount: workers) }
@@ -95,11 +98,18 @@ final class PipelineHarness {
             else {
                 throw OracleError(message: "not a CREATE statement: \(text)")
             }
+            let claims = checks == nil || epoch > 0 ? [:] : try SQLCompiler.claims(of: statement, catalog: catalog)
             catalog.apply(deployment)
             moves?.isNew = true
             note(deployment)
             for (worker, outlets) in zip(workers, outlets) {
                 try worker.install(deployment.graph.nodes, outlets: outlets)
+            }
+            for node in deployment.graph.nodes {
+                guard let check = claims[node.id].map({ ClaimCheck(node, $0, of: statement.text, workers) }) else {
+                    continue
+                }
+                checks?.append(check)
             }
             if case .table(let schema) = deployment.relation.kind, schema.format != .native {
                 let partitions = partitions[schema.name] ?? 1
@@ -252,6 +262,7 @@ final class PipelineHarness {
             }
         }
         precondition(queues.allSatisfy(\.isEmpty), "the epoch ended with messages in flight")
+        for index in (checks ?? []).indices { checks?[index].endEpoch(watermarks: watermarks) }
     }
 
     /// A worker's share of the records, decoded, in batches of random sizes.

@@ -13,6 +13,7 @@ from . import (
     flat,
     functions,
     others,
+    patterns,
     payments,
     processors,
     pushes,
@@ -29,7 +30,7 @@ from . import (
 from .common import Session
 from .job import Job
 
-OVER_FILES = {"shop": shop, "site": site, "payments": payments, "flat": flat, "tpch": tpch, "others": others}
+OVER_FILES = {"shop": shop, "site": site, "payments": payments, "patterns": patterns, "flat": flat, "tpch": tpch, "others": others}
 SERVED = {"cases": cases, "pushes": pushes, "views": views, "sharing": sharing, "postgres": clients, "subscribers": subscribers, "switches": switches, "buses": buses, "apis": apis,
           "databases": databases, "processors": processors, "functions": functions, "python": python, "archive": archive}
 GROUPS = [*OVER_FILES, *SERVED]

@@ -104,7 +104,7 @@ def race(session: Session, job: Job, runs: int, flink: Flink | None = None,
     result = Race(session, job)
     print(f"{job.name}: {job.records:,} records", flush=True)
     for number in range(session.runs or runs):
-        if session.has_peers:
+        if session.has_peers and job.duckdb:
             result.add(DUCKDB, duckdb(job, has_rows=number == 0))
             if number == 0 and job.keeping:
                 for way in job.pipelines:

@@ -447,3 +447,20 @@ class Replay(Step):
 
     def sql(self, world: World) -> str:
         return f"REPLAY {self.name}"
+
+
+@dataclass(frozen=True)
+class Replan(Replay):
+    """A replay if there is another plan, and else nothing."""
+
+    @classmethod
+    def draw(cls, dice: Dice) -> Self:
+        return super().draw(dice)
+
+    def apply(self, world: World) -> None:
+        view = world.get(self.name)
+        assume(not world.owns(self.user, view) or world.reads_inputs(self.user, view))
+        super().apply(world)
+
+    def sql(self, world: World) -> str:
+        return f"REPLAN {self.name}"

@@ -31,8 +31,8 @@ final class IndexOperator: Operator {
 
     override func beginEpoch(watermarks: [RelationID: Int64]) { wasEmpty = lookup?.isEmpty ?? (stateEntries == 0) }
 
-    override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
-        let rows: Delta = stored.withoutNullKeys(delta)
+    /// Nothing finds the rows with a NULL key. They are kept for new versions of a view: see ``Supply``.
+    override func process(_ rows: Delta, port: Int, emit: (Delta) -> Void) {
         guard rows.count > 0, lookup == nil || !wasEmpty else { return }
         if lookup == nil, let cold {
             if formerCold == nil { formerCold = cold.version }

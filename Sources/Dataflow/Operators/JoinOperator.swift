@@ -158,7 +158,7 @@ final class JoinOperator: Operator {
                 }
                 if other.isTallied { other.tally(pairs.stored) { rows.weight(at: Int(pairs.batch[$0])) } }
                 guard spec.kind.isWide else { return }
-                emit(pairs.joined(to: rows, port: port))
+                emit(pairs.joined(to: rows, port: port, stop))
             }
         }
         match(rows, mine, other, port) { all in
@@ -184,7 +184,7 @@ final class JoinOperator: Operator {
         let count = pairs.batch.count
         comparedPairs = (comparedPairs ?? 0) + Int64(count)
         let isTrue = condition.evaluate(columns, count: count, errors: &failures)
-        if !failures.isEmpty { report(failures, of: pairs.joined(to: rows, port: port)) }
+        if !failures.isEmpty { report(failures, of: pairs.joined(to: rows, port: port, stop)) }
         withUnsafeTemporaryAllocation(of: Int32.self, capacity: 2 * count) { numbers in
             withUnsafeTemporaryAllocation(of: Int64.self, capacity: count) { weights in
                 var kept = 0

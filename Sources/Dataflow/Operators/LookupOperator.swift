@@ -36,7 +36,7 @@ final class LookupOperator: Operator {
         side.encode(rows)
         index.match(rows, of: side, seesChanges: spec.seesChanges, until: stop) { pairs in
             if isOuter { for (row, weight) in zip(pairs.batch, pairs.weights) { partners[Int(row)] += weight } }
-            pairs.forEachPiece(with: rows, longest: longest) { emit($0.joined(to: rows, port: 0)) }
+            pairs.forEachPiece(with: rows, longest: longest) { emit($0.joined(to: rows, port: 0, stop)) }
         }
         if partners.contains(0) { emit(padded(rows.kept { partners[$0] == 0 })) }
     }

@@ -7,6 +7,9 @@ struct Pairs {
     let store: RowStore
     let columns: [Int]?
 
+    /// It leaves room for sums.
+    private static var weightMax: UInt64 { 1 << 50 }
+
     func gather(column: Int) -> Column { store.gather(column: columns?[column] ?? column, stored) }
 
     /// - Parameter longest: the batch's ``Delta/longestText``.
@@ -22,13 +25,23 @@ struct Pairs {
     }
 
     /// The columns of the batch come first if it is of port 0.
-    func joined(to rows: Delta, port: Int) -> Delta {
+    func joined(to rows: Delta, port: Int, _ stop: StopFlag?) -> Delta {
         let own: Delta = batch.elementsEqual(0..<Int32(rows.count)) ? rows : rows.gather(batch)
         let others: [Column] = (columns?.indices ?? store.types.indices).map(gather(column:))
         var result = Delta(columns: port == 0 ? own.columns + others : others + own.columns, count: own.count)
         guard own.weights != nil || weights.contains(where: { $0 != 1 }) else { return result }
+        var isTooMany: Bool = false
         result.weights = Column(type: .bigint, count: own.count) { (out: UnsafeMutableBufferPointer<Int64>) in
-            for row in 0..<own.count { out[row] = own.weight(at: row) * weights[row] }
+            for row in 0..<own.count {
+                let (weight, overflows) = own.weight(at: row).multipliedReportingOverflow(by: weights[row])
+                if overflows || weight.magnitude > Self.weightMax { isTooMany = true }
+                out[row] = isTooMany ? 1 : weight
+            }
+        }
+        if isTooMany {
+            _ = stop?.end(
+                because: "a join gives one row more than \(Self.weightMax) times; remove duplicates before it")
+            precondition(stop?.endsWork() == true, "a weight is too large")
         }
         return result
     }

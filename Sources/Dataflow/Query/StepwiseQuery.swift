@@ -10,6 +10,7 @@ package struct StepwiseQuery: Sendable {
 
     /// A plan in which each use of a relation has a scan with a name of its own.
     private struct Split {
+        let whole: QueryPlan
         var rest: QueryPlan
         var fragments: [RelationID: QueryFragment]
         var relations: [RelationID: Relation] = [:]
@@ -18,7 +19,9 @@ package struct StepwiseQuery: Sendable {
         init(_ given: QueryPlan, _ catalog: Catalog) {
             var plan: QueryPlan = given
             plan.recursions = nil
+            plan.isAnalyzed = nil
             let uses: [RelationID: RelationID] = plan.separateScans { catalog[$0] != nil }
+            whole = plan
             (fragments, rest) = plan.split { uses[$0] != nil }
             relations = uses.compactMapValues { catalog[$0] }
             for (id, relation) in relations { fragments[id]?.indexes = relation.keptIndexes.map(\.keys) }
@@ -56,7 +59,7 @@ package struct StepwiseQuery: Sendable {
     package init?(_ query: QueryPlan, _ catalog: Catalog) {
         let recursions: [QueryPlan.Recursion] = query.recursions ?? []
         guard !recursions.isEmpty || query.graph.nodes.contains(where: { $0.inputs.count > 1 }), query.hidden == nil,
-            query.isAnalyzed != true, query.wanted == nil, query.isPlain,
+            query.wanted == nil, query.isPlain,
             recursions.allSatisfy({ $0.base.isPlain && $0.step.isPlain })
         else { return nil }
         self.query = query
@@ -70,7 +73,9 @@ package struct StepwiseQuery: Sendable {
 
     @concurrent
     package func read(in room: MemoryBudget.Share, _ given: Fetch) async -> Rest? {
+        var asked: [OperatorKind: QueryFragment] = [:]
         func fetch(_ id: RelationID, _ own: QueryFragment) async -> [Delta]? {
+            if query.isAnalyzed == true { asked[own.nodes[0].kind] = own }
             var fragment: QueryFragment = own
             fragment.shares = query.shares
             guard let rows: [Delta] = await given(id, fragment),
@@ -79,6 +84,19 @@ package struct StepwiseQuery: Sendable {
             else { return nil }
             return rows
         }
+        guard var rows: [RelationID: [Delta]] = await rowsOfScans(fetch) else { return nil }
+        guard query.isAnalyzed == true else { return (main.rest, rows) }
+        // All operators run in one place, over the rows that the last step has looked at.
+        for (id, relation) in main.relations {
+            guard var fragment: QueryFragment = asked[.scan(relation: id)] else { return nil }
+            fragment.isAnalyzed = true
+            guard let seen: [Delta] = await fetch(relation.id, fragment) else { return nil }
+            rows[id] = seen
+        }
+        return (main.whole, rows)
+    }
+
+    private func rowsOfScans(_ fetch: (RelationID, QueryFragment) async -> [Delta]?) async -> [RelationID: [Delta]]? {
         var known: [RelationID: [Delta]] = [:]
         for recursion in query.recursions ?? [] {
             guard let rows: [Delta] = await rows(of: recursion, known, fetch) else { return nil }
@@ -86,7 +104,7 @@ package struct StepwiseQuery: Sendable {
         }
         guard let (id, order) = main.leader, let limit: Int = query.limit, let relation: Relation = main.relations[id]
         else {
-            return await read(main, known, fetch).map { (main.rest, $0) }
+            return await read(main, known, fetch)
         }
         var count: Int = limit + query.offset + 1
         while count <= QueryFragment.topMax, let fragment: QueryFragment = main.fragments[id]?.first(count, by: order) {
@@ -94,9 +112,9 @@ package struct StepwiseQuery: Sendable {
             let isAll: Bool = first.reduce(0) { $0 + $1.count } < count
             known[id] = isAll ? first : Self.rows(first, before: count - 1, by: order)
             guard let rows: [RelationID: [Delta]] = await read(main, known, fetch) else { return nil }
-            if isAll { return (main.rest, rows) }
+            if isAll { return rows }
             guard let answer: QueryResult = Self.run(main.rest, rows) else { return nil }
-            if answer.rowCount == limit { return (main.rest, rows) }
+            if answer.rowCount == limit { return rows }
             count *= 8
         }
         return nil
@@ -181,20 +199,22 @@ extension QueryPlan {
         var chains: [OperatorID: [GraphNode]] = [:]
         var names: [RelationID: RelationID] = [:]
         var nodes: [GraphNode] = []
+        var copied: Set<OperatorID> = []
         var last: Int = graph.nodes.map(\.id.rawValue).max() ?? 0
         func copy(_ id: OperatorID) -> OperatorID {
             guard let chain: [GraphNode] = chains[id] else { return id }
             for var node in chain {
-                node.inputs = node.inputs.map { _ in OperatorID(last) }
+                node.inputs = node.inputs.map { _ in nodes[nodes.count - 1].id }
                 last += 1
-                node.id = OperatorID(last)
+                // EXPLAIN knows the first copy.
+                if !copied.insert(node.id).inserted { node.id = OperatorID(last) }
                 if case .scan(let relation) = node.kind {
                     names[RelationID("? \(last)")] = relation
                     node.kind = .scan(relation: RelationID("? \(last)"))
                 }
                 nodes.append(node)
             }
-            return OperatorID(last)
+            return nodes[nodes.count - 1].id
         }
         for var node in graph.nodes {
             if case .scan(let relation) = node.kind, isKept(relation) {

@@ -123,6 +123,11 @@ extension OperatorKind {
         case .join(var join):
             join.condition = join.condition.map(change)
             return .join(join)
+        case .recursion(var recursion):
+            for index in recursion.step.indices {
+                recursion.step[index].kind = recursion.step[index].kind.mapping(change)
+            }
+            return .recursion(recursion)
         case .process(var process):
             guard var pattern: RowPattern = process.pattern else { return self }
             for index in pattern.conditions.indices {

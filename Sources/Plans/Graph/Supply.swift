@@ -67,6 +67,11 @@ package struct Supply: Sendable {
         whole.view = views[node.id]
         if whole.view != nil, allows(whole) { return taps.append(whole) }
         var copy: GraphNode = node
+        if let tap: Tap = taps.first(where: { indexed(by: $0).contains(node.id) }), isUnplaced(node.id) {
+            copy.kind = .project(node.types.enumerated().map { .column($0, type: $1) })
+            copy.inputs = [tap.standIn]
+            return copies.append(copy)
+        }
         for (port, input) in node.inputs.enumerated() {
             let tap: Tap = Tap(node: node.id, port: port, types: nodes[input]?.types ?? [])
             if keepsInput(port, of: node), allows(tap) {
@@ -77,6 +82,34 @@ package struct Supply: Sendable {
             }
         }
         copies.append(copy)
+    }
+
+    /// The nodes whose rows an index has in its first columns, the nearest first. Empty for other taps.
+    private func indexed(by tap: Tap) -> [OperatorID] {
+        guard let index: GraphNode = nodes[tap.node], case .index = index.kind else { return [] }
+        var found: [OperatorID] = index.inputs
+        while let node: GraphNode = nodes[found[found.count - 1]],
+            let input: GraphNode = node.inputs.first.flatMap({ nodes[$0] })
+        {
+            switch node.kind {
+            case .exchange: break
+            case .project(let values) where values.starts(with: input.types.enumerated().map { .column($0, type: $1) }):
+                break
+            default: return found
+            }
+            found.append(input.id)
+        }
+        return found
+    }
+
+    /// Whether its rows come from the log, and may be on any worker.
+    private func isUnplaced(_ id: OperatorID) -> Bool {
+        guard let node: GraphNode = nodes[id] else { return false }
+        switch node.kind {
+        case .source: return true
+        case .filter, .project, .expand: return isUnplaced(node.inputs[0])
+        default: return false
+        }
     }
 
     private func allows(_ tap: Tap) -> Bool { !repeatsErrors || fallible(upTo: tap).isEmpty }
@@ -104,6 +137,11 @@ package struct Supply: Sendable {
             let own: Set<Relation.Cut> = Set(copy.inputs.flatMap { cuts[$0] ?? [] })
             cuts[copy.id] = Array(own)
             if copy.kind.keepsState, own.contains(where: { $0.wasSeen(by: copy.id) }) { lost.insert(copy.id) }
+        }
+        // An index must have the same rows as the path of its input.
+        for tap in taps
+        where indexed(by: tap).contains(where: { cuts[$0]?.contains { $0.wasSeen(by: tap.node) } == true }) {
+            lost.insert(tap.node)
         }
     }
 
@@ -179,4 +217,8 @@ extension GraphNode {
         default: !kind.expressions.allSatisfy(\.onlyCompares)
         }
     }
+}
+
+extension Supply.Tap {
+    package init(outputOf node: GraphNode) { self.init(node: node.id, types: node.types) }
 }

@@ -141,11 +141,7 @@ enum Coercion {
 
     /// The ``Bound/ownType`` that all operands with a type have.
     static func ownType(of operands: [Bound]) -> TypeModifier? {
-        let first: TypeModifier? = operands.first { !$0.isUnknown }?.ownType
-        if operands.contains(where: { $0.ownType?.recordFields != nil }) {
-            return TypeModifier.common(ofRows: operands.filter { !$0.isUnknown }.map(\.ownType))
-        }
-        return first != nil && operands.allSatisfy { $0.isUnknown || $0.ownType == first } ? first : nil
+        TypeModifier.common(of: operands.filter { !$0.isUnknown }.map(\.ownType))
     }
 
     /// All operands, converted to their common type.
@@ -161,7 +157,8 @@ enum Coercion {
                     .cannotCoerce, "\(construct) could not convert type \(operand.typeName) to \(type.name)",
                     at: operand.location)
             }
-            values.append(value)
+            values.append(
+                own == .inet && operand.ownType == .cidr ? applying(own, to: value, isExplicit: false) : value)
         }
         return (values, type)
     }

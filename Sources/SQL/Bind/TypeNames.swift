@@ -81,7 +81,11 @@ enum TypeNames {
         let search: TypeModifier? = ["tsvector": .searchVector, "tsquery": .searchQuery, "inet": .inet, "cidr": .cidr][
             syntax.name]
         let name: NameSyntax = try NameSyntax(parts: parts, location: syntax.location)
-        guard let own: TypeModifier = search ?? enums(name).map(TypeModifier.enumeration) else { return nil }
+        // Enums of earlier releases may be named like an address.
+        guard
+            let own: TypeModifier = (search?.isAddress == false ? nil : enums(name).map(TypeModifier.enumeration))
+                ?? search
+        else { return nil }
         guard syntax.modifiers.isEmpty else {
             throw Failure(.syntaxError, "type modifier is not allowed for type \"\(syntax.name)\"", at: syntax.location)
         }

@@ -9,16 +9,17 @@ enum JoinKeys {
     /// One relation of the product.
     private struct Part {
         var plan: Plan
-        /// Its columns, by their numbers in the original product.
+        /// Its columns, by their numbers among those of all relations.
         var columns: Range<Int>
         /// Its place in the text. −1 if unknown.
         var location = -1
     }
 
-    static func join(_ product: Plan, _ conditions: [Expression]) throws(Failure) -> Plan {
-        var conditions = conditions
+    static func join(_ product: Plan, _ given: [Expression]) throws(Failure) -> Plan {
+        var conditions: [Expression] = []
         var parts: [Part] = []
-        flatten(product, 0, &parts, &conditions)
+        let shown: [Int] = flatten(product, &parts, &conditions)
+        conditions += given.map { $0.mappingColumns { shown[$0] } }
         // Whether there is only one row is checked for the outer rows. Below the join, rows that nobody needs could
         // cause the error.
         let checks = conditions.filter { $0.calls(SingleRow.functionKey) }
@@ -51,22 +52,44 @@ enum JoinKeys {
         let types = product.types
         return .project(
             .filtered(plan, (open + checks).map { $0.mappingColumns { place[$0] ?? $0 } }),
-            types.indices.map { .column(place[$0] ?? $0, type: types[$0]) })
+            zip(shown, types).map { .column(place[$0] ?? $0, type: $1) })
     }
 
     /// Splits products into their relations, even below conditions and plain selections of columns.
-    private static func flatten(_ plan: Plan, _ offset: Int, _ parts: inout [Part], _ conditions: inout [Expression]) {
+    /// Returns the numbers of the plan's columns.
+    private static func flatten(_ plan: Plan, _ parts: inout [Part], _ conditions: inout [Expression]) -> [Int] {
         switch plan {
         case .cross(let left, let right, let location):
-            flatten(left, offset, &parts, &conditions)
+            let first: [Int] = flatten(left, &parts, &conditions)
             let count = parts.count
-            flatten(right, offset + left.types.count, &parts, &conditions)
-            parts[count].location = location
-        case .filter(.cross(let left, let right, let location), let condition):
-            conditions.insert(contentsOf: condition.conjuncts.map { $0.mappingColumns { $0 + offset } }, at: 0)
-            flatten(.cross(left, right, location: location), offset, &parts, &conditions)
+            defer { parts[count].location = location }
+            return first + flatten(right, &parts, &conditions)
+        case .filter(let input, let condition) where isProduct(plan):
+            let later: Int = conditions.count
+            let columns: [Int] = flatten(input, &parts, &conditions)
+            conditions.insert(
+                contentsOf: condition.conjuncts.map { $0.mappingColumns { columns[$0] } }, at: conditions.count - later)
+            return columns
+        case .project(let input, let values) where isProduct(plan):
+            let columns: [Int] = flatten(input, &parts, &conditions)
+            return values.compactMap(\.columnIndex).map { columns[$0] }
         default:
+            let offset: Int = parts.last?.columns.upperBound ?? 0
             parts.append(Part(plan: plan, columns: offset..<offset + plan.types.count))
+            return Array(parts[parts.count - 1].columns)
+        }
+    }
+
+    /// `isHidden` is set below a selection, where a sub-query may have ended.
+    private static func isProduct(_ plan: Plan, isHidden: Bool = false) -> Bool {
+        switch plan {
+        case .cross: true
+        case .filter(.cross, _) where !isHidden: true
+        case .filter(let input, let condition):
+            !FormerRules.apply && !condition.isVolatile && !condition.mayFail && isProduct(input, isHidden: true)
+        case .project(let input, let values):
+            !FormerRules.apply && values.allSatisfy { $0.columnIndex != nil } && isProduct(input, isHidden: true)
+        default: false
         }
     }
 

@@ -25,7 +25,10 @@ struct ForeignClauses {
                 let last: Int = min(tokens[(index + 1)...].bracketed.endIndex, tokens.endIndex - 1)
                 edits.append((span(index, last), "CROSS JOIN \"\(Self.mark)\"()"))
                 index = last
-            } else if has("qualify", at: index), TimeJoins(tokens: tokens, text: text).endsValue(at: index - 1) {
+            } else if has("qualify", at: index), TimeJoins(tokens: tokens, text: text).endsValue(at: index - 1),
+                !has("by", at: index - 1),
+                !tokens[index + 1].isSymbol(","), !tokens[index + 1].isSymbol(")"), !has("from", at: index + 1)
+            {
                 edits += qualify(at: index)
             } else if has("nulls", at: index + 1), has("ignore", at: index) || has("respect", at: index) {
                 edits += nulls(at: index)

@@ -48,12 +48,24 @@ struct PatternSyntax: Sendable {
         ) { reader, node throws(Failure) in
             try reader.query(node).orderBy
         }
+        var hasFinal: Bool = false
         while parser.take(measures.isEmpty ? "MEASURES" : ",") {
+            if !["RUNNING AS", "RUNNING .", "FINAL AS", "FINAL ."].contains(where: { parser.sees($0) }),
+                !parser.take("RUNNING"), parser.take("FINAL")
+            {
+                hasFinal = true
+            }
             let value: ExpressionSyntax = try parser.expression(before: "AS")
             try parser.expect("AS")
             measures.append((value, try parser.identifier(allowsKeywords: true)))
         }
         showsAllRows = !parser.take("ONE ROW PER MATCH") && parser.take("ALL ROWS PER MATCH")
+        _ = parser.take("OMIT EMPTY MATCHES") || parser.take("SHOW EMPTY MATCHES")
+        if showsAllRows, hasFinal || parser.sees("WITH UNMATCHED") {
+            throw .unsupported(
+                "ALL ROWS PER MATCH with FINAL or unmatched rows", at: parser.location,
+                hint: "Use a window over MATCH_NUMBER(), or a left join.")
+        }
         // It names a variable, so it is read after the pattern.
         var after: StatementParser = parser
         if parser.sees("AFTER MATCH") { parser.rest.removeFirst(parser.count(before: ["PATTERN ("])) }
@@ -109,7 +121,11 @@ struct PatternSyntax: Sendable {
                 if parser.sees("PERMUTE (") {
                     throw .unsupported("PERMUTE", at: parser.location, hint: "Write the orders: (a b | b a).")
                 }
-                let name: String = try parser.identifier()
+                let name: String =
+                    parser.sees("^") || parser.sees("$") || parser.sees("{") ? "$" : try parser.identifier()
+                if name.hasSuffix("$") {
+                    throw .unsupported("an anchor or an exclusion in a pattern", at: parser.location)
+                }
                 term = .variable(variables.firstIndex(of: name) ?? variables.count)
                 if !variables.contains(name) { variables.append(name) }
                 guard variables.count <= 256 else {

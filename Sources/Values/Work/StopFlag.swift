@@ -16,7 +16,7 @@ package final class StopFlag {
     }
 
     /// Returns whether the work has ended.
-    func end(because reason: String) -> Bool {
+    package func end(because reason: String) -> Bool {
         (common ?? self).refuse?(reason)
         return isSet
     }

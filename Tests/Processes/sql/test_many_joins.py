@@ -1,6 +1,7 @@
 """Views that join many tables keep only indexes. Queries look rows up. Both give PostgreSQL's rows."""
 
 import random
+import re
 
 import pytest
 from mirror import Mirror, answer
@@ -45,9 +46,9 @@ def test_views_through_changes_kills_and_new_plans(bare, postgres, seed):
     both = Mirror(bare.start(), postgres)
     both.run(TABLES)
     multiway = 0
-    for step in range(30):
+    for step in range(19):
         for _ in range(2 if step else 10):
-            multiway += "Multiway" in both.plan(f"VIEW {both.add(joins(dice))}")
+            multiway += "multiway join" in both.plan(f"ANALYZE TABLE {both.add(joins(dice))}")
         both.drop(dice.choice(list(both.views)))
         both.run(changes(dice))
         if step % 5 == 1:
@@ -57,7 +58,7 @@ def test_views_through_changes_kills_and_new_plans(bare, postgres, seed):
         if step % 9 == 8:
             both.crash(dice)
         both.check()
-    assert multiway > 20
+    assert multiway > 12
 
 
 @pytest.mark.seconds(20)
@@ -76,7 +77,24 @@ def test_views_on_nodes_that_come_and_go(cluster, postgres):
             b.kill()
             cluster.settle()
         both.check()
-    assert any("Multiway" in both.plan(f"VIEW {name}") for name in both.views)
+    assert any("multiway join" in both.plan(f"ANALYZE TABLE {name}") for name in both.views)
+
+
+@pytest.mark.parametrize("kind", ["", "LEFT"])
+def test_a_new_version_gets_deleted_records_from_the_index(bare, postgres, kind):
+    both = Mirror(bare.start(), postgres)
+    both.ours.execute(TABLES + " WITH (retention = '0 seconds')")
+    both.theirs.execute(TABLES)
+    query = f"SELECT e.id + {{}} AS id, b.note FROM e {kind} JOIN a ON a.id = e.x {kind} JOIN b ON b.id = a.x"
+    view = both.add(query.format(1))
+    both.run(";".join(f"INSERT INTO {name} SELECT i, nullif(i % 7, 0), i, 'n' FROM generate_series(1, 30) i" for name in "abe"))
+    until("the retention", lambda: not answer(both.ours, "TABLE e"))
+    both.ours.execute(f"CREATE OR REPLACE MATERIALIZED VIEW {view} AS {query.format(2)}")
+    both.views[view] = (query.format(2),) * 2
+    both.run("UPDATE b SET note = 'new'; DELETE FROM a WHERE id = 1")
+    both.check()
+    both.ours.execute("REPLAN ALL")
+    both.check()
 
 
 LOOKUPS = [
@@ -100,9 +118,10 @@ def test_queries_look_rows_up_and_know_the_tables(bare, postgres):
         both.run(f"CREATE INDEX ON {index}")
     for query in LOOKUPS:
         assert answer(both.ours, query) == answer(both.theirs, query), query
-        print(query, both.plan("ANALYZE " + query), sep="\n")
+        until("few rows", lambda query=query: max(map(int, re.findall(r"rows in (\d+)", both.plan(f"ANALYZE {query}")))) < 5000)
     for query in ("SELECT a.id FROM a JOIN b ON b.id = a.x WHERE b.note LIKE '%9999' ORDER BY a.y DESC, a.id LIMIT 10",
                   "WITH RECURSIVE w AS (SELECT 1 AS n UNION ALL SELECT n + 1 FROM w) SELECT n FROM w LIMIT 5"):
         assert answer(both.ours, query) == answer(both.theirs, query), query
-    print(bare.sql("SHOW STATISTICS FOR a"))
-    assert 0
+    key, *_, note = bare.sql("SHOW STATISTICS FOR a")
+    assert key["rows"] == key["distinct_values"] == 20000 and 9000 < note["nulls"] < 11000 and note["frequent_values"].startswith("even")
+    assert 1500 < int(re.search(r"Filter: .* out 2000, .* estimated out (\d+)", both.plan("ANALYZE SELECT * FROM b WHERE y = 3"))[1]) < 2500

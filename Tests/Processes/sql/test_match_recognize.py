@@ -61,6 +61,7 @@ def test_random_patterns(bare):
 
 
 def test_measures_and_refusals(bare):
+    bare.extra = ["--memory", "400MB"]
     bare.start().sql("CREATE TABLE prices (at timestamp, price int);"
                      "INSERT INTO prices SELECT timestamp '2026-01-01' + n * INTERVAL '1 day', p FROM unnest('{9,7,5,6,8,4,10}'::int[]) WITH ORDINALITY u (p, n);"
                      "TABLE prices")
@@ -76,3 +77,9 @@ def test_measures_and_refusals(bare):
         rows("*", "AFTER MATCH SKIP TO upp")
     with pytest.raises(Refused, match="event_time"):
         bare.sql("CREATE MATERIALIZED VIEW v AS " + dip.format("*", ""))
+    numbers = "SELECT * FROM generate_series(1, {}) n MATCH_RECOGNIZE (ORDER BY n DESC MEASURES {} AS m {} PATTERN ({}) DEFINE z AS n < LAG(n))"
+    assert bare.sql(numbers.format(5, "FINAL LAST(n)", "", "a z")) == [{"m": 4}, {"m": 2}]
+    with pytest.raises(Refused, match="tries"):
+        bare.sql(numbers.format(1, "n", "", f"s {'(a? | b?) ' * 40} z"))
+    with pytest.raises(Refused, match="MB at once"):
+        bare.sql(numbers.format(900, "array_agg(n)", "ALL ROWS PER MATCH AFTER MATCH SKIP TO NEXT ROW", "z+"))

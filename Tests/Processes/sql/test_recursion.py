@@ -2,6 +2,7 @@
 
 import random
 
+import psycopg
 import pytest
 from mirror import Mirror, answer
 from support import until
@@ -56,3 +57,11 @@ def test_a_recursion_that_never_ends_stops_only_its_view(bare, db):
     until("the reason", lambda: "recursion_limit" in str(bare.sql("SELECT * FROM dataprism.views WHERE name = 'endless'")))
     db.execute("DELETE FROM links WHERE id = 10")
     assert answer(db, "SELECT count(*) FROM reached") == {("10",): 1}
+
+
+def test_refusals(bare, db):
+    db.execute("CREATE TABLE d (a int, b int); INSERT INTO d SELECT i, i + 1 FROM generate_series(1, 30) i, generate_series(1, 2)")
+    assert answer(db, "WITH RECURSIVE c AS (TABLE d), d AS (SELECT 1) TABLE c") == "0A000"
+    with pytest.raises(psycopg.Error, match="one row more than"):
+        db.execute("""CREATE MATERIALIZED VIEW v AS WITH RECURSIVE r (n) AS (SELECT 1 UNION ALL SELECT b FROM r JOIN d ON a = n)
+            SELECT count(*) FROM r x JOIN r y USING (n) JOIN r z USING (n)""")

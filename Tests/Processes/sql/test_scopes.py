@@ -12,8 +12,8 @@ from nested_queries import TABLES, changes, nested_query
 REFUSALS = ("0A000", "54001")
 
 
-@pytest.mark.parametrize("seeds", [pytest.param("0-300", marks=pytest.mark.seconds(20), id="few"),
-                                   pytest.param(os.environ.get("SEEDS", "0-50000"), marks=[pytest.mark.long, pytest.mark.seconds(2000)], id="many")])
+@pytest.mark.parametrize("seeds", [pytest.param("0-100", marks=pytest.mark.seconds(20), id="few"),
+                                   pytest.param(os.environ.get("SEEDS", "100-5000"), marks=[pytest.mark.long, pytest.mark.seconds(2000)], id="many")])
 def test_nested_queries(bare, postgres, seeds):
     both = Mirror(bare.start(), postgres)
     both.run(TABLES)

@@ -9,7 +9,7 @@ from mirror import Mirror
 EARLIER = "SELECT id, (SELECT v FROM t u WHERE u.k = t.k AND v IS NOT NULL AND {} LIMIT 1) FROM t"
 OVER = "SELECT id, {} OVER (PARTITION BY k ORDER BY id {}) FROM t"
 SAME = {
-    "SELECT k, id FROM t QUALIFY row_number() OVER (PARTITION BY k ORDER BY id DESC) = 1": "SELECT k, max(id) FROM t GROUP BY k",
+    "SELECT k qualify, id FROM t QUALIFY row_number() OVER (PARTITION BY k ORDER BY id DESC) = 1": "SELECT k, max(id) FROM t GROUP BY k",
     "SELECT k, rank() OVER (ORDER BY count(*)) AS r FROM t GROUP BY k HAVING k > 0 QUALIFY r < 3 ORDER BY k":
         "SELECT * FROM (SELECT k, rank() OVER (ORDER BY count(*)) AS r FROM t GROUP BY k HAVING k > 0) s WHERE r < 3",
     OVER.format("lag(v) IGNORE NULLS", ""): EARLIER.format("u.id < t.id ORDER BY id DESC"),
@@ -58,6 +58,12 @@ def test_addresses_and_row_values(db, postgres):
             SELECT min(ip), max(ip), count(*) FILTER (WHERE ip BETWEEN '10.0.0.0/8' AND '10.0.0.100'), array_agg(ip ORDER BY ip) FROM hosts
             SELECT a.ip, b.net FROM hosts a JOIN hosts b ON a.ip <<= b.net ORDER BY 1, 2
             SELECT ROW(1, 'a b', NULL, '', 'x"y', ARRAY[1, 2], ROW(2, 'c,d'), true), (ROW(1, 2)).f2, ROW(1, 2)::text
+            SELECT ip << ANY ('{10/8,::/0}'), ip < ALL (ARRAY['9.255.1.0'::inet]), ip = ANY (ARRAY[ip::cidr]), host(coalesce(net, ip)) FROM hosts ORDER BY ip
+            SELECT ip FROM hosts UNION SELECT ip::cidr FROM hosts ORDER BY 1
+            SELECT ip FROM (SELECT ip::cidr FROM hosts) h JOIN hosts USING (ip) ORDER BY 1
+            SELECT ROW(1, 1.1) = ANY (ARRAY[ROW(1, 1.10)]), (9, 1) < ALL (ARRAY[(10, 1)]), ROW(1, ROW(NULL, NULL)) IS NOT NULL
+            WITH RECURSIVE r (a) AS (SELECT 1.0 UNION ALL SELECT a * 1.0 FROM r) CYCLE a SET c USING p TABLE r
+            SELECT count(DISTINCT (SELECT random())) FROM hosts
             SELECT (h).ip, h FROM hosts h ORDER BY 1
             SELECT r, r < ROW(10, 0), r IS NULL FROM (SELECT ROW(i, nullif(i, 9)) AS r FROM generate_series(8, 11) i) s ORDER BY r DESC""")
     address = ipaddress.ip_address("2001:db8::1")

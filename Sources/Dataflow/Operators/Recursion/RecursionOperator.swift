@@ -42,7 +42,7 @@ final class RecursionOperator: Operator {
     }
 
     private func refuse(_ reason: String) {
-        if let stop { LongWork.asking(stop) { _ = LongWork.refuse(reason) } }
+        _ = stop?.end(because: reason)
         step.end()
     }
 

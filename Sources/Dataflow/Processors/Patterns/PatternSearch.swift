@@ -24,6 +24,7 @@ final class PatternSearch {
     /// The last row that it has tried, and how many tries it has made.
     private var furthest: Int = 0
     private var tries: Int = 0
+    private var meter = LongWork.Meter()
     /// Of the last matched row, once ``run(_:)`` has asked for it.
     var verdict: PatternRows.Verdict?
 
@@ -68,6 +69,7 @@ final class PatternSearch {
     func run(_ rows: PatternRows) -> Int? {
         if let known: PatternRows.Verdict = verdict.take() { follow(known, rows) }
         while start < range.upperBound {
+            if meter.isOver(after: 16) { return nil }
             let row: Int = start + matched.count
             switch steps[step] {
             case .jump(let next): step = next
@@ -78,9 +80,10 @@ final class PatternSearch {
             case .row where row == range.upperBound || rows.times[row] >= deadline:
                 if row == range.upperBound, until < deadline { return nil }
                 if within != nil { clock = max(clock, deadline) }
-                backtrack(rows)
+                tries += 1
+                if tries > Self.triesMax { giveUp(rows) } else { backtrack(rows) }
             case .row(let variable):
-                if tries & 0xFFF == 0xFFF, LongWork.isOver { return nil }
+
                 guard take(row, as: variable, rows) else { continue }
                 let known: PatternRows.Verdict = rows.verdicts[variable * rows.times.count + row]
                 if case .unknown = known { return variable }
@@ -104,14 +107,18 @@ final class PatternSearch {
             rows.visits[row] |= 1 << step
         }
         guard matched.count < Self.rowsMax, tries <= Self.triesMax else {
-            let cause: String = tries <= Self.triesMax ? "\(Self.rowsMax) rows" : "\(Self.triesMax) tries"
-            let message: String =
-                "a match needs more than \(cause), so its rows were passed over; add WITHIN, or narrow the pattern"
-            fail(RowFailure(.programLimitExceeded, message), goingOnAt: furthest, rows)
+            giveUp(rows)
             return false
         }
         push(variable)
         return true
+    }
+
+    private func giveUp(_ rows: PatternRows) {
+        let cause: String = tries <= Self.triesMax ? "\(Self.rowsMax) rows" : "\(Self.triesMax) tries"
+        let message: String =
+            "a match needs more than \(cause), so its rows were passed over; add WITHIN, or narrow the pattern"
+        fail(RowFailure(.programLimitExceeded, message), goingOnAt: furthest, rows)
     }
 
     private func push(_ variable: Int) { matched.append((variable, exchange(&lasts[variable], with: matched.count))) }
@@ -159,6 +166,7 @@ final class PatternSearch {
             return fail(RowFailure(.invalidParameterValue, message), goingOnAt: start + 1, rows)
         }
         func show() {
+            if meter.isOver(after: 16 * matched.count) { return }
             results.note(self, rows)
             rows.matches.append((Int32(key), clock))
         }

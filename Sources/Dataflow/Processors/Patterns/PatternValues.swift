@@ -51,6 +51,19 @@ final class PatternValues {
             if part.rows.count > Delta.rowsMax { update(part, rows) }
         }
         count += 1
+        if count & 0xFF == 0 { checkSize(rows) }
+    }
+
+    /// The matches of one call cannot be given in pieces.
+    private func checkSize(_ rows: PatternRows) {
+        let bytes: Int = parts.reduce(32 * count) { sum, part in
+            guard case .value(let column, _) = part.read else { return sum + 8 * count + (part.state?.byteCount ?? 0) }
+            return sum + count * (4 + rows.columns[column].byteCount / rows.columns[column].count)
+        }
+        guard bytes > 16 << 20, bytes > (ProcessMemory.bytesMax ?? 4 << 30) / 8 else { return }
+        _ = LongWork.refuse(
+            "the matches of MATCH_RECOGNIZE take more than \(bytes >> 20) MB at once; let them overlap less, or measure less"
+        )
     }
 
     /// Notes each row as the last of a match. Returns false, and does nothing, if more of the match is read.

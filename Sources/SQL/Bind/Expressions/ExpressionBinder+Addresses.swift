@@ -77,6 +77,30 @@ extension ExpressionBinder {
         }
     }
 
+    /// `ip << ANY (networks)`, as one test for each network.
+    static func quantified(_ symbol: String, address: Bound, _ list: Bound, isAll: Bool, _ location: Int)
+        throws(Failure) -> Expression
+    {
+        guard list.expression.type.element == .text,
+            case .integer(let count) = ConstantFolding.foldAll(try .formula("cardinality(a)", list.expression))
+                .literalValue, count <= 1_000
+        else {
+            throw .unsupported(
+                "\(symbol) with ANY or ALL, except of up to 1000 constants", at: location,
+                hint: "Join with unnest of the array.")
+        }
+        let tests: [Expression] =
+            try (0..<count).map { index throws(Failure) in
+                let network = Bound(
+                    expression: ConstantFolding.foldAll(
+                        try .formula("a[array_lower(a, 1) + \(index)]", list.expression)), location: location,
+                    ownType: .cidr)
+                return try Self.address(symbol, [address, network], location)?.expression
+                    ?? .literal(.null, type: .boolean)
+            } + [.literal(.boolean(isAll), type: .boolean)]
+        return count == 0 ? tests[0] : isAll ? .and(tests) : .or(tests)
+    }
+
     private static func address(_ name: String, _ operands: [Bound], _ location: Int) throws(Failure) -> Bound? {
         // Other types have these operators too.
         guard let candidates: [AddressSignature] = AddressSignature.byName[name],

@@ -129,6 +129,9 @@ extension ExpressionBinder {
         guard let element = list.expression.type.element else {
             throw Failure(.wrongObjectType, "op ANY/ALL (array) requires array on right side", at: location)
         }
+        if operand.ownType?.isAddress == true, ["<<", "<<=", ">>", ">>=", "&&"].contains(symbol) {
+            return try Self.quantified(symbol, address: operand, list, isAll: isAll, location)
+        }
         let sample = Bound(expression: .literal(.null, type: element), location: list.location, ownType: list.ownType)
         let plain = try operation(symbol, [operand, sample], location)
         guard case .call(_, let operands, let type) = plain, type == .boolean else {
@@ -137,6 +140,10 @@ extension ExpressionBinder {
         let arrayType = DataType.array(of: operands[1].type)
         if let own: EnumType = operand.enumType ?? list.enumType, element == .text, operands[1].type == .integer {
             list.expression = own.rank(of: list.expression)
+        } else if operand.enumType ?? list.enumType == nil, element == .text {
+            let others = Bound(
+                expression: .literal(.null, type: arrayType), location: location, ownType: operand.ownType)
+            if operands[1].type == .text { list = try compared([others, list], by: symbol, at: location)[1] }
         }
         guard let value = try Coercion.coerce(list, to: arrayType) else {
             throw Failure(.cannotCoerce, "cannot cast type \(list.typeName) to \(arrayType.name)", at: list.location)

@@ -33,6 +33,12 @@ extension EnumType {
 }
 
 extension TypeModifier {
+    /// The type that values of these own types have together.
+    static func common(of types: [TypeModifier?]) -> TypeModifier? {
+        let kinds = Set(types)
+        return kinds.count == 1 ? types[0] : kinds == [.inet, .cidr] ? .inet : common(ofRows: types)
+    }
+
     /// A value that sorts as the type does. nil if its text does.
     func rank(of value: Expression) throws(Failure) -> Expression? {
         if isAddress { return .network("rank", [value], type: value.type) }

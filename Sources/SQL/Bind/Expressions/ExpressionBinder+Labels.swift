@@ -34,7 +34,7 @@ struct TypeLabel: Hashable {
     static func common(_ first: BoundQuery.Column, _ second: BoundQuery.Column) -> TypeLabel {
         let own: TypeLabel = TypeLabel(alias: first.label.alias, modifier: first.label.modifier)
         if own == TypeLabel(alias: second.label.alias, modifier: second.label.modifier) { return own }
-        if let rows: TypeModifier = .common(ofRows: [own.modifier, second.label.modifier]) {
+        if let rows: TypeModifier = .common(of: [own.ownType, second.label.ownType]) {
             return TypeLabel(modifier: rows)
         }
         if first.isOpen || second.isOpen {
@@ -140,7 +140,7 @@ extension ExpressionBinder {
         }
         return TypeLabel(
             alias: aliases.count == 1 ? aliases.first ?? nil : nil,
-            modifier: Set(types).count == 1 ? types[0] : TypeModifier.common(ofRows: types))
+            modifier: TypeModifier.common(of: types))
     }
 
     private func label(of type: TypeSyntax) -> TypeLabel {

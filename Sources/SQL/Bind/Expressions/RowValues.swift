@@ -44,7 +44,10 @@ enum RowValues {
             // For a row, both tests apply to all its fields.
             guard case .row(let items) = operand.kind else { return nil }
             return joined(
-                items.map { ExpressionSyntax(kind: .isNull($0, negated: negated), location: location) }, isAnd: true,
+                items.map { item in
+                    if case .row = item.kind { return ExpressionSyntax(kind: .boolean(negated), location: location) }
+                    return ExpressionSyntax(kind: .isNull(item, negated: negated), location: location)
+                }, isAnd: true,
                 location)
         default: return nil
         }

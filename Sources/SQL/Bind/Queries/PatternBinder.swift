@@ -28,11 +28,18 @@ final class PatternBinder {
         let keys: [Bound] = try rowBinder().bindAll(syntax.partitionBy)
         for key in keys { try Resolution.checkEquality(of: key.type, at: key.location) }
         let order: [ExpressionBinder.SortUse] = try rowBinder().sortUses(syntax.orderBy)
-        guard let time: Expression = order.first?.expression, ClockTypes.all.contains(time.type), !order[0].descending
-        else {
-            throw Failure(
-                .datatypeMismatch, "ORDER BY of MATCH_RECOGNIZE must begin with an ascending timestamp",
-                at: syntax.orderBy.first?.expression.location)
+        var time: Expression = order[0].expression
+        var ties: ArraySlice<ExpressionBinder.SortUse> = order.dropFirst()
+        if time.type == .date { time = try .formula("a::timestamp", time) }
+        if !ClockTypes.all.contains(time.type) || order[0].descending {
+            guard queries.mode == .adHoc, syntax.within == nil else {
+                throw Failure(
+                    .datatypeMismatch,
+                    "in a view or with WITHIN, ORDER BY of MATCH_RECOGNIZE must begin with an ascending time",
+                    at: syntax.orderBy.first?.expression.location)
+            }
+            time = .literal(.timestamp(0), type: .timestamp)
+            ties = order[...]
         }
         timeType = time.type
         var pattern: RowPattern = try compiled()
@@ -42,7 +49,7 @@ final class PatternBinder {
         var process = OperatorKind.Process(
             key: "", partitionBy: Array(keys.indices), time: keys.count,
             arguments: arguments.map { values.place(of: $0) }, types: reads.map(\.type))
-        process.tieBy = order.dropFirst().map { $0.key { values.place(of: $0) } }
+        process.tieBy = ties.map { $0.key { values.place(of: $0) } }
         process.pattern = pattern
         let matches: Plan = .analytic(.project(input.plan, values), .process(process))
         let shown: [Expression] = results.map {
@@ -135,7 +142,11 @@ final class PatternBinder {
         switch (call.name, call.arguments.count) {
         case ("first", 1...2), ("last", 1...2), ("prev", 1...2):
             return try navigate(written, RowPattern.Place(variable: nil))
-        case ("next", _):
+        case ("lag", 1...2):
+            var same: CallSyntax = call
+            same.name = "prev"
+            return try valueOfMatch(ExpressionSyntax(kind: .call(same), location: written.location))
+        case ("next", _), ("lead", _):
             throw .unsupported(
                 "NEXT in MATCH_RECOGNIZE", at: written.location,
                 hint: "Add a variable for the next row, and use PREV there.")

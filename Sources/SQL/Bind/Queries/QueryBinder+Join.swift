@@ -166,7 +166,9 @@ extension QueryBinder {
             let first = try Self.common(name, left, "left")
             let second = left.columns.count + (try Self.common(name, right, "right"))
             let operands = [first, second].map {
-                Bound(expression: .column($0, type: scope.columns[$0].type), location: -1)
+                Bound(
+                    expression: .column($0, type: scope.columns[$0].type), location: -1,
+                    ownType: scope.columns[$0].label.ownType.flatMap { $0.enumType == nil ? $0 : nil })
             }
             _ = try Coercion.commonType(operands, in: "JOIN/USING")
             conditions.append(try binder.operation("=", operands, -1))
@@ -207,7 +209,11 @@ extension QueryBinder {
         var moved: Set<Int> = []
         for (left, right) in pairs {
             let (values, type) = try Coercion.unify(
-                [left, right].map { Bound(expression: .column($0, type: columns[$0].type), location: -1) },
+                [left, right].map {
+                    Bound(
+                        expression: .column($0, type: columns[$0].type), location: -1,
+                        ownType: columns[$0].label.ownType)
+                },
                 in: "JOIN/USING")
             let value: Expression =
                 switch kind {
@@ -232,8 +238,7 @@ extension QueryBinder {
                         Scope.Column(
                             table: nil, name: columns[left].name, type: type, isNullable: isNullable,
                             label: TypeLabel(
-                                modifier: columns[left].label.ownType == columns[right].label.ownType
-                                    ? columns[left].label.ownType : nil))
+                                modifier: .common(of: [left, right].map { columns[$0].label.ownType })))
                     ))
             }
         }

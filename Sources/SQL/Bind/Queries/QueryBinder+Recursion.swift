@@ -49,9 +49,9 @@ extension QueryBinder {
         let known = recursions.count
         let body = first.count == 1 ? nil : QuerySyntax.Body.set(.union, isAll: isAll, Array(first))
         let baseSyntax =
-            body.map { QuerySyntax(with: query.with, body: $0, orderBy: []) } ?? first[0].adding(query.with)
+            (body.map { QuerySyntax(with: [], body: $0, orderBy: []) } ?? first[0]).adding(tablesOf: query)
         var base = try bind(baseSyntax, isTop: false)
-        var stepSyntax: QuerySyntax = last.adding(query.with)
+        var stepSyntax: QuerySyntax = last.adding(tablesOf: query)
         if !table.trails.isEmpty {
             try Self.rename(&base.columns, table.columns, of: table.name, at: table.location)
             let names: [String] = base.columns.map(\.name)
@@ -175,9 +175,10 @@ extension Plan {
 
 extension QuerySyntax {
     /// The query with more tables of WITH that it can use.
-    fileprivate func adding(_ tables: [CommonTableSyntax]) -> QuerySyntax {
+    fileprivate func adding(tablesOf outer: QuerySyntax) -> QuerySyntax {
         var query = self
-        query.with = tables + with
+        query.with = outer.with + with
+        query.recursive = recursive ?? outer.recursive
         return query
     }
 }

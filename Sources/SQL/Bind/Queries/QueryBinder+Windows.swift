@@ -215,5 +215,5 @@ extension QueryBinder {
 
 enum WindowLimits {
     /// The most windows of a hop that one row may be in. Each needs a copy of the row.
-    static let hopsMax = 1000
+    static let hopsMax = 1500
 }

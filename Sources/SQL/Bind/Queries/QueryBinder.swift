@@ -15,6 +15,8 @@ struct BoundQuery {
     var plan: Plan
     var columns: [Column]
     var orderBy: [SortKey] = []
+    /// Set for a table of WITH RECURSIVE that is named, but not bound yet.
+    var isPending: Bool = false
     var limit: Int?
     var offset = 0
     /// For a table of WITH: how many relations it uses.
@@ -105,8 +107,12 @@ final class QueryBinder {
             commonTables.removeLast()
             locking = outerLocking
         }
+        for table in query.with.dropFirst() where query.recursive != nil {
+            commonTables[commonTables.count - 1][table.name] = BoundQuery(
+                plan: .values([], types: []), columns: [], isPending: true)
+        }
         for table in query.with {
-            guard commonTables[commonTables.count - 1][table.name] == nil else {
+            guard commonTables[commonTables.count - 1].removeValue(forKey: table.name)?.isPending != false else {
                 throw Failure(
                     .duplicateAlias, "WITH query name \"\(table.name)\" specified more than once", at: table.location)
             }
@@ -301,6 +307,10 @@ final class QueryBinder {
     /// A relation's rows, and the columns that can be used.
     func relation(_ name: NameSyntax) throws(Failure) -> (plan: Plan, columns: [Scope.Column]) {
         if name.qualifier == nil, let table = commonTable(name.name) {
+            guard !table.isPending else {
+                throw .unsupported(
+                    "reading a later table of WITH RECURSIVE", at: name.location, hint: "Write \"\(name.name)\" first.")
+            }
             try count(max(1, table.relationCount), at: name.location)
             if let recursion = table.recursion { recursionUses[recursion, default: []].append(name.location) }
             return (

@@ -23,6 +23,11 @@ enum RecursionLevels {
         var levels = [Plan.shared(level(base))]
         var bare = level(base)
         while levels.count <= levelsMax {
+            // Each test costs more than the one before. That of the last level says whether any will pass.
+            if levels.count == 6 {
+                let last: Plan = (6...levelsMax).reduce(bare) { rows, _ in level(step.replacing(own, by: rows)) }
+                guard step.hasLiteral, try FilterPushdown.apply(last).isEmpty else { return nil }
+            }
             bare = level(step.replacing(own, by: bare))
             if try FilterPushdown.apply(bare).isEmpty { return level(.unionAll(levels)) }
             levels.append(.shared(level(step.replacing(own, by: levels[levels.count - 1]))))
@@ -83,6 +88,11 @@ extension Plan {
         case .analytic(_, .recursion): false
         default: inputs.contains(where: \.readsRecursion)
         }
+    }
+
+    fileprivate var hasLiteral: Bool {
+        func has(_ value: Expression) -> Bool { value.literalValue != nil || value.children.contains(where: has) }
+        return expressions.contains(where: has) || inputs.contains(where: \.hasLiteral)
     }
 
     fileprivate func replacing(_ part: Plan, by other: Plan) -> Plan {

@@ -288,7 +288,12 @@ struct SubqueryPlacement {
     /// Computes the value next to its outer row. So its errors belong to that row, and a CASE around it can prevent
     /// them.
     private func scalar(_ plan: inout Plan, _ use: SubqueryUse) throws(Failure) -> Expression {
-        let (core, outputs) = Self.peelProjections(use.plan)
+        var (core, outputs) = Self.peelProjections(use.plan)
+        // It is drawn once for all rows.
+        if outputs[0].isVolatile, use.correlations.isEmpty {
+            core = .shared(use.plan, isFence: true)
+            outputs = core.columns
+        }
         let value = outputs[0]
         let placed = try unnest(plan, core, use)
         let columns = value.columnsUsed.sorted()

@@ -35,7 +35,8 @@ struct TrailSyntax: Sendable {
                 isFirst ? .integer(0) : .binary("+", made(.field(column(name), "f1")), made(.integer(1)))
             return [made(.row([made(depth)] + fields))]
         case .cycle(_, let yes, let no):
-            let repeats: ExpressionSyntax = made(isFirst ? .boolean(false) : .binary("@>", column(name), own))
+            let repeats: ExpressionSyntax = made(
+                isFirst ? .boolean(false) : .arrayQuantified("=", made(.row(fields)), column(name), isAll: false))
             return [made(.branches(operand: nil, [(repeats, yes)], otherwise: no)), path]
         }
     }

@@ -85,7 +85,9 @@ enum DropBinder {
     }
 
     /// A kind of relation with its article.
-    static func one(_ word: String) -> String { ["alert", "expectation"].contains(word) ? "an \(word)" : "a \(word)" }
+    static func one(_ word: String) -> String {
+        ["alert", "expectation", "index"].contains(word) ? "an \(word)" : "a \(word)"
+    }
 
     private static func checkKind(_ relation: Relation, _ kind: DropSyntax.Kind) throws(Failure) {
         let actual = word(relation)

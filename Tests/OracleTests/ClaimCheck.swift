@@ -1,0 +1,56 @@
+import Dataflow
+import SQL
+import Testing
+
+/// Checks what the planner has proved of one operator on the rows that really leave it.
+struct ClaimCheck {
+    let what: String
+    let claims: RowClaims
+    let taps: [TappedRows]
+    /// For each key, how many rows have each of its values.
+    private var counts: [[String: Int64]]
+    /// Those of the last epoch. Operators may answer a watermark within its epoch.
+    private var watermarks: [RelationID: Int64] = [:]
+
+    init(_ node: GraphNode, _ claims: RowClaims, of statement: String, _ workers: [Worker]) {
+        what = "\(node.kind.name) \(node.id) of \(statement)"
+        self.claims = claims
+        taps = workers.compactMap { $0.open(Supply.Tap(outputOf: node), rows: []) }
+        counts = claims.keys.map { _ in [:] }
+    }
+
+    mutating func endEpoch(watermarks new: [RelationID: Int64]) {
+        var broken = Set<String>()
+        for tap in taps {
+            while let rows = tap.next(upTo: .max) {
+                for row in 0..<rows.count {
+                    take(rows.columns.map { $0.datum(at: row) }, rows.weight(at: row), &broken)
+                }
+            }
+        }
+        for (key, counts) in zip(claims.keys, counts) where counts.values.contains(where: { $0 > 1 }) {
+            broken.insert("key \(key)")
+        }
+        if !broken.isEmpty { Issue.record("false claims \(broken.sorted()): \(what)") }
+        watermarks = new
+    }
+
+    private mutating func take(_ row: [Datum], _ weight: Int64, _ broken: inout Set<String>) {
+        if claims.isAppendOnly, weight < 0 { broken.insert("append-only") }
+        for column in row.indices where !claims.isNullable[column] && row[column] == .null {
+            broken.insert("not null \(column)")
+        }
+        for (number, key) in claims.keys.enumerated() {
+            counts[number][RowTexts.row(key.map { row[$0] }), default: 0] += weight
+        }
+        for proof in claims.eventTimes {
+            switch row[proof.column] {
+            case .timestamp(let time), .timestamptz(let time):
+                if proof.sources.allSatisfy({ watermarks[$0] ?? .min > time + proof.offset }) {
+                    broken.insert("event time \(proof.column)")
+                }
+            default: break
+            }
+        }
+    }
+}
