@@ -93,8 +93,9 @@ let package = Package(
             name: "Functions", dependencies: ["Values", "CCrypto", "CMalloc", "CRE2", "CUTF8Proc"],
             swiftSettings: strict + unchecked),
         .target(name: "Plans", dependencies: ["Values"], swiftSettings: strict),
+        .target(name: "Catalog", dependencies: ["Values", "Plans"], swiftSettings: strict),
         .target(
-            name: "Dataflow", dependencies: ["Values", "Functions", "Plans", "CMalloc", "CXXHash"],
+            name: "Dataflow", dependencies: ["Values", "Functions", "Plans", "Catalog", "CMalloc", "CXXHash"],
             swiftSettings: strict + unchecked),
         .target(name: "Reading", dependencies: ["Dataflow", "CRecords"], swiftSettings: strict + unchecked),
         .target(
@@ -137,10 +138,11 @@ let package = Package(
             name: "Plugins",
             dependencies: ["CPlugin", "CPluginHost", "Log", "Dataflow", "Reading", "Actors", "Connectors"],
             swiftSettings: strict + unchecked),
+        .target(name: "Jobs", dependencies: ["Actors"], swiftSettings: strict),
         .target(
             name: "Coordination",
             dependencies: [
-                "Log", "Dataflow", "Reading", "Cluster", "Actors", "CCrypto", "CUTF8Proc",
+                "Log", "Dataflow", "Reading", "Cluster", "Actors", "Jobs", "CCrypto", "CUTF8Proc",
                 .product(name: "Logging", package: "swift-log"),
             ],
             swiftSettings: strict
@@ -297,16 +299,23 @@ if place.isEmpty || isFetched || place.suffix(3) == ["share", "dataprism", "kit"
     package.dependencies = []
 }
 
-// Importing Dataflow imports these three. SwiftPM compiles a module again only if one that it names has changed.
+// Importing Dataflow imports these four. SwiftPM compiles a module again only if one that it names has changed.
 for target in package.targets {
     for case .byNameItem(name: "Dataflow", condition: _) in target.dependencies {
-        target.dependencies += ["Values", "Functions", "Plans"]
+        target.dependencies += ["Values", "Functions", "Plans", "Catalog"]
     }
 }
 
 // The types of Actors hold those of Lake.
 for target in package.targets {
     for case .byNameItem(name: "Actors", condition: _) in target.dependencies { target.dependencies.append("Lake") }
+}
+
+// Those of Coordination hold those of Jobs.
+for target in package.targets {
+    for case .byNameItem(name: "Coordination", condition: _) in target.dependencies {
+        target.dependencies.append("Jobs")
+    }
 }
 
 // SwiftPM links all test targets into one program. scripts/quick names the only ones that it wants built.

@@ -20,8 +20,8 @@ from live import Live
 from node import Refused, binary
 
 NEXT = ("--next-wire-version",)
-# An option of tables that no earlier release can read.
-NEWEST_OPTION = ", archive = true"
+# No earlier release can read it.
+NEWEST_COLUMN = ", address inet"
 
 
 def restart(live, member, arguments, label):
@@ -86,10 +86,10 @@ def mixed(arguments):
         print("mixed: nodes of both wire versions ran together in both orders, every acknowledged event once")
 
 
-def create(live, member, name, options):
+def create(live, member, name, columns):
     """Creates a table and a view of it on a node. The reason if that is refused."""
     try:
-        member.sql(f"CREATE TABLE {name} (id bigint NOT NULL) WITH (connector = 'http', partitions = 1{options});\n"
+        member.sql(f"CREATE TABLE {name} (id bigint NOT NULL{columns}) WITH (connector = 'http', partitions = 1);\n"
                    f"CREATE MATERIALIZED VIEW {name}_seen AS SELECT count(*) AS n FROM {name};")
     except Refused as refusal:
         return refusal.body.decode(errors="replace")
@@ -115,11 +115,11 @@ def upgrade(arguments):
             for number, member in enumerate(list(earlier)):
                 restart(live, member, ("--archive", os.path.join(live.folder, "archive")), f"the coordinator {'first' if is_first else 'last'}: ")
                 earlier.remove(member)
-                for asked, options in [(member, NEWEST_OPTION), *((each, "") for each in [member, *earlier[-1:]])]:
-                    refusal = create(live, asked, f"t{number}_{asked.name}_{len(options)}", options)
+                for asked, columns in [(member, NEWEST_COLUMN), *((each, "") for each in [member, *earlier[-1:]])]:
+                    refusal = create(live, asked, f"t{number}_{asked.name}_{len(columns)}", columns)
                     if refusal and not any(other.name in refusal for other in earlier):
                         live.fail(f"CREATE on {asked.name} was refused without naming an earlier node: {refusal}")
-                    if not refusal and options and earlier:
+                    if not refusal and columns and earlier:
                         live.fail(f"CREATE on {asked.name} was accepted, although {earlier[0].name} cannot read it")
             comeback(live, live.members[0], old, new)
             live.finish("all")

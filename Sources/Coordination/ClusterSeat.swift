@@ -20,9 +20,9 @@ package struct ClusterSeat: Sendable {
     /// Reports where nodes are and which life this one has, according to the control log.
     package var located: @Sendable (_ own: NodeID?, _ nodes: [NodeID: Endpoint]) -> Void
     /// From now on, only streams of these edges are accepted.
-    package var acceptEdges: @Sendable (any ClusterExchange) -> Void
+    package var acceptEdges: @Sendable (NodeExchange) -> Void
     /// Provides the connection for exchange streams to a node.
-    package var connectEdges: ClusterExchange.Connect
+    package var connectEdges: NodeExchange.Connect
 
     package init(
         name: NodeName, directory: String, description: NodeDescription, actors: ClusterActorSystem,
@@ -30,8 +30,8 @@ package struct ClusterSeat: Sendable {
             @escaping @Sendable (_ request: [UInt8], NodeID, Duration) async throws(CoordinationError) -> [UInt8],
         gossip: @escaping @Sendable (_ bytes: [UInt8], _ sequence: UInt32?, NodeID) -> Void,
         located: @escaping @Sendable (NodeID?, [NodeID: Endpoint]) -> Void,
-        acceptEdges: @escaping @Sendable (any ClusterExchange) -> Void,
-        connectEdges: @escaping ClusterExchange.Connect
+        acceptEdges: @escaping @Sendable (NodeExchange) -> Void,
+        connectEdges: @escaping NodeExchange.Connect
     ) {
         self.name = name
         self.directory = directory

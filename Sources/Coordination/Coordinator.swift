@@ -115,12 +115,7 @@ package import Logging
             group.addTask { await self.ticks.run() }
             group.addTask { await self.pastReads.run() }
             group.addTask { await self.reports.runGauges() }
-            group.addTask { await self.verifications.run() }
-            group.addTask { await self.compareCounterparts() }
-            group.addTask { await self.deletion.run() }
-            group.addTask { await self.runCommits() }
-            let floors: Floors = Floors(context, control: control, generation: generation, appends: appends)
-            group.addTask { await floors.run() }
+
             do throws(CoordinationError) {
                 try await open()
                 if context.cluster != nil {
@@ -129,7 +124,8 @@ package import Logging
                     group.addTask { await loop.run() }
                     group.addTask(priority: .high) { await self.seat.runClock() }
                 }
-                group.addTask { await self.keepControlLogShort() }
+                let floors = Floors(context, control: control, generation: generation, appends: appends)
+                group.addTask { await self.jobs.run { await self.orders + [JobOrder("watermarks", floors)] } }
                 try await generations.run()
                 if let failure = seat.failure { throw failure }
             } catch {
@@ -149,8 +145,19 @@ package import Logging
         try await appends.open()
     }
 
-    private func keepControlLogShort() async {
-        await control.keepShort { context.cluster == nil || seat.own != nil && control.state.cluster.lead == seat.own }
+    private var orders: [JobOrder] {
+        var orders: [JobOrder] = []
+        if let interval: Duration = context.configuration.verifyInterval {
+            orders.append(
+                JobOrder("verification", after: interval, Verifications.Round(owner: verifications, interval: interval))
+            )
+        }
+        if context.cluster == nil || seat.own != nil && control.state.cluster.lead == seat.own {
+            orders.append(JobOrder("control log", Shortening(control: control)))
+        }
+        guard drives else { return orders }
+        let comparison = Comparison(node: self)
+        return orders + deletion.orders + commitOrders + [JobOrder("comparison", after: comparison.pause, comparison)]
     }
 
     private func watchLog() async {
@@ -234,17 +241,10 @@ package import Logging
     /// The relations that statements can name, and the version to expect when changing them.
     package func catalog() async -> (Catalog, version: Int64) {
         var catalog: Catalog = control.state.catalog
-        catalog.numbersIDs = control.state.readsOperations
-        catalog.readingRules = readingRules
-        catalog.isUpgraded = control.state.member(below: WireVersions.multiwayJoins) == nil
+        catalog.numbersIDs = true
+        catalog.olderNode = control.state.member(below: WireVersions.multiwayJoins).map { "\($0)" }
         return (catalog, control.state.catalogVersion)
     }
-
-    /// Whether all members can take part in releases.
-    package var takesReleases: Bool { control.state.member(below: WireVersions.releases) == nil }
-
-    /// Whether all members know the steps of workflows that earlier builds lack.
-    package var takesWorkflows: Bool { control.state.member(below: WireVersions.workflows) == nil }
 
     /// Whether names are on their way to other versions. Only the driver knows.
     package var isSwitching: Bool { generation.isSwitching }

@@ -28,7 +28,7 @@ struct DeployedRelation: Sendable, Equatable, Codable {
             guard let owner: String = relation.owner else { continue }
             let subject: String =
                 relation.isDefinition
-                ? "\(relation.statementName) \(SQLText.typed(relation))"
+                ? "\(relation.kind.statementName) \(SQLText.typed(relation))"
                 : "\(relation.kind == .sink ? "SINK" : "TABLE") \(SQLText.identifier(relation.name))"
             rights[relation.id, default: []].append(
                 "ALTER \(subject) OWNER TO \(SQLText.identifier(owner))"
@@ -37,7 +37,7 @@ struct DeployedRelation: Sendable, Equatable, Codable {
         return (relations ?? catalog.ordered).map { relation in
             let targets: [RelationID] = relation.constraints?.compactMap(\.target) ?? []
             return DeployedRelation(
-                name: relation.name, kind: relation.statementName, statement: relation.statement,
+                name: relation.name, kind: relation.kind.statementName, statement: relation.statement,
                 dependencies: catalog.names(of: relation.dependencies), lostRecords: relation.cut.map { _ in true },
                 lostRows: relation.lostRows.map { _ in true }, since: relation.since, rights: rights[relation.id],
                 references: targets.isEmpty ? nil : catalog.names(of: Set(targets)))

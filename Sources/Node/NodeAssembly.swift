@@ -121,23 +121,7 @@ struct NodeAssembly {
         if let certificates: NodeCertificates = NodeCertificates(settings) {
             services.append(BodyService { [logger] in await certificates.watch(logger) })
         }
-        services.append(
-            BodyService { [logger] in
-                let failed: @Sendable (String) -> Void = {
-                    logger.warning("a release is held up", metadata: ["reason": "\($0)"])
-                }
-                async let columns: Void = assembly.sessions.watchColumns(failed: failed)
-                await assembly.sessions.runWorkflows(failed: failed)
-                await columns
-            })
-        services.append(
-            BodyService { [logger] in
-                await assembly.sessions.watchAlerts {
-                    logger.warning(
-                        "an alert's state cannot be written", metadata: ["alert": "\($0)", "reason": "\($1)"])
-                }
-            })
-        services.append(BodyService { await assembly.sessions.askRecordedFunctions() })
+        services.append(BodyService { await assembly.sessions.runJobs() })
         if isHeld { services.append(BodyService { await assembly.followHolds() }) }
         services.append(
             BodyService {

@@ -24,10 +24,6 @@ struct Platform: Sendable {
     /// Returns why some of its new relations do not run.
     @discardableResult
     func change(_ operations: [CatalogOperation], after version: Int64) async throws(SessionError) -> [String] {
-        if await !coordinator.takesWorkflows, operations.deployments.contains(where: \.usesOwnTypes) {
-            throw SessionError(
-                .statement, .objectNotInPrerequisiteState, "enums and full-text search need all nodes to be upgraded")
-        }
         let before: Catalog = await catalog().0
         try await checkSources(of: operations, before)
         await endAlerts(of: operations, before)

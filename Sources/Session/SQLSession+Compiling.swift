@@ -42,10 +42,6 @@ extension SQLSession {
     }
 
     func compile(_ given: ParsedStatement, _ catalog: Catalog) async throws(SessionError) -> BoundStatement {
-        if given.own is CreateSequence, await !platform.coordinator.takesWorkflows {
-            throw SessionError(
-                .statement, .objectNotInPrerequisiteState, "CREATE SEQUENCE needs all nodes to be upgraded")
-        }
         var styled: ParsedStatement = given
         if given.lacksColumns { styled = try await withColumns(given, settings.applied(to: catalog)) }
         styled.style = settings.style.forPlans

@@ -49,29 +49,20 @@ package struct StatementResult: Sendable {
     }
 }
 
-extension Relation {
-    /// The same as that of its kind, but for expectations and alerts.
-    package var statementName: String {
-        if isType == true { return "TYPE" }
-        if isSequence { return "SEQUENCE" }
-        return function != nil || recorded != nil
-            ? "FUNCTION" : expectation != nil ? "EXPECTATION" : alert != nil ? "ALERT" : kind.statementName
-    }
-
-    /// What its CREATE statement answers.
-    var creation: StatementResult.Effect {
-        statementName == kind.statementName ? .created(kind) : .session("CREATE \(statementName)")
-    }
-}
-
 extension Relation.Kind {
     /// The kind of relation as CREATE and DROP statements name it.
     package var statementName: String {
-        switch self {
-        case .table: "TABLE"
-        case .materializedView: "MATERIALIZED VIEW"
-        case .view: "VIEW"
-        case .sink: "SINK"
+        word.uppercased()
+    }
+}
+
+extension Relation {
+    /// What its CREATE statement answers.
+    var creation: StatementResult.Effect {
+        switch kind {
+        case .table, .materializedView, .view, .sink: .created(kind)
+        case .alert, .recordedFunction, .expectation, .function, .type, .sequence:
+            .session("CREATE \(kind.statementName)")
         }
     }
 }

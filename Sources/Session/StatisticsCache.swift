@@ -62,7 +62,7 @@ final class StatisticsCache: Sendable {
 
     /// Of a table without a key, it has the first records of each partition.
     static func sample(_ relation: Relation, _ coordinator: Coordinator) async throws -> RowStatistics {
-        guard await coordinator.catalog().0.isUpgraded else {
+        guard await coordinator.catalog().0.olderNode == nil else {
             throw SessionError(.statement, .objectNotInPrerequisiteState, "statistics need all nodes to be upgraded")
         }
         let columns: [ColumnSchema] = relation.schema?.sourceColumns ?? relation.columns

@@ -89,7 +89,7 @@ struct TransactionWork {
     var catalogForRows: Catalog? {
         guard var catalog: Catalog = catalog else { return nil }
         for id in created.keys {
-            guard var view: Relation = catalog[id], view.kind == .materializedView else { continue }
+            guard var view: Relation = catalog[id], view.isQueryable else { continue }
             view.kind = .view
             view.bindings = view.bindings ?? Dictionary(view.dependencies.map { ($0.label, $0) }) { first, _ in first }
             catalog.show(former: view)

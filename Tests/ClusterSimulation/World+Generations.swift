@@ -230,7 +230,7 @@ extension World {
         case .suspend(let record, let lane):
             step(index, .suspend(record, lane), in: 500 + sinks.random.below(plan.logDelayMost))
         case .openSink(let sink): step(index, .openSink(sink), in: 500 + sinks.random.below(plan.logDelayMost))
-        case .runSink(let sink, let since, let nets): runSink(index, drive, sink, since: since, nets: nets)
+        case .runSink(let sink, let since): runSink(index, drive, sink, since: since)
         case .stopSink(let id):
             drive.sinks[id]?.isStopping = true
             wakeSinks(index, drive)

@@ -79,12 +79,11 @@ extension World {
         self.drive(index, .sinkOpened(sink.id, .success(log.last)))
     }
 
-    mutating func runSink(_ index: Int, _ drive: Drive, _ sink: SinkDefinition, since: Epoch, nets: Bool) {
+    mutating func runSink(_ index: Int, _ drive: Drive, _ sink: SinkDefinition, since: Epoch) {
         guard let log = drive.logs.removeValue(forKey: sink.id) else {
             return fail("O1", "\(sink.name) runs without an open log")
         }
-        var (sink, last) = (sink, log.last)
-        sink.hasOlderNodes = !nets
+        var last = log.last
         switch mutant {
         case .batchTwice: if let from = last?.from { last?.to = from }
         case .gapAtExchange where last?.to.input != sink.input:
@@ -96,7 +95,7 @@ extension World {
         }
         var settings = SinkProgress.Settings(
             writer: log.writer, knowsArrival: sink.connector == "file", interval: .seconds(2),
-            netsBefore: nets ? since : .min,
+            netsBefore: since,
             backoff: Backoff(first: .milliseconds(300), most: .seconds(3)))
         settings.arrivedUpTo = drive.arrived[sink.id] ?? .min
         drive.sinks[sink.id] = SinkRun(

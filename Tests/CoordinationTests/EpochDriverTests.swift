@@ -515,16 +515,6 @@ import Testing
         #expect(bench.saves.map(\.manifest.files.count) == [1, 2, 3, 4, 5, 6, 7, 1])
     }
 
-    /// The bug: during an upgrade, the older nodes end because they cannot read what the newer ones have written.
-    @Test(arguments: [3, 4, 5, 6]) func columnsArePackedOnlyIfAllMembersReadThem(wire: Int) throws {
-        var bench = Bench(snapshotInterval: 1)
-        bench.deploy([table, Fixture.view("v", id: 2, of: table)])
-        bench.change(try OtherBuildsTests.join("other", wire: wire))
-        bench.open()
-        #expect(bench.plans.last?.snapshot?.packs == (wire >= 4))
-        #expect(bench.plans.last?.snapshot?.derives == (wire >= 5))
-        #expect(bench.plans.last?.snapshot?.derivesTops == (wire >= 6))
-    }
 
     /// A node that joins reads the move's snapshot. A newer one would make that useless.
     @Test(arguments: [false, true]) func noSnapshotFollowsThatOfAMove(isMoving: Bool) {

@@ -16,24 +16,19 @@ import Testing
         NodeID(try #require(NodeName(name)), Incarnation(life))
     }
 
-    private static func edge(_ sender: Int, _ receiver: Int, _ generation: Generation = generation)
-        -> RemoteExchange.Edge
-    {
-        RemoteExchange.Edge(generation: generation, sender: sender, receiver: receiver)
-    }
 
     /// Opens an edge; why it ends, in the end.
     private static func open(
-        _ edge: RemoteExchange.Edge, on connection: PeerConnection
+        _ generation: Generation = generation, from first: Int = 0, on connection: PeerConnection
     ) -> (stream: ByteStream, ends: AsyncStream<CallError?>) {
         let (ends, continuation) = AsyncStream.makeStream(of: CallError?.self)
         let stream = connection.openStream(
-            RemoteExchange.path, metadata: edge.bytes,
+            NodeExchange.path, metadata: NodeExchange.Opening(generation: generation, first: first).bytes,
             receiver: StreamReceiver(onFrame: { _ in }, onClose: { continuation.yield($0) }))
         return (stream, ends)
     }
 
-    @Test func anEdgeIsTakenFromItsNodeOnceAndOnlyInItsGeneration() async throws {
+    @Test func aStreamIsTakenOnlyInItsGenerationAndWithoutAGap() async throws {
         let (a, b, c) = (try Self.node("a", 1), try Self.node("b", 2), try Self.node("c", 3))
         // Worker 0 is of a, 1 and 2 are of b, 3 is of c.
         let placement = Placement(
@@ -41,37 +36,27 @@ import Testing
             members: [.init(name: "a", workers: 1), .init(name: "b", workers: 2), .init(name: "c", workers: 1)])
         let pool = WorkerPool(placement, member: 0, log: MemoryLog(), connectors: .shared, edgeBytesMax: 1 << 20)
         let counters = ExchangeCounters()
-        let exchange = RemoteExchange(fabric: pool.fabric, nodes: [a, b, c], counters: counters) { _ in }
+        let exchange = NodeExchange(fabric: pool.fabric, nodes: [a, b, c], collector: 0, counters: counters) { _ in }
         pool.fabric.attach(exchange)
         var routes = TransportRoutes()
-        routes.stream(RemoteExchange.path) { (stream, metadata) throws(CallError) in
+        routes.stream(NodeExchange.path) { (stream, metadata) throws(CallError) in
             try exchange.accept(stream, metadata: metadata)
         }
         try await ClusterNode.connected(from: b, to: a, routes, purpose: .data) { connection in
-            let taken = Self.open(Self.edge(1, 0), on: connection)
-            for (edge, reason) in [
-                (Self.edge(1, 0), "open already"), (Self.edge(2, 0, 5), "of generation 5"),
-                (Self.edge(2, 0, 7), "of generation 7"), (Self.edge(2, 3), "does not end here"),
-                (Self.edge(0, 0), "does not end here"), (Self.edge(4, 0), "does not end here"),
-                (Self.edge(3, 0), "is one of c#3"),
-            ] {
-                var ends = Self.open(edge, on: connection).ends.makeAsyncIterator()
-                let error = try #require(await ends.next())
-                #expect(error?.status == .stale && error?.message.contains(reason) == true, "\(edge): \(error as Any)")
-            }
-            let frame = ExchangeFrame.encode([
-                ExchangeFrame.Entry(lane: LaneID(2), step: 7, message: .barrier(edge: OperatorID(4)))
-            ])
-            #expect(taken.stream.send(frame) == .accepted)
-            while counters.current.framesReceived == 0, !Task.isCancelled { await Task.yield() }
-            // The next generation is read back; its predecessor's workers are still there.
-            exchange.fence()
-            #expect(taken.stream.send(frame) == .accepted)
-            while counters.current.framesFenced == 0, !Task.isCancelled { await Task.yield() }
-            #expect(counters.current.framesReceived == 1 && counters.current.framesFenced == 1)
-            var ends = Self.open(Self.edge(2, 0), on: connection).ends.makeAsyncIterator()
-            #expect(try #require(await ends.next())?.status == .stale)
-            exchange.close()
+            let taken = Self.open(on: connection)
+for (generation, first, reason) in [(Generation(5), 0, "generation 6"), (7, 0, "generation 6"), (6, 3, "missing")] {
+var ends = Self.open(generation, from: first, on: connection).ends.makeAsyncIterator()
+let error = try #require(await ends.next())
+#expect(error?.status == .stale && error?.message.contains(reason) == true, "\(error as Any)")
+}
+// The next generation is read back; its predecessor's workers are still there.
+exchange.fence()
+#expect(taken.stream.send([1]) == .accepted)
+while counters.current.framesFenced == 0, !Task.isCancelled { await Task.yield() }
+#expect(counters.current.framesReceived == 0)
+var ends = Self.open(on: connection).ends.makeAsyncIterator()
+#expect(try #require(await ends.next())?.status == .stale)
+exchange.close()
         }
         await pool.close("the test is over")
     }

@@ -13,7 +13,7 @@ enum Golden {
     }
 
     static func samples() async throws -> [GoldenSample] {
-        try handshake() + gossip() + rows() + exchange() + records() + GoldenPlans.samples() + numbers()
+        try handshake() + gossip() + rows()  + records() + GoldenPlans.samples() + numbers()
             + (await GoldenCalls.samples()) + (await GoldenCalls.errors())
     }
 
@@ -189,51 +189,6 @@ enum Golden {
             })
     }
 
-    private static func exchange() throws -> [GoldenSample] {
-        let delta = try delta()
-        let entries = [
-            ExchangeFrame.Entry(lane: LaneID(2), step: 7, message: .rows(edge: OperatorID(3), delta)),
-            ExchangeFrame.Entry(lane: LaneID(2), step: 7, message: .barrier(edge: OperatorID(4))),
-        ]
-        func text(_ entry: ExchangeFrame.Entry) -> String {
-            let head = "\(entry.lane.rawValue) \(entry.step) "
-            return switch entry.message {
-            case .rows(let edge, let delta): head + "rows \(edge.rawValue) \(texts(delta))"
-            case .barrier(let edge): head + "barrier \(edge.rawValue)"
-            }
-        }
-        let frames = entries.map { entry in
-            // Frames are written by the version that the handshake has agreed on.
-            GoldenSample(
-                name: "exchange \(text(entry).split(separator: " ")[2])", bytes: ExchangeFrame.encode([entry]),
-                next: nil
-            ) { bytes in
-                let found = try ExchangeFrame.decode(bytes)
-                try GoldenSample.check(found.map(text), [text(entry)])
-                return ExchangeFrame.encode(found)
-            }
-        }
-        // Every kind that a reader knows is among them.
-        let known = (0...UInt8.max).filter { number in
-            var bytes = frames[1].bytes
-            bytes[1] = number
-            do throws(DeltaCodecError) {
-                _ = try ExchangeFrame.decode(bytes)
-            } catch {
-                return !error.message.contains("unknown kind")
-            }
-            return true
-        }
-        try GoldenSample.check(frames.map { $0.bytes[1] }.sorted(), known)
-        let edge = RemoteExchange.Edge(generation: 6, sender: 1, receiver: 2)
-        return frames + [
-            GoldenSample(name: "exchange edge", bytes: edge.bytes, next: nil) { bytes in
-                guard let found = RemoteExchange.Edge(bytes) else { throw GoldenSample.Mismatch("no edge") }
-                try GoldenSample.check(found, edge)
-                return found.bytes
-            }
-        ]
-    }
 
     // MARK: Topics
 

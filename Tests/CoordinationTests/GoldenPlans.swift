@@ -18,13 +18,22 @@ enum GoldenPlans {
             GraphNode(id: OperatorID(9), kind: kind, inputs: [OperatorID(8), OperatorID(7)], types: types, owner: "v")
         }
         let nodes = kinds.map(node)
-        try checkAllAreThere(kinds + laterOperators)
+        try checkAllAreThere(kinds + laterOperators + newestOperators)
         let relations = relations()
-        return try nodes.map { try sample("operator \(Name(operator: $0.kind))", relations[0], [$0]) }
+        return try (nodes + newestOperators.map(node)).map {
+            try sample("operator \(Name(operator: $0.kind))", relations[0], [$0])
+        }
             + relations.map { try sample("relation \(Name(relation: $0.kind))", $0, []) }
             + modifiers.map { try sample("modifier \(Name(modifier: $0))", relation($0), []) }
             + [try GoldenSample.value("operators", Graph(nodes: nodes))]
     }
+
+    private static let newestOperators: [OperatorKind] = [
+        .index(key: [1]),
+        .lookup(.init(.init(kind: .left, leftKeys: [0], rightKeys: [1]), seesChanges: true, consolidates: false)),
+        .paths,
+        .recursion(.init(step: [], isDistinct: true, levelsMax: 5)),
+    ]
 
     /// A record that deploys one relation.
     private static func sample(_ name: String, _ relation: Relation, _ nodes: [GraphNode]) throws -> GoldenSample {
@@ -156,10 +165,18 @@ enum GoldenPlans {
             name: "t", topic: "topic", columns: columns, primaryKey: [0, 1],
             eventTime: .init(column: 2, lateness: 3, skew: 4), format: .csv, connector: "file",
             options: ["path": "a/*.csv"])
-        let kinds: [Relation.Kind] = [.materializedView, .table(schema), .view, .sink]
+        let kinds: [Relation.Kind] = [
+            .materializedView, .table(schema), .view, .sink, .alert(Alert(query: "q"), states: schema),
+            .recordedFunction(RecordedFunction(version: 1, code: "c", options: [:]), answers: schema),
+            .expectation(Expectation(action: .exclude, targets: ["t"], check: nil)),
+            .function(FunctionHead(name: "f", schema: "s", parameters: [], returnsSet: true)), .type, .sequence,
+        ]
+        var numbered = ColumnSchema(name: "n", type: .bigint)
+        numbered.identity = .init(.serial)
         return kinds.map { kind in
             Relation(
-                name: "r", kind: kind, columns: columns, node: OperatorID(9), key: [0, 1], isAppendOnly: true,
+                name: "r", kind: kind, columns: kind == .sequence ? [numbered] : columns, node: OperatorID(9),
+                key: [0, 1], isAppendOnly: true,
                 eventTimes: [EventTimeColumn(column: 2, offset: 3, sources: ["t"])], dependencies: ["t", "u"],
                 statement: "CREATE …", sequence: 0)
         }
@@ -169,7 +186,7 @@ enum GoldenPlans {
         .numeric(NumericModifier(precision: 5, scale: -2)), .length(5), .fraction(3),
         .fields(IntervalFields(first: .day, last: .second, digits: 4)),
         .enumeration(EnumType(oid: 16_390, schema: "s", name: "level", labels: ["low", "high"])), .searchVector,
-        .searchQuery,
+        .searchQuery, .inet, .cidr, .record([RecordField(name: "f", type: .text, ownType: .inet)]),
     ]
 
     private static func relation(_ modifier: TypeModifier) -> Relation {
@@ -185,7 +202,9 @@ enum GoldenPlans {
     private enum Name: String, CaseIterable {
         case source, scan, values, filter, project, unionAll, upsert, join, aggregate, topN, expand, session, over,
             temporal, asOf, records, versions, watermark, gate, process, exchange, broadcast, repeated, view, sink
-        case table, materializedView, inlinedView, sinkRelation
+        case index, lookup, paths, recursion, inet, cidr, record
+        case table, materializedView, inlinedView, sinkRelation, alert, recordedFunction, expectation, function, type,
+            sequence
         case numericModifier, length, fraction, fields, enumeration, searchVector, searchQuery
         case column, literal, call, and, or, not, isNull, branches, coalesce
         case null, boolean, smallint, integer, bigint, numeric, real, double, text, character, bytea, uuid, date, time,
@@ -219,6 +238,10 @@ enum GoldenPlans {
                 case .exchange: .exchange
                 case .broadcast: .broadcast
                 case .repeated: .repeated
+                case .index: .index
+                case .lookup: .lookup
+                case .paths: .paths
+                case .recursion: .recursion
                 case .view: .view
                 case .sink: .sink
                 }
@@ -231,6 +254,12 @@ enum GoldenPlans {
                 case .materializedView: .materializedView
                 case .view: .inlinedView
                 case .sink: .sinkRelation
+                case .alert: .alert
+                case .recordedFunction: .recordedFunction
+                case .expectation: .expectation
+                case .function: .function
+                case .type: .type
+                case .sequence: .sequence
                 }
         }
 
@@ -244,6 +273,9 @@ enum GoldenPlans {
                 case .enumeration: .enumeration
                 case .searchVector: .searchVector
                 case .searchQuery: .searchQuery
+                case .inet: .inet
+                case .cidr: .cidr
+                case .record: .record
                 }
         }
 

@@ -71,7 +71,7 @@ struct MovedOffsetsTests {
         for epoch in 1...800 {
             history.step(topics: 5)
             epochs.append(record(epoch, history.frontier))
-            let append = try writer.append(epochs[epoch - 1], isReadByAll: true)
+            let append = try writer.append(epochs[epoch - 1])
             // An append that seemed to have failed is made again.
             for _ in 0..<(epoch % 50 == 0 ? 2 : 1) {
                 writer.stored(at: Int64(stored.count), count: append.count)
@@ -96,23 +96,15 @@ struct MovedOffsetsTests {
         var history = History(seed: 2)
         history.fill(partitions: 5_000)
         var (writer, reader) = (EpochLog(), EpochLog())
-        let whole = try writer.append(record(1, history.frontier), isReadByAll: true).records.records
+        let whole = try writer.append(record(1, history.frontier)).records.records
         history.step(topics: 1)
-        let next = try writer.append(record(2, history.frontier), isReadByAll: true).records.records
+        let next = try writer.append(record(2, history.frontier)).records.records
         #expect(whole.count == 3 && next.count == 1)
         for (offset, stored) in (whole + next).enumerated().dropFirst() {
             #expect(try !reader.read(stored.value ?? [], at: Int64(offset)))
         }
     }
 
-    @Test func anEarlierBuildReadsAnEpochOrStopsAtIt() throws {
-        var writer = EpochLog()
-        let first = record(1, Frontier([TopicPartition("t", 0): 5]))
-        let plain = try writer.append(first, isReadByAll: false).records.records[0].value ?? []
-        #expect(try ControlCodec.decodeEpoch(plain) == first)
-        let forgets = try writer.append(record(2, Frontier()), isReadByAll: false).records.records[0].value ?? []
-        #expect(throws: CoordinationError.self) { try ControlCodec.decodeEpoch(forgets) }
-    }
 
     @Test func aBriefNoticeStandsForTheWholeOne() {
         var history = History(seed: 3)
@@ -132,11 +124,10 @@ struct MovedOffsetsTests {
         }
         for (place, notice) in notices.enumerated().dropFirst(3) {
             let sent = notices[place - 1 - place % 2]
-            let brief = notice.brief(after: sent, wire: 10)
+            let brief = notice.brief(after: sent)
             #expect(brief.frontier.isEmpty && brief.activeSince.count <= 1)
             #expect(brief.whole(after: sent) == notice)
             #expect(brief.whole(after: notices[place - 3]) == nil)
-            #expect(notice.brief(after: sent, wire: 9).frontier == notice.frontier)
             var later = notice
             later.activeVersion? += 1
             #expect(sent.isOlder(than: notice) && notice.isOlder(than: later) && !notice.isOlder(than: notice))

@@ -94,7 +94,7 @@ import Testing
                 $0.memory = memory
                 $0.epochRecordsMax = 1_000
             }
-        ) { coordinator in
+        ) { [view] coordinator in
             try await Pipeline.deploy([table, view], to: coordinator)
             let receipt = try await Pipeline.append(
                 Array(repeating: line, count: 3_000) + [#"{"k":7,"v":"seven"}"#], to: "t", of: coordinator)

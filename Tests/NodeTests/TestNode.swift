@@ -54,7 +54,7 @@ struct TestNode: Sendable {
         let application = HTTPServer.application(api, logger: logger) { listening.yield($0) }
         try await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask { try await coordinator.run() }
-            group.addTask { await sessions.runWorkflows() }
+            group.addTask { await sessions.runJobs() }
             group.addTask { try await application.runService(gracefulShutdownSignals: []) }
             var port = 0
             for await value in ports {

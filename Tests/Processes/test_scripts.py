@@ -30,8 +30,6 @@ SCRIPTS = [
     *(script(f"interface-of-{release}", 60, f"Tests/Compatibility/interface {release}") for release in ("e9ccacb", "d059294", "e899b76", "8cac008")),
     script("two-wire-versions", 40, "chaos/rolling.py --mixed --nodes 2"),
     # Each builds the earlier release first, once in a clone.
-    script("upgrade-of-a-cluster", 1400, "Tests/Compatibility/upgrade --release d059294", ALONE, LONG),
-    script("upgrade-of-a-cluster-of-e899b76", 2400, "Tests/Compatibility/upgrade --release e899b76", ALONE, LONG),
     script("upgrade-of-a-cluster-of-8cac008", 3600, "Tests/Compatibility/upgrade --release 8cac008", ALONE, LONG),
     # Views and their state
     script("nexmark", 15, "bench/oracle/check.py --events 5000"),

@@ -34,6 +34,8 @@ struct GraphCheck {
             }
         }
         switch node.kind {
+        case .index, .lookup: check(node.withPlainJoins, inputs)
+        case .recursion: expect(input)
         case .source, .scan: if !inputs.isEmpty { problems.append("\(node.id) is a leaf with inputs") }
         case .values(let rows):
             if rows.contains(where: { $0.count != node.types.count }) {
@@ -46,7 +48,7 @@ struct GraphCheck {
         case .project(let expressions):
             expect(expressions.map(\.type))
             for expression in expressions { check(expression, input, node.id) }
-        case .unionAll: for types in inputs { expect(types) }
+        case .unionAll, .paths: for types in inputs { expect(types) }
         case .upsert(let key, _):
             expect(input)
             expectColumns(key, of: input)

@@ -28,7 +28,7 @@ import Testing
             group.addTask { try await coordinator.run() }
             #expect(await coordinator.waitUntilReady(atMost: .seconds(30)))
             let sessions = Sessions(coordinator, system: AllSystemSchemas())
-            group.addTask { await sessions.runWorkflows() }
+            group.addTask { await sessions.runJobs() }
             try await sessions.open().execute(Self.tables)
             try await body(sessions)
             group.cancelAll()

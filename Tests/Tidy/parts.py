@@ -8,6 +8,7 @@ import re
 
 ORDER = [
     "ControlLog",  # reads, folds and appends to the control log
+    "Shortening",  # keeps it short
     "NodeSeat",  # this node's life and its place among the others
     "AccessControl",  # gives all threads the newest roles and rights, and changes them
     "AuditLog",  # writes who did what

@@ -39,19 +39,16 @@ extension Lane {
     /// Begins to write what is kept now, between two steps.
     func beginSnapshot(_ order: SnapshotOrder, to queue: SnapshotQueue) {
         spillDerivedViews()
-        var tables = stateTables
-        let needed = worker.derivedViews.filter { ($0.isOfGroups ? order.derives : order.derivesTops) != true }
-        let names = Set(needed.map { Self.table(ofView: $0.id) })
-        for index in tables.indices where names.contains(tables[index].name) { tables[index].isDerived = false }
+        let tables = stateTables
         snapshot?.state.giveUp()
         snapshot = nil
         if order.isWhole {
             for table in tables { table.forgetSnapshots() }
             savedRows = 0
         }
-        queue.begin(packs: order.packs == true)
+        queue.begin()
         let state: StateSnapshot = StateSnapshot(
-            tables, worker: index, isCompact: order.packs == true, cold: order.cold ?? .copied,
+            tables, worker: index, cold: order.cold,
             largeRows: order.writesChanges == true ? StateSnapshot.largeRows : nil
         ) { queue.put($0) }
         snapshot = (state, queue)

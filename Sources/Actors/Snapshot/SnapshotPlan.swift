@@ -7,16 +7,13 @@ package struct SnapshotOrder: Hashable, Sendable, Codable {
     package var isWhole: Bool
     /// A join or a drain follows.
     package var isBeforeMove: Bool?
-    /// All members can read packed columns.
-    package var packs: Bool?
-    /// All members can compute the rows of a ``DerivedView`` from groups.
-    package var derives: Bool?
-    /// They can also compute them from the rows of a top-n.
-    package var derivesTops: Bool?
+    /// Workers of wire version 10 must be told to pack columns, and to leave out the rows of a ``DerivedView``.
+private var packs: Bool = true
+private var derives: Bool = true
+private var derivesTops: Bool = true
     /// All members can read the changed rows of a large key.
     package var writesChanges: Bool?
-    /// nil if a member cannot read files of cold state.
-    package var cold: StateSnapshot.ColdState?
+    package var cold: StateSnapshot.ColdState = .shared
 
     package init(isWhole: Bool) { self.isWhole = isWhole }
 }

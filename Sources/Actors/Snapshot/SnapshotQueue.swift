@@ -9,7 +9,6 @@ final class SnapshotQueue: Sendable {
     private struct State {
         /// Counts snapshots. Whoever still reads an earlier one gets nothing more.
         var number = 0
-        var packs = false
         /// The bytes of a piece are in `kept` if it is a backlog.
         var blocks: [(piece: SnapshotFileWriter.Piece, kept: ColumnBuffer?)] = []
         var area: BacklogArea = BacklogArea()
@@ -41,19 +40,18 @@ final class SnapshotQueue: Sendable {
     init(wake: @escaping @Sendable () -> Void) { self.wake = wake }
 
     /// Another snapshot begins.
-    func begin(packs: Bool) {
-        state.withLock { $0 = State(number: $0.number + 1, packs: packs) }
+    func begin() {
+        state.withLock { $0 = State(number: $0.number + 1) }
         bell.ring()
     }
 
     /// The number of the snapshot that is being put in.
     var number: Int { state.withLock { $0.number } }
-    var packs: Bool { state.withLock { $0.packs } }
 
     /// Encodes the rows on the worker's thread: they are in its cache, and their memory serves for the next ones.
     func put(_ block: StateBlock) {
         if block.cold != nil { return state.withLock { $0.cold.append(block) } }
-        let piece = SnapshotFileWriter.Piece(block, packs: packs)
+        let piece = SnapshotFileWriter.Piece(block, packs: true)
         let isWorthIt = state.withLock { state in
             guard !state.isAbandoned, !state.isOverfull else { return false }
             state.bytes += piece.bytes.count

@@ -34,7 +34,7 @@ package actor SnapshotStore {
         let number = queue.number
         do throws(SnapshotError) {
             try makeFolder()
-            let writer = try SnapshotFileWriter(path: path(owner.file), owner: owner, packs: queue.packs)
+            let writer = try SnapshotFileWriter(path: path(owner.file), owner: owner)
             while let blocks = await queue.next(number) { for block in blocks { try writer.add(block) } }
             let cold: [String: Int] = try await share(queue.takeCold(number), by: writer, owner)
             if let problem = Task.isCancelled ? "the node is stopping" : queue.problem(number) {

@@ -11,8 +11,8 @@ package struct WireVersions: Hashable, Sendable, Codable, CustomStringConvertibl
         self.highest = highest
     }
 
-    /// The versions that this build writes and reads.
-    package static let current = WireVersions(lowest: 1, highest: 11)
+    /// The versions that this build speaks with other nodes: its own, and that of the release before. It reads what all have stored.
+package static let current = WireVersions(lowest: 10, highest: 11)
 
     /// The version that a node must speak to read new relations in full. Earlier builds skip what they do not know.
     package static let relations = 2
@@ -20,26 +20,14 @@ package struct WireVersions: Hashable, Sendable, Codable, CustomStringConvertibl
     /// What a node must speak to write snapshots and to begin from them.
     package static let snapshots = 3
 
-    /// What a node must speak to read snapshots with packed columns, and to be told of a damaged one.
-    package static let packedSnapshots = 4
 
-    /// What a node must speak to read snapshots without derived views, and to read its state before it joins.
-    package static let derivedViews = 5
 
-    /// What a node must speak to read snapshots without the views of top-n operators.
-    package static let derivedTops = 6
 
-    /// What a node must speak to leave unchanged operators out of an epoch, and unchanged relations out of a notice.
-    package static let changesOnly: Int = 7
 
-    /// What a node must speak to build relations from an older snapshot, and sinks from what they have written.
-    package static let resumedBuilds: Int = 7
 
     /// What a node must speak to read a change as a list of operations, and ids that are not names.
     package static let operations: Int = 7
 
-    /// What a driver must speak to pause the pipeline for a node that was started with `--safe`.
-    package static let safeStart: Int = 7
 
     /// What a node must speak to ask for log-ins and rights.
     package static let access: Int = 7
@@ -47,8 +35,6 @@ package struct WireVersions: Hashable, Sendable, Codable, CustomStringConvertibl
     /// What a node must speak to read tables by the third and the fourth reading rules.
     package static let messageRules: Int = 7
 
-    /// What a node must speak to tell the rows of a table with a key, and the changes of a view, from its shards.
-    package static let shardReads: Int = 8
 
     /// What a node must speak to take part in releases, and to read amended or erased records.
     package static let releases: Int = 9
@@ -65,14 +51,12 @@ package struct WireVersions: Hashable, Sendable, Codable, CustomStringConvertibl
     /// What a node must speak to exchange rows over one resumable stream for each pair of nodes, with any number of vnodes.
     package static let nodeStreams: Int = 10
 
-    /// What a node must speak to know the topics that no table reads, and to read indexes from snapshots.
+    /// What a node must speak to know the topics that no table reads.
     package static let unreadTopics: Int = 10
 
     /// What a node must speak to judge grant options, rights on columns and row policies.
     package static let finerRights: Int = 10
 
-    /// Snapshots name files of cold state.
-    package static let coldFiles: Int = 10
 
     /// Snapshots have only the changed rows of a large key.
     package static let rowChanges: Int = 11

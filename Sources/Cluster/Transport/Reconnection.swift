@@ -29,22 +29,20 @@ package enum Reconnection {
 
     /// Makes a call, and repeats it on a new connection whenever its own breaks.
     ///
-    /// - Parameter once: the peer runs the call only once, and gives a repetition the same answer. A peer that cannot
-    ///   promise this gets no repetition.
+    /// - Parameter once: the peer runs the call only once, and gives a repetition the same answer. 
     package static func call(
         _ path: String, _ body: [UInt8], within timeout: Duration, once: Bool, patience: Duration = limit,
         _ connect: Connect
     ) async throws(CallError) -> [UInt8] {
         var connection: PeerConnection = try await Self.connection(within: min(patience, timeout), connect)
-        let isRepeated: Bool = !once || connection.peer?.wireVersion ?? 0 >= WireVersions.nodeStreams
-        var ticket: CallTicket? = once && isRepeated ? CallTicket.next() : nil
+        var ticket: CallTicket? = once ? CallTicket.next() : nil
         let end: ContinuousClock.Instant = .now + timeout
         var left: Duration = timeout
         while true {
             do throws(CallError) {
                 return try await connection.call(path, body, within: left, ticket: ticket)
             } catch {
-                guard isRepeated, error.status == .unavailable, !connection.isUsable else { throw error }
+                guard  error.status == .unavailable, !connection.isUsable else { throw error }
                 let next: PeerConnection = try await Self.connection(within: min(patience, end - .now), connect)
                 left = end - .now
                 guard next !== connection, left > .zero else { throw error }

@@ -23,7 +23,7 @@ package struct TransportLimits: Sendable, Equatable {
     /// How many streams a peer may have open on a connection: first before it has authenticated, then for each purpose.
     package var strangerStreamsMax = 8
     package var controlStreamsMax = 256
-    /// Wire version 9 has a stream for each pair of workers of two nodes: at most 64 × 64, for one generation and the next.
+    /// Far more than the calls and streams of two nodes need.
     package var dataStreamsMax = 2 * 64 * 64
     /// After this many streams, a connection's owner gets a new one. It is half of HTTP/2's stream numbers, so that
     /// present users can continue.

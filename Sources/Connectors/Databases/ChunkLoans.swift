@@ -2,7 +2,7 @@ internal import Actors
 internal import Dataflow
 internal import Synchronization
 
-/// A chunk of a first copy that another node reads and appends (decision 81).
+/// A chunk of a first copy that another node reads and appends (decision 42).
 final class ChunkLoan: Sendable {
     /// What the helper is to read.
     struct Order: Sendable, Codable {

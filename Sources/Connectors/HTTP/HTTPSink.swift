@@ -49,7 +49,6 @@ actor HTTPSink: SinkTarget {
     func prepare(_ batch: SinkBatch) -> String? {
         if let note: String = batch.record.note { return note }
         let count: Int = SinkText.sliceCount(batch.rowCount, rowsMax: rowsMax)
-        if sink.hasOlderNodes { return "+\(count)" }
         return "\(count),\(String(UInt128.random(in: 0...UInt128.max), radix: 36))"
     }
 

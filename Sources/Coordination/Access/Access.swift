@@ -303,7 +303,7 @@ package struct Access: Hashable, Sendable, Codable {
         }
         for relation in relations {
             rowSecurity?[relation.id.rawValue] = nil
-            guard case .table(let schema) = relation.kind, schema.options["storage"] != "virtual" else { continue }
+            guard let schema: TableSchema = relation.schema, schema.options["storage"] != "virtual" else { continue }
             formerOwners[schema.topic] = relation.owner
         }
     }

@@ -142,7 +142,7 @@ package struct Rights: Sendable {
                 if let topic: ControlState.Topic = policy.topics[owner] { topics.append(topic.frontierName) }
                 open.append(RelationID(owner))
             } else if let relation: Relation = policy.catalog[id] {
-                if case .table(let schema) = relation.kind {
+                if let schema: TableSchema = relation.schema {
                     topics.append(policy.topics[schema.topic]?.frontierName ?? "")
                 }
                 open += relation.dependencies
@@ -392,11 +392,11 @@ extension Policy {
 
     /// The other tables of a table's topic, or all that a view reads directly.
     fileprivate func sources(ofDeadLettersOf id: RelationID, _ catalog: Catalog) -> [RelationID] {
-        guard case .table(let schema) = catalog[id]?.kind else {
+        guard let schema: TableSchema = catalog[id]?.schema else {
             // Inlined views are part of the view that reads them.
             var (open, found): ([RelationID], Set<RelationID>) = (catalog[id]?.dependencies ?? [], [])
             while let next: RelationID = open.popLast() {
-                if found.insert(next).inserted, catalog[next]?.kind == .view {
+                if found.insert(next).inserted, catalog[next]?.isInlined == true {
                     open += catalog[next]?.dependencies ?? []
                 }
             }

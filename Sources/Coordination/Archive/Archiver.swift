@@ -15,10 +15,10 @@ internal import Logging
     private var tools: TopicArchiver.Tools?
     /// By folder.
     private var topics: [String: TopicArchiver] = [:]
-    /// By topic: when it was last looked at, and how that has failed.
-    private var looked: [String: (time: ContinuousClock.Instant, problem: String?)] = [:]
     private var wanted = ByCatalog<[String]>()
-    private var isBusy: Bool = false
+    /// That of the catalog when the index was last read.
+private var version: Int64?
+private var isBusy: Bool = false
     private var erasures: Int = 0
 
     nonisolated init(
@@ -32,74 +32,47 @@ internal import Logging
         self.snapshots = snapshots
     }
 
-    func problem(of topic: String) -> String? { looked[topic]?.problem }
+    static let job: String = "archive"
 
-    var warnings: [String] {
-        looked.compactMap { name, own in
-            own.problem.map { "the archive of \"\(name)\" is held up, and the log keeps what it lacks: \($0)" }
-        }.sorted()
-    }
+/// The generation is over.
+func close() {
+tools = nil
+topics = [:]
+version = nil
+}
 
-    /// Runs until the task is cancelled.
-    func run() async {
-        guard let log: ArchivedLog = context.archived, !context.configuration.holds.isDrill else { return }
-        defer { (tools, topics, looked) = (nil, [:], [:]) }
-        var (version, hasMore): (Int64?, Bool) = (nil, false)
-        while true {
-            do { try await Task.sleep(for: exchange(&hasMore, with: false) ? .zero : .seconds(1)) } catch { return }
-            guard generation.progress.isCaughtUp else { continue }
-            // Another node may have dropped a topic.
-            if log.reader != nil, case let now = control.state.catalogVersion, now != version {
-                do { try await log.index.read() } catch { continue }
-                version = now
-            }
-            let heads: [ArchivedTopic.Head] = log.index.state.all.values.map(\.head)
-            let dropped: [String] = heads.filter { $0.topic == nil }.map { $0.folder + "/" }
-            let archived: [String] = wanted(control.state) { state in
-                state.topics.keys.filter { state.archivingTable(of: $0)?.schema.isArchived == true }
-            }
-            let names: Set<String> = Set(heads.compactMap(\.topic) + archived + dropped)
-            looked = looked.filter { names.contains($0.key) }
-            for name in names.sorted() where erasures == 0 && isDue(name) && !Task.isCancelled {
-                if await look(at: name, log) { hasMore = true }
-            }
-        }
-    }
+func orders() async -> [JobOrder] {
+guard let log: ArchivedLog = context.archived, !context.configuration.holds.isDrill else { return [] }
+// Another node may have dropped a topic.
+if log.reader != nil, exchange(&version, with: control.state.catalogVersion) != version {
+do { try await log.index.read() } catch { version = nil }
+}
+let archived: [String] = wanted(control.state) { state in
+state.topics.keys.filter { state.archivingTable(of: $0)?.schema.isArchived == true }
+}
+return (log.index.state.all.values.map { $0.head.topic ?? $0.head.folder + "/" } + archived).map { name in
+JobOrder(Self.job, of: name, takesTurns: true, Chore { try await self.step(name, log) })
+}
+}
 
-    /// A topic waits for a tenth of its interval, and ten seconds at most. An erasure says itself when its records may go.
-    private func isDue(_ name: String) -> Bool {
-        let pause: Int64 = min(
-            (control.state.archivingTable(of: name)?.schema.archiveInterval ?? .max) / 10, 10_000_000)
-        return looked[name].map { .now - $0.time >= .microseconds(pause) } != false
-            && !control.state.catalog.releases.all.contains { $0.erasure?.topic == name }
-    }
+/// - Parameter name: a topic, or the folder of a dropped one with a slash.
+private func step(_ name: String, _ log: ArchivedLog) async throws -> Wake {
+// An erasure says itself when its records may go.
+guard erasures == 0, !control.state.catalog.releases.all.contains(where: { $0.erasure?.topic == name }) else { return .after(.seconds(1)) }
+let hasMore: Bool = try await alone(log) { tools in
+guard !name.hasSuffix("/") else {
+try await delete(String(name.dropLast()), tools)
+return false
+}
+return try await archiver(of: name, tools)?.advance(
+below: generation.progress.committed.frontier,
+makesSnapshots: context.configuration.snapshots?.interval != nil) == true
+}
+let interval: Int64 = control.state.archivingTable(of: name)?.schema.archiveInterval ?? .max
+return .after(.microseconds(hasMore ? 1 : min(max(interval / 10, 1_000_000), 10_000_000)))
+}
 
-    /// Returns whether more may be due at once.
-    ///
-    /// - Parameter name: a topic, or the folder of a dropped one with a slash.
-    private func look(at name: String, _ log: ArchivedLog) async -> Bool {
-        do {
-            let hasMore: Bool = try await alone(log) { tools in
-                guard !name.hasSuffix("/") else {
-                    try await delete(String(name.dropLast()), tools)
-                    return false
-                }
-                return try await archiver(of: name, tools)?.advance(
-                    below: generation.progress.committed.frontier,
-                    makesSnapshots: context.configuration.snapshots?.interval != nil) == true
-            }
-            looked[name] = hasMore ? nil : (.now, nil)
-            return hasMore
-        } catch {
-            if problem(of: name) == nil, !Task.isCancelled {
-                context.logger.warning("the archive is held up", metadata: ["topic": "\(name)", "reason": "\(error)"])
-            }
-            looked[name] = (.now, "\(error)")
-            return false
-        }
-    }
-
-    /// Runs `body` as the index's only writer.
+/// Runs `body` as the index's only writer.
     private func alone<Value>(_ log: ArchivedLog, _ body: @NodeActor (TopicArchiver.Tools) async throws -> Value)
         async throws -> Value
     {

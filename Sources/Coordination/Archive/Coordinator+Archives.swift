@@ -43,7 +43,7 @@ extension Coordinator {
     }
 
     /// Whether this node drives the epochs, and cannot keep the archive up to date.
-    package var archiveFails: Bool { !retention.archiver.warnings.isEmpty }
+    package var archiveFails: Bool { context.jobs.lines.contains { $0.kind == Archiver.job && $0.problem != nil } }
 }
 
 extension StartCheck {

@@ -24,7 +24,7 @@ extension ControlState {
     /// The same for tables that a connector feeds.
     var holdableSources: [Int64: String] {
         let tables = catalog.ordered.filter {
-            if case .table(let schema) = $0.kind { connectors.hasTask(schema) } else { false }
+            if let schema: TableSchema = $0.schema { connectors.hasTask(schema) } else { false }
         }
         return Dictionary(uniqueKeysWithValues: tables.map { ($0.sequence, $0.name) })
     }

@@ -104,7 +104,7 @@ package struct SnapshotOrigin: Sendable {
             }
         }
         let lacking = state.catalog.ordered.filter {
-            [.materializedView, .sink].contains($0.kind) && !manifest.has($0)
+            $0.isMaintained && !manifest.has($0)
         }
         return Founding(
             cut: try LogCut(

@@ -24,7 +24,7 @@ extension StartCheck {
         record.epoch += time / 100 + 1_000_000
         record.term = Term(writer.epoch)
         var epochs = EpochLog()
-        var append: PartitionAppend = try epochs.append(record, isReadByAll: true)
+        var append: PartitionAppend = try epochs.append(record)
         // It does not follow the earlier ones, so these go.
         append.neededFrom = .max
         _ = try await writer.append([append], idempotency: nil)

@@ -72,16 +72,7 @@ package struct ClusterState: Hashable, Sendable, Codable {
 
     package func life(named name: NodeName) -> Life? { lives.first { $0.node.name == name } }
 
-    /// Whether a node is current, and speaks this wire version.
-    func speaks(_ version: Int, _ node: NodeID) -> Bool {
-        isCurrent(node) && life(node.incarnation)?.description.wire.highest ?? 0 >= version
-    }
 
-    /// Whether all nodes of a generation do. A node that never joins a cluster is alone in its generation.
-    func speaks(_ version: Int, in generation: Generation) -> Bool {
-        if lives.isEmpty { return past.isEmpty }
-        return assignment?.generation == generation && assignment?.nodes.allSatisfy { speaks(version, $0) } == true
-    }
 
     package func isCurrent(_ node: NodeID) -> Bool {
         guard let index = index(of: node.incarnation) else { return false }

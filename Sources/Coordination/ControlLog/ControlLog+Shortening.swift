@@ -4,37 +4,34 @@ internal import Log
 internal import Logging
 
 /// Keeps the control log short: a folded state in pieces takes the place of all records before it.
-extension ControlLog {
-    /// Runs until the task is cancelled. It acts only while this node `leads`.
-    func keepShort(while leads: @NodeActor () -> Bool) async {
-        var trimmed: Int64?
-        var backoff: Backoff = Backoff(first: .milliseconds(100), most: .seconds(60))
-        while !Task.isCancelled {
-            if leads(), let whole: StatePieces.Tally.State = state.pieces.whole, whole.offset != trimmed {
-                // Other nodes may not have read up to the mark yet.
-                let grace: Duration = context.cluster == nil ? .zero : context.configuration.foldGrace
-                let age: Duration = .microseconds(max(0, WallClock.microseconds - whole.time))
-                do { try await Task.sleep(for: grace - min(age, grace)) } catch { return }
-                await trim(below: whole.offset)
-                trimmed = whole.offset
-            } else if leads(), state.isFoldDue(after: context.configuration.foldBytes) {
-                do throws(CoordinationError) {
-                    try await appendState()
-                    backoff.reset()
-                } catch {
-                    context.logger.log(
-                        level: error.code == .conflict || Task.isCancelled ? .debug : .warning,
-                        "the control log was not shortened", metadata: ["error": "\(error.message)"])
-                    do { try await Task.sleep(for: backoff.next()) } catch { return }
-                }
-            } else {
-                await foldBell.wait()
-            }
-        }
-    }
+@NodeActor struct Shortening: Job {
+    let control: ControlLog
+    /// The folded state that has been given its time, and the one before which nothing is left.
+    var awaited: Int64?
+    var trimmed: Int64?
 
+    @NodeActor mutating func step() async throws -> Wake {
+        let context: NodeContext = control.context
+        if let whole: StatePieces.Tally.State = control.state.pieces.whole, whole.offset != trimmed {
+            // Other nodes may not have read up to the mark yet.
+            if context.cluster != nil, exchange(&awaited, with: whole.offset) != whole.offset {
+                return .after(
+                    context.configuration.foldGrace - .microseconds(max(0, WallClock.microseconds - whole.time)))
+            }
+            await control.trim(below: whole.offset)
+            trimmed = whole.offset
+        }
+        guard control.state.isFoldDue(after: context.configuration.foldBytes) else {
+            return .on(.catalog, after: .milliseconds(100))
+        }
+        try await control.appendState()
+        return .now
+    }
+}
+
+extension ControlLog {
     /// Other changes go on meanwhile.
-    private func appendState() async throws(CoordinationError) {
+    fileprivate func appendState() async throws(CoordinationError) {
         let taken: ControlState = state
         let mark: Int64 = try await decide(bytes: try StatePieces.record(of: StatePieces.Mark(taken)))
         for record in try StatePieces.records(of: try await StatePieces.text(of: taken), mark: mark) {

@@ -12,8 +12,6 @@ internal import Logging
     private(set) var isFollowing = false
     /// Rings when there may be more to read.
     nonisolated let bell = Doorbell()
-    /// Rings with each record, since a folded state may be due.
-    nonisolated let foldBell: Doorbell = Doorbell()
     /// Each record that counts, as it is folded. ``state`` is the state after it.
     nonisolated let accepted = Events<Accepted>()
 
@@ -259,7 +257,6 @@ internal import Logging
     private func fold(_ bytes: [UInt8], at offset: Int64, time: Int64) {
         let entry = ControlCodec.decode(bytes)
         let before = state
-        foldBell.ring()
         guard state.apply(entry, offset: offset, appendTime: time, size: bytes.count) == .accepted else {
             return tellRefusal(of: entry, at: offset)
         }

@@ -156,6 +156,6 @@ package enum ControlEntry: Hashable, Sendable {
 extension WireVersions {
     /// Roles have shares of memory, disk and processor time.
     static let roleShares: Int = 11
-    /// See ``Catalog/isUpgraded``.
+    /// See ``Catalog/olderNode``.
     static let multiwayJoins: Int = 11
 }

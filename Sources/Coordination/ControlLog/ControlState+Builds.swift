@@ -25,7 +25,7 @@ extension ControlState {
             }
         }
         for relation in relations {
-            guard case .table(let schema) = relation.kind else { continue }
+            guard let schema: TableSchema = relation.schema else { continue }
             if let key = schema.columns.lazy.compactMap({ $0.defaultValue?.missingFunction }).first {
                 return "function \(key) of \"\(schema.name)\" is not known"
             }

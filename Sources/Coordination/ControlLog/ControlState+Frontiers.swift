@@ -7,8 +7,6 @@ internal import Log
 ///
 /// Epochs forget a topic once no table reads it. It may then be deleted, and another one of its name begins at offset 0.
 extension ControlState {
-    /// Whether all members read epochs that name only what has moved or is forgotten, and short tokens.
-    var readsMovedOffsets: Bool { member(below: WireVersions.movedOffsets) == nil }
 
     /// The topic with this ``Topic/frontierName``.
     func topic(inFrontiers name: String) -> Topic? {

@@ -100,7 +100,7 @@ extension ControlState {
         var open = [id]
         while let next = open.popLast() {
             guard let relation = catalog[next] else { continue }
-            if case .table(let schema) = relation.kind { found.append(schema) }
+            if let schema: TableSchema = relation.schema { found.append(schema) }
             for dependency in relation.dependencies where seen.insert(dependency).inserted { open.append(dependency) }
         }
         return found.sorted { $0.name < $1.name }

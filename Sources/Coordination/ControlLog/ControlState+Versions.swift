@@ -77,7 +77,7 @@ extension ControlRecord.Change {
                 }
                 return before.contains { $0.value.count != left[$0.key]?.count }
             }
-            deployment.relation.kind = .table(schema)
+            deployment.relation.set(schema: schema)
             operations[place] = .create(deployment)
         }
     }

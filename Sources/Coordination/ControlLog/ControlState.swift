@@ -386,7 +386,7 @@ package struct ControlState: Sendable {
         }
         if let reason = unfit(deployment) ?? unfit(owner: relation.owner) { return reason }
         if let reason: String = catalog.lack(ofSchema: relation.schemaName) { return reason }
-        if case .table(let schema) = relation.kind {
+        if let schema: TableSchema = relation.schema {
             if let reason = add(schema, of: deployment, change, start: start, offset: offset, appendTime: appendTime) {
                 return reason
             }
@@ -541,7 +541,7 @@ package struct ControlState: Sendable {
             guard let relation = catalog[id], relation.sequence == sequence else {
                 return .rejected("view \"\(name)\" no longer exists")
             }
-            if case .table = relation.kind { return .rejected("\"\(name)\" is a table") }
+            if relation.schema != nil { return .rejected("\"\(name)\" is a table") }
             guard suspended[id] == nil else { return .rejected("view \"\(name)\" is suspended already") }
         }
         for name in suspend.views.keys { suspended[name] = Suspension(epoch: suspend.epoch, reason: suspend.reason) }
@@ -562,7 +562,7 @@ package struct ControlState: Sendable {
     private mutating func trap(_ trap: Trap) -> Verdict {
         guard readsSnapshots else { return .rejected("a node runs a build that does not count traps") }
         let names = trap.relations.filter { name in
-            [.materializedView, .sink].contains(catalog[name]?.kind) && suspended[name] == nil
+            catalog[name]?.isMaintained == true && suspended[name] == nil
         }
         guard !names.isEmpty else { return .rejected("it was not in a view that is still running") }
         for name in names {
@@ -638,12 +638,7 @@ package struct ControlState: Sendable {
     }
 
     /// Whether all members write snapshots and can begin from them.
-    package var readsSnapshots: Bool { member(below: WireVersions.snapshots) == nil }
-    package var readsPackedSnapshots: Bool { member(below: WireVersions.packedSnapshots) == nil }
-    package var derivesViews: Bool { member(below: WireVersions.derivedViews) == nil }
-    package var derivesTops: Bool { member(below: WireVersions.derivedTops) == nil }
-    /// Whether all members read any list of operations.
-    package var readsOperations: Bool { member(below: WireVersions.operations) == nil }
+    private var readsSnapshots: Bool { member(below: WireVersions.snapshots) == nil }
 
     /// Records may be deleted if every start that is possible from now on begins behind them.
     private mutating func trim(_ trim: ControlRecord.Trim) -> Verdict {

@@ -56,7 +56,7 @@ extension [CatalogOperation] {
 extension Deployment {
     /// Earlier builds pass over fields that they do not know, and would run something else.
     fileprivate var fitsEarlierRecords: Bool {
-        if case .table(let schema) = relation.kind, schema.hasNullKeys == true { return false }
+        if let schema: TableSchema = relation.schema, schema.hasNullKeys == true { return false }
         if beginsEmpty == true || relation.constraints != nil || relation.localName != relation.name { return false }
         if relation.columns.contains(where: { $0.identity != nil }) { return false }
         return !relation.hasNumber && !takesDeadLetters

@@ -35,9 +35,8 @@ struct InheritedHistory: Hashable, Sendable, Codable {
 }
 
 extension ControlRecord.Change {
-    /// Leaves out what the fold can find itself, if all members can.
+    /// Leaves out what the fold can find itself.
     mutating func leaveOutHistory(in state: ControlState) {
-        guard state.member(below: WireVersions.workflows) == nil else { return }
         var all: [RelationID: InheritedHistory] = [:]
         for case (let place, .create(var new)) in operations.enumerated() {
             if var list: [Amendment] = new.relation.schema?.amendments, let id: RelationID = new.succeeds {

@@ -58,7 +58,7 @@ extension ControlState {
             // A later change that has taken effect counts.
             guard shown[named: relation.name]?.id == heir else { continue }
             let isReadable: Bool =
-                relation.kind == .view
+                relation.isInlined
                 ? relation.dependencies.allSatisfy { shown[$0] != nil }
                 : catalog[relation.id] != nil || relation.isQueryable && hasRows(relation.id)
             if isReadable { shown.show(former: relation) }

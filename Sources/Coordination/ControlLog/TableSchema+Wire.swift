@@ -39,9 +39,3 @@ extension TableSchema {
     }
 }
 
-extension Coordinator {
-    /// See ``Catalog/readingRules``.
-    var readingRules: Int {
-        control.state.member(below: WireVersions.exactRules) == nil ? ReadingRules.newest : ReadingRules.origins
-    }
-}

@@ -36,7 +36,7 @@ package struct GenerationGate: Sendable, Equatable {
         driver = nil
     }
 
-    /// Judges a message between two nodes that take part. ``RemoteExchange`` does the same for a stream and each of its
+    /// Judges a message between two nodes that take part. ``NodeExchange`` does the same for a stream and each of its
     /// frames.
     package func judge(_ generation: Generation, from sender: NodeID) -> Verdict {
         if generation > self.generation { return .ahead }

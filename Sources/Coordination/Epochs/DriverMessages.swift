@@ -72,9 +72,8 @@ extension EpochDriver {
         case save(SnapshotManifest, SnapshotContent)
         /// Become the only writer of the sink's log. Answer: `sinkOpened`.
         case openSink(SinkDefinition)
-        /// Write the changes of a sink that the main lane has since an epoch, with the log that was opened last. If it
-        /// `nets`, all nodes can read the record of a netted batch. Answer: `sinkEnded`.
-        case runSink(SinkDefinition, since: Epoch, nets: Bool)
+        /// Write the changes of a sink that the main lane has since an epoch, with the log that was opened last.  Answer: `sinkEnded`.
+        case runSink(SinkDefinition, since: Epoch)
 
         // These have no answer.
 

@@ -141,23 +141,14 @@ package struct EpochLog: Sendable {
     // MARK: Writing
 
     /// Makes the append of the next epoch. Tell ``stored(at:count:)`` where it went.
-    ///
-    /// - Parameter isReadByAll: whether all members read ``WireVersions/movedOffsets``.
-    package mutating func append(_ record: EpochRecord, isReadByAll: Bool) throws(CoordinationError)
+    package mutating func append(_ record: EpochRecord) throws(CoordinationError)
         -> PartitionAppend
     {
         let moved: [TopicPartition: Int64] =
             last.map { record.frontier.moved(since: $0.frontier) } ?? record.frontier.offsets
-        // An earlier build would pass over a record that forgets offsets. It stops at one that it cannot read.
-        let isEarlierForm: Bool = !isReadByAll && !moved.values.contains(0)
         let isWhole: Bool =
-            isEarlierForm || last == nil || cost + moved.count + Self.recordCost >= record.frontier.count
-        var records = RecordSet()
-        if isEarlierForm {
-            records.append(value: try ControlCodec.encode(record))
-        } else {
-            records = try Self.encode(record, isWhole ? record.frontier.offsets : moved, isWhole: isWhole)
-        }
+             last == nil || cost + moved.count + Self.recordCost >= record.frontier.count
+        let records: RecordSet = try Self.encode(record, isWhole ? record.frontier.offsets : moved, isWhole: isWhole)
         // The oldest ones are of no use without the whole record before them.
         let named: Double = min(Self.keptMax, Self.keptBytes * recent.epochs / max(recent.bytes, 1))
         let kept: Int = max(Self.keptMin, Int(named)) + record.frontier.count / Self.recordCost

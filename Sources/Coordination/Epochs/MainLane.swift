@@ -27,8 +27,6 @@ struct MainLane: Sendable {
     private var pinned: Epoch?
     /// When epochs were committed, oldest first.
     private var history: [(epoch: Epoch, time: Instant)] = []
-    /// Whether all workers can leave out operators that nothing reaches, and take plans that name only what has moved.
-    private var speaks: (changesOnly: Bool, movedOffsets: Bool) = (false, false)
 
     var sources = LaneSources()
     private(set) var nodes: Set<OperatorID> = []
@@ -80,8 +78,6 @@ struct MainLane: Sendable {
 
     mutating func open(_ opening: EpochDriver.Opening, _ fold: ControlState) {
         time = opening.clock
-        speaks.changesOnly = fold.cluster.speaks(WireVersions.changesOnly, in: generation)
-        speaks.movedOffsets = fold.cluster.speaks(WireVersions.movedOffsets, in: generation)
         doubtedSnapshots = Set(fold.snapshots.map(\.epoch).filter { $0 > opening.snapshot?.manifest.epoch ?? .min })
         guard let snapshot: SnapshotStart = opening.snapshot else { return }
         sources.reports.take([StepReport(worker: 0, sources: snapshot.reports, bytesRead: [:])])
@@ -149,7 +145,7 @@ struct MainLane: Sendable {
         isForced = false
         let moved: [TopicPartition: Int64] = clock.frontier.moved(since: committed.frontier)
         let touched: Set<String>? = exchange(&sources.touched, with: isSettled ? [] : nil)
-        let named: Set<String>? = speaks.movedOffsets && isSettled ? touched : nil
+        let named: Set<String>? =  isSettled ? touched : nil
         let bounds: [TopicPartition: SourceBound] =
             named.map { sources.bounds(clock.frontier, of: moved.keys, and: $0, fold) }
             ?? sources.bounds(clock.frontier, fold)
@@ -158,7 +154,7 @@ struct MainLane: Sendable {
             epoch: clock.epoch, bounds: bounds, watermarks: watermarks, clock: time,
             forgetBefore: min(committed.epoch, pinned ?? .max, history.first?.epoch ?? .max))
         plan.isBrief = named == nil ? nil : true
-        if speaks.changesOnly, isSettled {
+        if  isSettled {
             let topics = Set(moved.keys.map(\.topic))
             plan.changed = Set(topics.flatMap { fold.topic(inFrontiers: $0)?.tables.map(\.node) ?? [] })
         }
@@ -193,7 +189,6 @@ struct MainLane: Sendable {
         }
         // No epoch will cover these.
         if !catchUp.isDone { catchUp.ends = catchUp.ends.filter { !isUnread($0.key.topic) } }
-        guard fold.readsMovedOffsets else { return }
         sources.mayHaveUnread = false
         var unread = Set(clock.frontier.topics.filter(isUnread))
         guard !unread.isEmpty else { return }

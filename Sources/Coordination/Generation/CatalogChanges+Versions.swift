@@ -34,7 +34,6 @@ extension CatalogChanges {
 
     /// A sink that gets another input keeps all that is needed to compute what it has written, however many follow.
     func keepFormerInputs(in change: inout ControlRecord.Change) {
-        guard state.member(below: WireVersions.workflows) == nil else { return }
         for case (let place, .create(var new)) in change.operations.enumerated() {
             guard var history: SinkHistory = new.relation.history, let last: SinkInput = history.inputs.last,
                 let old: Relation = last.nodes.last.flatMap({ state.catalog[$0.owner] })

@@ -53,9 +53,6 @@ internal import Log
     /// Lets the driver decide, wherever it is. Returns the new catalog version, or the epoch of a snapshot.
     @discardableResult
     func ask(_ request: DriverRequest) async throws(CoordinationError) -> Int64 {
-        if request == .replaceSnapshot, !state.readsPackedSnapshots {
-            throw CoordinationError(.refused, "a node runs an older build")
-        }
         guard let cluster = context.cluster, !generation.leads else { return try await decide(request) }
         guard let driver = seat.gate?.driver else { throw served.catchingUp }
         if case .change(let change) = request, !change.operations.onlyDrop {
@@ -202,8 +199,6 @@ internal import Log
 
     /// For a record that earlier builds can read, the fold hashes all relations. Up to so many, that costs little.
     private static let hashedMax: Int = 200
-    /// What earlier builds take. Their folded state is one record.
-    private static let earlierRelationsMax: Int = 5_000
 
     /// The record that makes the change, but for its topics.
     private func record(of request: ChangeRequest) -> ControlRecord.Change {
@@ -211,11 +206,11 @@ internal import Log
             after: request.after, operations: request.operations, author: seat.own?.incarnation,
             askedOf: other(request.askedOf))
         if !request.operations.onlyDrop { change.wire = max(change.wire, WireVersions.relations) }
-        if state.catalog.relations.count >= Self.hashedMax, state.member(below: WireVersions.statePieces) == nil {
+        if state.catalog.relations.count >= Self.hashedMax {
             change.wire = max(change.wire, WireVersions.statePieces)
         }
         for case .release(let release) in request.operations
-        where state.catalog.obstacle(to: release) != nil && state.member(below: WireVersions.workflows) == nil {
+        where state.catalog.obstacle(to: release) != nil {
             change.wire = max(change.wire, WireVersions.workflows)
         }
         return change
@@ -238,12 +233,6 @@ internal import Log
 
     private func checkCount(_ new: Int) throws(CoordinationError) {
         let count = state.catalog.relations.count
-        if count + new > Self.earlierRelationsMax, let member: NodeID = state.member(below: WireVersions.statePieces) {
-            throw CoordinationError(
-                .refused,
-                "\(member) runs a build that takes \(Self.earlierRelationsMax) relations at most: upgrade that node first"
-            )
-        }
         guard count + new > Catalog.relationsMax else { return }
         throw CoordinationError(
             .refused,
@@ -258,7 +247,7 @@ internal import Log
         var existing: [String: Int]?
         let dropped: Set<RelationID> = Set(deploy.operations.dropped)
         for deployment in deploy.operations.deployments {
-            guard case .table(let schema) = deployment.relation.kind else { continue }
+            guard let schema: TableSchema = deployment.relation.schema else { continue }
             guard !schema.topic.hasPrefix(PlatformTopic.prefix) else {
                 throw CoordinationError(.refused, "topic names that begin with \(PlatformTopic.prefix) are reserved")
             }
@@ -341,10 +330,9 @@ internal import Log
         }
         let now: EpochProgress = generation.progress
         guard now.begun.frontier.has(topic: name) || now.committed.frontier.has(topic: name) else { return }
-        let remedy: String = state.readsMovedOffsets ? "try again once its last table is gone" : "upgrade all nodes"
         throw CoordinationError(
             .refused,
-            "topic \"\(name)\" was deleted after it was read, and epochs still cover its records; \(remedy), or choose another name with topic = '…'"
+            "topic \"\(name)\" was deleted after it was read, and epochs still cover its records; try again once its last table is gone, or choose another name with topic = '…'"
         )
     }
 

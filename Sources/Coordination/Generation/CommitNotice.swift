@@ -14,8 +14,6 @@ package struct CommitNotice: Sendable, Codable, Hashable {
     package var activeSince: [RelationID: Epoch]
     /// Changes whenever `activeSince` does, within a generation.
     package var activeVersion: Int64?
-    /// Set if `activeSince` is left out, because the receiver has been told that version.
-    package var isBrief: Bool?
     /// Set if `frontier` is left out, and `activeSince` has only what has changed.
     package var changes: Changes?
     /// Whether queries may see the epoch. Until then, the generation catches up with what was committed before.
@@ -78,20 +76,18 @@ extension CommitNotice {
         var gone: [RelationID]
     }
 
-    /// For a node that speaks `wire`, and has been told `sent`.
-    package func brief(after sent: CommitNotice, wire: Int) -> CommitNotice {
+    /// For a node that  has been told `sent`.
+    package func brief(after sent: CommitNotice) -> CommitNotice {
         var brief: CommitNotice = self
         let isSame: Bool = sent.activeVersion == activeVersion
-        if wire >= WireVersions.movedOffsets {
+        
             brief.changes = Changes(
                 epoch: sent.epoch, activeVersion: sent.activeVersion,
                 offsets: Frontier.text(of: frontier.moved(since: sent.frontier)),
                 gone: isSame ? [] : sent.activeSince.keys.filter { activeSince[$0] == nil })
             brief.frontier = Frontier()
             brief.activeSince = isSame ? [:] : activeSince.filter { sent.activeSince[$0.key] != $0.value }
-        } else if wire >= WireVersions.changesOnly, isSame {
-            (brief.activeSince, brief.isBrief) = ([:], true)
-        }
+        
         return brief
     }
 
@@ -101,7 +97,8 @@ extension CommitNotice {
             return nil
         }
         var whole: CommitNotice = self
-        (whole.activeSince, whole.isBrief, whole.changes) = (known.activeSince, nil, nil)
+        whole.activeSince = known.activeSince
+whole.changes = nil
         guard let changes else { return whole }
         guard known.epoch == changes.epoch, let moved = Frontier.offsets(in: changes.offsets) else { return nil }
         whole.frontier = known.frontier

@@ -10,7 +10,7 @@ extension Generations {
     func doAtOnce(_ effect: EpochDriver.Effect) -> Bool {
         switch effect {
         case .begin, .open, .look, .fix, .record, .suspend, .command, .save, .openSink: return false
-        case .runSink(let sink, _, _):
+        case .runSink(let sink, _):
             sinks.expectRun(of: sink)
             return false
         case .stopSink(let id): sinks.stop(id)
@@ -69,8 +69,8 @@ extension Generations {
             case .save(let manifest, let content):
                 return await snapshots.save(manifest, content, part)
             case .openSink(let sink): return await sinks.open(sink, part)
-            case .runSink(let sink, let since, let nets):
-                return .sinkEnded(sink.id, await sinks.run(sink, since: since, nets: nets, part))
+            case .runSink(let sink, let since):
+                return .sinkEnded(sink.id, await sinks.run(sink, since: since, part))
             case .committed, .caughtUp, .publish, .finish, .hurry, .sourceStopped, .buildFailed, .heldUp,
                 .stopSink, .unreported, .end:
                 preconditionFailure("\(effect) is done at once")
@@ -268,7 +268,7 @@ extension Generations {
         }
         var record: EpochRecord = record
         record.clock = try await ticks.time(at: record.frontier)
-        let append: PartitionAppend = try current.epochLog.append(record, isReadByAll: state.readsMovedOffsets)
+        let append: PartitionAppend = try current.epochLog.append(record)
         let result = try await context.retrying { () async throws(LogError) in
             do throws(LogError) {
                 return try await epochWriter.append([append], idempotency: nil)

@@ -138,14 +138,11 @@ internal import Synchronization
         let member = localMember(placement, index: index)
         let fabric: ExchangeFabric = member.pool.fabric
         let breakOff: @Sendable (String) -> Void = { [weak current] in current?.breakOff(assignment.generation, $0) }
-        let exchange: any ClusterExchange
-        if state.cluster.speaks(WireVersions.nodeStreams, in: assignment.generation) {
-            let driver: Int = nodes.firstIndex { $0 == state.cluster.driver } ?? 0
-            exchange = NodeExchange(
-                fabric: fabric, nodes: nodes, collector: driver, counters: exchangeCounters, onBroken: breakOff)
-        } else {
-            exchange = RemoteExchange(fabric: fabric, nodes: nodes, counters: exchangeCounters, onBroken: breakOff)
-        }
+
+        let driver: Int = nodes.firstIndex { $0 == state.cluster.driver } ?? 0
+        let exchange = NodeExchange(
+            fabric: fabric, nodes: nodes, collector: driver, counters: exchangeCounters, onBroken: breakOff)
+
         fabric.attach(exchange)
         cluster.acceptEdges(exchange)
         let members = nodes.map { node -> any Member in
@@ -178,9 +175,8 @@ internal import Synchronization
             if part.leads, context.cluster != nil { group.addTask { await self.tellNodesWithoutPlugins(part) } }
             if current.runsEpochs {
                 group.addTask {
-                    async let archiving: Void = self.retention.archiver.run()
-                    await self.retention.run()
-                    await archiving
+                    await self.context.jobs.run(listing: .seconds(1)) { await self.orders() }
+                    await self.retention.archiver.close()
                     return .background
                 }
                 group.addTask {
@@ -188,10 +184,6 @@ internal import Synchronization
                     return .background
                 }
                 group.addTask { await self.untilSourceIsBack() }
-                group.addTask {
-                    await LeftTopics(context: self.context, control: self.control, generation: self.current).run()
-                    return .background
-                }
             }
             if seat.pluginPause != nil { group.addTask { await self.untilNoPluginIsLacked() } }
             group.addTask { await self.untilOver(part) }
@@ -232,10 +224,10 @@ internal import Synchronization
 
     /// Opens the edges from this node's workers to all others.
     func openEdges(of part: Part) async throws(CoordinationError) {
-        guard let cluster = context.cluster, let exchange = part.exchange,
+        guard let exchange = part.exchange,
             seat.adopted?.generation == part.generation
         else { return }
-        try await exchange.open(cluster.connectEdges)
+        exchange.open()
     }
 
     /// The views over a source that could not be read have missed records. New workers read them.
@@ -270,12 +262,20 @@ internal import Synchronization
         return .over
     }
 
+    /// The jobs that delete. They rely on the driver's progress, so they end with its generation.
+    private func orders() async -> [JobOrder] {
+        guard current.progress.isCaughtUp else { return [] }
+        return await retention.archiver.orders() + retention.orders + [
+            JobOrder("clean-up", LeftTopics(context: context, control: control, generation: current))
+        ]
+    }
+
     /// Forgets the previous generation, but not what queries see.
     private func begin(_ part: Part) {
         if context.cluster == nil { seat.notePlugins() }
         current.begin(part)
         (began, recovery, mayBeginAgain) = (context.now, nil, false)
-        board = NoticeBoard(part.leads ? part.remotes + onlookers(part) : [], of: state.cluster)
+        board = NoticeBoard(part.leads ? part.remotes + onlookers(part) : [])
         served.forgetNotice()
         sources.reset()
         if let pause = seat.pause {
@@ -312,7 +312,7 @@ internal import Synchronization
             .map(\.node)
             if late != told {
                 let next: NoticeBoard = NoticeBoard(
-                    onlookers(part).filter { late.contains($0.node) }, of: state.cluster)
+                    onlookers(part).filter { late.contains($0.node) })
                 if let notice: CommitNotice = board.last { next.post(notice) }
                 sender?.cancel()
                 (told, lateBoard, sender) = (late, next, Task { await next.run() })

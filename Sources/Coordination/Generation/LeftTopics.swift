@@ -5,34 +5,24 @@ internal import Log
 internal import Logging
 
 /// Deletes the topics that Dataprism kept for sinks and virtual topics which were dropped, and the writers that are gone.
-@NodeActor struct LeftTopics {
+@NodeActor struct LeftTopics: Job {
     let context: NodeContext
     let control: ControlLog
     let generation: CurrentGeneration
+    /// That of the catalog at the last deletion.
+    var version: Int64?
 
     private static let prefixes: [String] = [SinkLog.topicPrefix, OutsideTopics.memoPrefix]
 
-    /// Runs on the node that drives the epochs, until the task is cancelled.
-    func run() async {
-        var version: Int64?
-        var backoff = Backoff(first: .seconds(1), most: .seconds(600))
-        var pause = Duration.seconds(1)
-        while true {
-            do { try await Task.sleep(for: pause) } catch { return }
-            // The driver lets go of a sink a moment after the control log has.
-            let (state, progress) = (control.state, generation.progress)
-            guard progress.isCaughtUp, state.catalogVersion != version,
-                Set(progress.sinks.sinks.map(\.id)).isSubset(of: state.sinks.map(\.id))
-            else { continue }
-            do throws(LogError) {
-                try await delete()
-                (version, pause) = (state.catalogVersion, .seconds(1))
-                backoff.reset()
-            } catch {
-                context.logger.debug("the topics of dropped relations are still there", metadata: ["error": "\(error)"])
-                pause = backoff.next()
-            }
+    @NodeActor mutating func step() async throws -> Wake {
+        let state: ControlState = control.state
+        guard state.catalogVersion != version else { return .on(.catalog, after: .seconds(1)) }
+        // The driver lets go of a sink a moment after the control log has.
+        if Set(generation.progress.sinks.sinks.map(\.id)).isSubset(of: state.sinks.map(\.id)) {
+            do { try await delete() } catch { throw CoordinationError(error) }
+            version = state.catalogVersion
         }
+        return .after(.seconds(1))
     }
 
     private func delete() async throws(LogError) {

@@ -13,7 +13,7 @@ struct Part: Sendable {
     /// Whether this node drives the epochs.
     let leads: Bool
     /// The edges to workers of other nodes.
-    let exchange: (any ClusterExchange)?
+    let exchange: NodeExchange?
 
     var generation: Generation { placement.generation }
 

@@ -22,7 +22,7 @@ extension EpochProgress {
             throw CoordinationError(.refused, fold.cutReason(table))
         }
         for deployment in deployments {
-            if case .table(let schema) = deployment.relation.kind, let topic = fold.topics[schema.topic],
+            if let schema: TableSchema = deployment.relation.schema, let topic = fold.topics[schema.topic],
                 let source = stoppedSources[topic.frontierName]
             {
                 throw CoordinationError(
@@ -36,7 +36,7 @@ extension EpochProgress {
                 guard let relation = fold.catalog[id] else { continue }
                 // A stale view's rows are correct as far as they go. A table would have to be read again from its
                 // start.
-                if case .materializedView = relation.kind { continue }
+                if relation.isQueryable { continue }
                 if let stopped = stoppedTables(under: id, fold).first {
                     throw CoordinationError(
                         .sourceFailed,

@@ -12,8 +12,6 @@ internal import Logging
     private let served: Served
     private let changes: CatalogChanges
     private let unread: UnreadTopics
-    /// Rings when topics are marked.
-    private nonisolated let bell: Doorbell = Doorbell()
 
     /// How long a statement waits until the tables that were just dropped have let go of their topics.
     private static let patience: Duration = .seconds(10)
@@ -30,9 +28,6 @@ internal import Logging
         self.served = served
         self.changes = changes
         self.unread = unread
-        control.accepted.listen(self) { deletion, _ in
-            if !deletion.control.state.catalog.deletedTopics.isEmpty { deletion.bell.ring() }
-        }
     }
 
     // MARK: Deciding
@@ -261,24 +256,13 @@ internal import Logging
         _ = try await finish()
     }
 
-    /// Finishes what a statement has left, as after a crash. Runs until the task is cancelled.
-    func run() async {
-        var backoff: Backoff = Backoff(first: .seconds(2), most: .seconds(60))
-        while !Task.isCancelled {
-            guard !control.state.catalog.deletedTopics.isEmpty else {
-                backoff.reset()
-                await bell.wait()
-                continue
-            }
-            do { try await Task.sleep(for: backoff.next()) } catch { return }
-            guard changes.generation.leads else { continue }
-            do throws(CoordinationError) {
-                _ = try await finish()
-            } catch {
-                context.logger.warning("dropped topics are not deleted yet", metadata: ["error": "\(error.message)"])
-            }
-        }
-    }
+    /// Finishes what a statement has left, as after a crash. 
+var orders: [JobOrder] {
+control.state.catalog.deletedTopics.isEmpty ? [] : [JobOrder("topic deletion", after: .seconds(2), Chore {
+_ = try await self.finish()
+return .after(.seconds(2))
+})]
+}
 }
 
 extension Coordinator {

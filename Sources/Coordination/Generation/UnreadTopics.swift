@@ -120,6 +120,4 @@ extension Coordinator {
         do throws(LogError) { return try await unread.list() } catch { throw CoordinationError(error) }
     }
 
-    /// Whether all members read merged amendments.
-    package var mergesAmendments: Bool { control.state.member(below: WireVersions.unreadTopics) == nil }
 }

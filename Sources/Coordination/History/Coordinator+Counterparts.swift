@@ -61,25 +61,32 @@ extension Coordinator {
         }
     }
 
-    /// On the driver: compares one source or sink after the other, until the task is cancelled.
-    func compareCounterparts() async {
-        let interval: Duration? = context.configuration.verifyInterval
-        // A driver that often changes must not always begin with the same one.
-        var (turn, pause): (Int, Duration) = (Int.random(in: 0..<1 << 30), interval ?? Self.firstPause)
-        while true {
-            do { try await Task.sleep(for: pause) } catch { return }
-            guard served.isReady, generation.leads, !sourceTasks.holds.isDrill else { continue }
+    /// On the driver: compares one source or sink after the other.
+    @NodeActor struct Comparison: Job {
+        let node: Coordinator
+        /// A driver that often changes must not always begin with the same one.
+        var turn: Int = .random(in: 0..<1 << 30)
+
+        private var interval: Duration? { node.context.configuration.verifyInterval }
+        var pause: Duration { interval ?? Coordinator.firstPause }
+
+        @NodeActor mutating func step() async -> Wake {
             // A table that is polled may be an outbox, whose rows go when we have them.
-            let all: [Relation] = control.state.catalog.ordered.filter {
-                isComparedByDefault($0) && (interval != nil || $0.schema?.options["cursor"] == nil)
+            let all: [Relation] = node.control.state.catalog.ordered.filter {
+                node.isComparedByDefault($0) && (interval != nil || $0.schema?.options["cursor"] == nil)
             }
-            guard !all.isEmpty else { continue }
+            guard node.served.isReady, !node.sourceTasks.holds.isDrill, !all.isEmpty else { return .after(pause) }
             turn += 1
-            let (relation, began): (Relation, ContinuousClock.Instant) = (all[turn % all.count], .now)
-            guard await copyStates(of: [relation.id])[relation.id]?.isComplete != false else { continue }
-            verifications.keep(await compareWithCounterpart(relation, repairs: false), of: relation.id)
+            let relation: Relation = all[turn % all.count]
+            let began: ContinuousClock.Instant = .now
+            guard await node.copyStates(of: [relation.id])[relation.id]?.isComplete != false else {
+                return .after(pause)
+            }
+            let found: Verification = await node.compareWithCounterpart(relation, repairs: false)
+            if !Task.isCancelled { node.verifications.keep(found, of: relation.id) }
             // The other side is somebody's production.
-            pause = max(interval ?? Self.roundTime / all.count, (.now - began) * (interval == nil ? 30 : 10))
+            return .after(
+                max(interval ?? Coordinator.roundTime / all.count, (.now - began) * (interval == nil ? 30 : 10)))
         }
     }
 

@@ -220,7 +220,7 @@ extension Coordinator {
 
     /// Whether workers keep the relation's rows.
     func hasShards(_ id: RelationID) -> Bool {
-        state.catalog[id].map { $0.isQueryable || reads.isInShards($0) } ?? false
+        state.catalog[id].map { $0.hasShards } ?? false
     }
 
     /// The moment of a point, which a committed epoch covers, and what `now()` is there.

@@ -30,11 +30,10 @@ struct ResumeTokens: Sendable {
         partitions = [PlatformTopic.clock] + lineage.topics.flatMap(\.partitions)
     }
 
-    /// - Parameter isShort: false while a member reads only `s1`.
-    func token(of moment: Moment, isShort: Bool) -> String {
+    func token(of moment: Moment) -> String {
         let part: Moment = lineage.part(of: moment)
-        let offsets: String = isShort ? offsets(of: part.frontier) ?? hash(of: part.frontier) : part.frontier.token
-        return signed("s\(isShort ? 2 : 1).\(part.epoch).\(part.clock.map { String($0) } ?? "").\(offsets)")
+        let offsets: String = offsets(of: part.frontier) ?? hash(of: part.frontier) 
+        return signed("s2.\(part.epoch).\(part.clock.map { String($0) } ?? "").\(offsets)")
     }
 
     /// Whether the token of a moment needs its epoch's record.

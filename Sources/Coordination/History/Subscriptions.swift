@@ -218,9 +218,6 @@ extension Coordinator {
         return nil
     }
 
-    private func token(of moment: Moment, _ tokens: ResumeTokens) -> String {
-        tokens.token(of: moment, isShort: state.readsMovedOffsets)
-    }
 
     private func rows(at place: Place, for feed: Feed) async throws(CoordinationError) -> [Delta] {
         let rows: [Delta]
@@ -272,7 +269,7 @@ extension Coordinator {
         if let map, !isShown { rows = map.apply(rows) }
         let epoch: Epoch = max(now.epoch, since?.moment.epoch ?? .min)
         let first: ViewChanges = await ViewChanges.make(
-            rows, without: before, width: feed.width, epoch: epoch, token: token(of: now, tokens), in: memory)
+            rows, without: before, width: feed.width, epoch: epoch, token: tokens.token(of: now), in: memory)
         guard first.fits else { throw CoordinationError(.tooLarge, first.memory.refusal("the subscription's start")) }
         if start == .rows, view == feed.view { feed.allRows = first }
         subscriber.begin(with: first)
@@ -386,7 +383,7 @@ extension Coordinator {
         var changes: ViewChanges?
         if !rows.isEmpty || !before.isEmpty {
             changes = await ViewChanges.make(
-                rows, without: before, width: feed.width, epoch: next.epoch, token: token(of: next, feed.tokens),
+                rows, without: before, width: feed.width, epoch: next.epoch, token: feed.tokens.token(of: next),
                 in: memory)
         }
         // From here on, nothing is awaited. So whoever joins has either the old moment and these changes, or neither.
@@ -425,7 +422,7 @@ extension Coordinator {
         let tokens: ResumeTokens = ResumeTokens(for: view, state)
         let changes: ViewChanges = await ViewChanges.make(
             map.isSame ? rows : map.apply(rows), without: before, width: feed.width, epoch: serving.epoch,
-            token: token(of: serving.moment, tokens), in: memory)
+            token: tokens.token(of: serving.moment), in: memory)
         // From here on, nothing is awaited.
         served.pin(serving.epoch)
         served.release(feed.moment.epoch)
@@ -448,8 +445,6 @@ extension Coordinator {
         -> [Delta]?
     {
         guard let serving: Serving = served.serving, epoch < end, serving.hasSeen(epoch, of: view) else { return nil }
-        // A node of an earlier release would answer that nothing has changed.
-        if context.cluster != nil, state.member(below: WireVersions.shardReads) != nil { return nil }
         do throws(CoordinationError) {
             return try await serving.group.changes(ofView: view, after: epoch, upTo: end)
         } catch {
@@ -473,7 +468,7 @@ extension Coordinator {
         let isOld: Bool =
             feed.told.epoch.distance(to: feed.moment.epoch) > Self.tokenEpochsMax && feed.tokens.needsRecord(feed.told)
         guard !isOld, lineage.part(of: feed.told).hasInput(of: lineage.part(of: feed.moment)) else {
-            let token: String = token(of: feed.moment, feed.tokens)
+            let token: String = feed.tokens.token(of: feed.moment)
             return tell(ViewChanges([], epoch: feed.moment.epoch, token: token, in: memory), feed)
         }
         for subscriber in feed.subscribers { subscriber.wake() }

@@ -112,27 +112,25 @@ extension Coordinator {
         return finish(id, found)
     }
 
-    /// Goes through all views, a few vnodes in each turn, until the task is cancelled.
-    func run() async {
-        guard let interval: Duration = context.configuration.verifyInterval else { return }
+    /// Goes through all views, a few vnodes in each step.
+    @NodeActor struct Round: Job {
+        let owner: Verifications
+        let interval: Duration
         var open: [RelationID] = []
         var found: Verification?
-        while true {
-            do { try await Task.sleep(for: interval) } catch { return }
-            guard served.isReady else { continue }
-            if open.isEmpty { open = state.catalog.ordered.filter(\.hasShards).map(\.id).reversed() }
-            guard let id: RelationID = open.last else { continue }
-            var next: Verification = found ?? Verification(view: state.catalog.name(of: id))
-            let first: Int = next.vnodes
-            do throws(CoordinationError) {
-                try await compare(id, first..<min(first + Self.turnVNodes, VNode.count), into: &next)
-            } catch {
-                return
-            }
+
+        @NodeActor mutating func step() async throws -> Wake {
+            guard owner.served.isReady else { return .after(interval) }
+            if open.isEmpty { open = owner.state.catalog.ordered.filter(\.hasShards).map(\.id).reversed() }
+            guard let id: RelationID = open.last else { return .after(interval) }
+            var next: Verification = found ?? Verification(view: owner.state.catalog.name(of: id))
+            try await owner.compare(
+                id, next.vnodes..<min(next.vnodes + Verifications.turnVNodes, VNode.count), into: &next)
             let isDone: Bool = next.result == .unchecked || next.vnodes >= VNode.count
-            if isDone || next.differingRows > found?.differingRows ?? 0 { _ = finish(id, next) }
+            if isDone || next.differingRows > found?.differingRows ?? 0 { _ = owner.finish(id, next) }
             found = isDone ? nil : next
             if isDone { open.removeLast() }
+            return .after(interval)
         }
     }
 

@@ -70,7 +70,7 @@ private struct QuietPartitions {
 }
 
 /// Appends the floors that are due, on the node that drives the epochs.
-@NodeActor final class Floors {
+@NodeActor final class Floors: Job {
     private let context: NodeContext
     private let control: ControlLog
     private let generation: CurrentGeneration
@@ -87,25 +87,18 @@ private struct QuietPartitions {
         (self.context, self.control, self.generation, self.appends) = (context, control, generation, appends)
     }
 
-    /// Runs until the task is cancelled.
-    func run() async {
-        while true {
-            do {
-                try await Task.sleep(for: Self.interval)
-            } catch {
-                return
-            }
-            let (watched, topics): (Set<RelationID>, [ControlState.Topic]) = timed(control.state, Self.timed)
-            known = known.filter { control.state.catalog[$0.key] != nil }
-            quiet = quiet.filter { watched.contains($0.key) }
-            for topic in topics {
-                // That can make records late. So it is only done where a view waits for it.
-                for table in topic.tables where watched.contains(table.schema.id) { await level(table.schema, topic) }
-                // Tables with the same column share their floors, so the one that is furthest behind chooses.
-                let tables: [TableSchema] = topic.tables.map(\.schema).filter { $0.lateTime != nil }
-                for same in Dictionary(grouping: tables, by: RecordMark.column).values { await raise(same, topic) }
-            }
+    @NodeActor func step() async -> Wake {
+        let (watched, topics): (Set<RelationID>, [ControlState.Topic]) = timed(control.state, Self.timed)
+        known = known.filter { control.state.catalog[$0.key] != nil }
+        quiet = quiet.filter { watched.contains($0.key) }
+        for topic in topics {
+            // That can make records late. So it is only done where a view waits for it.
+            for table in topic.tables where watched.contains(table.schema.id) { await level(table.schema, topic) }
+            // Tables with the same column share their floors, so the one that is furthest behind chooses.
+            let tables: [TableSchema] = topic.tables.map(\.schema).filter { $0.lateTime != nil }
+            for same in Dictionary(grouping: tables, by: RecordMark.column).values { await raise(same, topic) }
         }
+        return .after(Self.interval)
     }
 
     /// The tables whose watermarks views wait for, and the stored topics that may need floors.

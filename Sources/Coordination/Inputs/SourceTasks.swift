@@ -214,8 +214,7 @@ internal import Logging
 
     private func jobsOfAides() async -> [SourceAides.Job] {
         var jobs: [SourceAides.Job] = []
-        // An older task would not wait for the chunks that its forerunner has lent.
-        if let name: String = seat.own?.name.text, state.member(below: WireVersions.wholeDatabases) == nil {
+        if let name: String = seat.own?.name.text {
             jobs = elsewhere.map { SourceAides.Job(group: $0, helper: name) }
         }
         for task in tasks.values where copiesTables(task.group) && !holds.isDrill {

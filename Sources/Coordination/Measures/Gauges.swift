@@ -76,7 +76,7 @@ struct Gauges {
         takeOperators(all, sample)
         takeMembers(sample)
         let (records, totals) = takeTables(all, sample, bytesRead, state)
-        for relation in state.catalog.ordered where relation.kind != .view { complete(relation, all, sample, state) }
+        for relation in state.catalog.ordered where !relation.isInlined { complete(relation, all, sample, state) }
         measures.skew = Skew(measures, wiring, owners: sample.placement.owners, records: records)
         // Records that are not processed at all say nothing about their cost.
         let covered: Double = totals.covered > 0 ? totals.covered : .infinity
@@ -235,7 +235,7 @@ struct Gauges {
             flow.rowGrowth = sizes[id]?.rates.map { $0[0] - $0[1] }
         }
         switch relation.kind {
-        case .table:
+        case .table, .alert, .recordedFunction:
             flow.rowsOut = last?[2]
             let rates: [Double] = (0..<(history[id]?.count ?? 0)).compactMap { history[id]?[$0].rowsIn }
             if rates.count(where: { $0 > 0 }) >= 3 { flow.usualRate = rates.reduce(0, +) / Double(rates.count) }
@@ -251,7 +251,7 @@ struct Gauges {
             flow.speed =
                 rates.flatMap { $0[2] > 0 ? $0[1] / $0[2] : nil }
                 ?? pace.flatMap { $0.seconds > 0 ? Double($0.rows) / $0.seconds : nil }
-        case .materializedView, .view:
+        case .materializedView, .expectation, .view, .function, .type, .sequence:
             flow.rowsIn = last.map { _ in (wiring.inputs[id] ?? []).reduce(0) { $0 + (operators[$1]?.rates?[2] ?? 0) } }
             flow.rowsOut = last?[1]
             let lags: [(String, Int64)] = (wiring.tables[id] ?? []).map {

@@ -13,7 +13,10 @@ internal import Synchronization
 /// A receiver passes each frame to its workers at once, so a busy worker holds up no other. It holds back the stream's
 /// credit only while they have more unprocessed bytes from that node than its accounts allow. Workers process their
 /// mail even when they cannot send, so the credit always comes back.
-package final class NodeExchange: ClusterExchange {
+package final class NodeExchange: ExchangeLink {
+    /// Provides a connection for streams to a node.
+    package typealias Connect = @Sendable (NodeID) async throws(CallError) -> PeerConnection
+
     /// The metadata of a stream. Frames are numbered from 0 for each pair of nodes in a generation.
     package struct Opening: Hashable, Sendable {
         package var generation: Generation
@@ -106,7 +109,7 @@ package final class NodeExchange: ClusterExchange {
     // MARK: Sending
 
     /// The streams to and from the collector. They also tell both sides at once when the other one gives up.
-    package func open(_ connect: Connect) async {
+    package func open() {
         for member in peers.indices where member != own && (own == collector || member == collector) {
             peers[member].outgoing.withLock { want(member, &$0) }
         }

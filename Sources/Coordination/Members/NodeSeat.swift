@@ -91,7 +91,7 @@ internal import Logging
         }
         let cluster = control.state.cluster
         let safe = cluster.lives.filter { $0.description.isSafe == true && adopted?.contains($0.node) == true }
-        guard !safe.isEmpty, let driver = gate?.driver, cluster.speaks(WireVersions.safeStart, driver) else {
+        guard !safe.isEmpty, gate?.driver.map(cluster.isCurrent) == true else {
             return nil
         }
         let names = safe.map(\.node.name.text).joined(separator: ", ")

@@ -6,14 +6,9 @@ internal import Synchronization
 /// between.
 final class NoticeBoard: Sendable {
     private let latest = Mutex<CommitNotice?>(nil)
-    private let readers: [(member: RemoteMember, bell: Doorbell, wire: Int)]
+    private let readers: [(member: RemoteMember, bell: Doorbell)]
 
-    init(_ members: [RemoteMember], of cluster: ClusterState = ClusterState()) {
-        readers = members.map { member in
-            let versions: [Int] = [WireVersions.movedOffsets, WireVersions.changesOnly]
-            return (member, Doorbell(), versions.first { cluster.speaks($0, member.node) } ?? 1)
-        }
-    }
+    init(_ members: [RemoteMember]) { readers = members.map { ($0, Doorbell()) } }
 
     var isEmpty: Bool { readers.isEmpty }
 
@@ -30,12 +25,12 @@ final class NoticeBoard: Sendable {
     func run() async {
         await withDiscardingTaskGroup { group in
             for reader in readers {
-                group.addTask { await self.run(reader.member, reader.bell, wire: reader.wire) }
+                group.addTask { await self.run(reader.member, reader.bell) }
             }
         }
     }
 
-    private func run(_ member: RemoteMember, _ bell: Doorbell, wire: Int) async {
+    private func run(_ member: RemoteMember, _ bell: Doorbell) async {
         var sent: CommitNotice?
         var backoff = Backoff(first: .milliseconds(10), most: .milliseconds(500))
         while !Task.isCancelled {
@@ -43,7 +38,7 @@ final class NoticeBoard: Sendable {
                 await bell.wait()
                 continue
             }
-            let told: CommitNotice = sent.map { notice.brief(after: $0, wire: wire) } ?? notice
+            let told: CommitNotice = sent.map { notice.brief(after: $0) } ?? notice
             sent = nil
             do throws(CoordinationError) {
                 try await member.tell(told)

@@ -4,19 +4,7 @@ internal import Synchronization
 
 /// Wakes one task when something that it waits for may have happened. Make it before the first look, so that nothing is missed.
 package final class News: Sendable {
-    /// Each kind includes the first.
-    package enum Kind: Sendable {
-        /// A record of the control log was accepted, a change has taken effect, or a generation has begun or ended.
-        case catalog
-        /// Queries see another epoch.
-        case epochs
-        /// Any process has appended to any topic.
-        case log
-        /// A sink has taken a step, a source's task was stopped, or rates were measured.
-        case status
-    }
 
-    package let kind: Kind
     fileprivate let bell: Doorbell
     private let desk: NewsDesk
     /// News of the log and the status can come very often. All within this time count as one.
@@ -25,14 +13,13 @@ package final class News: Sendable {
     private let relays: [Task<Void, Never>]
 
     /// A safety net: no wait is longer, so an event that nobody announces cannot hang a statement.
-    package static let silenceMax: Duration = .seconds(10)
+    package static let silenceMax: Duration = Wake.silenceMax
 
     /// - Parameter others: the nodes whose status counts, too.
-    init(_ kind: Kind, _ context: NodeContext, gap: Duration? = nil, others: [NodeID] = []) {
+    init(_ kind: NodeEvent, _ context: NodeContext, others: [NodeID] = []) {
         let bell: Doorbell = .init()
-        self.kind = kind
         self.bell = bell
-        self.gap = gap ?? (kind == .log || kind == .status ? .milliseconds(25) : .zero)
+        gap = kind == .log || kind == .status ? .milliseconds(25) : .zero
         desk = context.news
         relays = others.map { node in Task { await News.relay(from: node, to: bell, context) } }
         desk.state.withLock { $0.bells[ObjectIdentifier(bell)] = (kind, bell) }
@@ -77,17 +64,22 @@ package final class News: Sendable {
     }
 }
 
-/// Passes what the parts of a node announce on to all ``News``, from any thread.
+/// Passes what the parts of a node announce on to its jobs and all ``News``, from any thread.
 final class NewsDesk: Sendable {
     fileprivate struct State {
-        var bells: [ObjectIdentifier: (kind: News.Kind, bell: Doorbell)] = [:]
+        var bells: [ObjectIdentifier: (kind: NodeEvent, bell: Doorbell)] = [:]
         /// Counts the changes of this node's status.
         var statusVersion: Int64 = 0
     }
 
     fileprivate let state: Mutex<State> = Mutex(State())
 
-    func announce(_ event: News.Kind) {
+    let jobs: JobRunner
+
+init(_ jobs: JobRunner) { self.jobs = jobs }
+
+func announce(_ event: NodeEvent) {
+jobs.hear(event)
         state.withLock { state in
             if event == .status || event == .catalog { state.statusVersion += 1 }
             for (kind, bell) in state.bells.values where event == .catalog || kind == event { bell.ring() }
@@ -107,7 +99,9 @@ extension NodeContext {
 
 extension Coordinator {
     /// News of this node.
-    package nonisolated func news(of kind: News.Kind, gap: Duration? = nil) -> News { News(kind, context, gap: gap) }
+    package nonisolated func news(of kind: NodeEvent) -> News { News(kind, context) }
+
+package nonisolated var jobs: JobRunner { context.jobs }
 
     /// News of the status of all nodes.
     package func statusNews() -> News {

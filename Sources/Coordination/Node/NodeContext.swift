@@ -15,12 +15,15 @@ struct NodeContext: Sendable {
     let logger: Logger
     /// Calls other nodes. nil for a node that never joins a cluster.
     let cluster: ClusterSeat?
-    let news: NewsDesk = .init()
+    let news: NewsDesk
 
     init(
         log: any EventLog, configuration: CoordinatorConfiguration, logger: Logger, cluster: ClusterSeat?
     ) {
         health = LogHealth(logger)
+news = NewsDesk(JobRunner { job in
+logger.warning("a job is held up", metadata: ["job": "\(job.kind)", "subject": "\(job.subject ?? "")", "reason": "\(job.problem ?? "")"])
+})
         stored = log as? any StoredLog
         let watched: WatchedLog = WatchedLog(log: log, health: health)
         let reader: ArchiveReader? = configuration.archive.map {
@@ -34,6 +37,7 @@ struct NodeContext: Sendable {
     }
 
     var connectors: ConnectorRegistry { configuration.connectors }
+var jobs: JobRunner { news.jobs }
 
     var now: Instant { Instant(microseconds: MonotonicClock.nanoseconds / 1_000) }
 
@@ -129,7 +133,9 @@ extension LogError {
     }
 }
 
-extension CoordinationError {
+extension CoordinationError: JobError {
+package var isFinal: Bool { [.refused, .notWritable, .sourceFailed, .tooLarge].contains(code) }
+
     init(_ error: LogError) {
         let code: Code =
             switch error.code {

@@ -124,10 +124,9 @@ internal import Logging
         runs[sink.id]?.topics = Lineage(of: [sink.relation], state).topics.map(\.frontierName)
     }
 
-    func run(_ sink: SinkDefinition, since: Epoch, nets: Bool, _ part: Part) async -> SinkRoster.Ending {
+    func run(_ sink: SinkDefinition, since: Epoch, _ part: Part) async -> SinkRoster.Ending {
         defer { runs[sink.id] = nil }
-        var sink: SinkDefinition = sink
-        sink.hasOlderNodes = !nets
+        
         // A sink that came while the generation began has no open log yet.
         guard let run = runs[sink.id], let log = logs.removeValue(forKey: sink.id) else { return .stopped }
         if let reason = hold(of: sink) { noteFailure(of: sink, reason) }
@@ -137,7 +136,7 @@ internal import Logging
         }
         let target: any SinkTarget
         do {
-            let nodes: SinkTasks? = sink.tasks > 1 && nets ? SinkTasks(of: sink, in: part) : nil
+            let nodes: SinkTasks? = sink.tasks > 1  ? SinkTasks(of: sink, in: part) : nil
             target =
                 nodes == nil && sink.input == nil
                 ? try context.connectors.target(sink) : try SinkWriters(sink, context.connectors, nodes: nodes)
@@ -152,7 +151,7 @@ internal import Logging
             group: part.group, bell: run.committed)
         let task = SinkTask(
             sink, target: target, log: log, feed: feed, interval: context.connectors.interval(of: sink),
-            netsBefore: nets ? since : .min, arrivedUpTo: arrived[sink.id] ?? .min)
+            netsBefore: since, arrivedUpTo: arrived[sink.id] ?? .min)
         runs[sink.id]?.task = task
         due[sink.id] = nil
         while await !task.hasEnded, goesOn(sink) {
@@ -353,7 +352,7 @@ private struct CommittedChanges: SinkFeed {
         if let reason = epochs.lostReason(sink, control.state) { throw ConnectorError(reason) }
         let committed = due ?? EpochDriver.Committed()
         let frontier: Frontier =
-            control.state.readsMovedOffsets ? committed.frontier.part(of: topics) : committed.frontier
+            committed.frontier.part(of: topics)
         return SinkPoint(
             epoch: committed.epoch, frontier: frontier.token, clock: committed.clock, input: input)
     }

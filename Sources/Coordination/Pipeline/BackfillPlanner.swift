@@ -178,7 +178,7 @@ struct BackfillPlanner {
     private var slice: Replay.Slice {
         guard let given: Splice = change.slice else { return .whole }
         var views: [OperatorID: OperatorID] = [:]
-        for case let view? in change.ids.map({ change.catalog[$0] }) where view.kind == .materializedView {
+        for case let view? in change.ids.map({ change.catalog[$0] }) where view.isQueryable {
             guard let new: OperatorID = view.node, let old: RelationID = view.standby?.serving, lane.has(old),
                 let node: OperatorID = change.catalog[old]?.node
             else { return .whole }
@@ -221,7 +221,7 @@ struct BackfillPlanner {
         }
         let past: ControlState = fold.withFormerTables(of: first)
         let planner = ResumePlanner(
-            lane: lane, badSnapshots: queue.badSnapshots, isAllowed: sinks.isResumable, fold: past)
+            lane: lane, badSnapshots: queue.badSnapshots, fold: past)
         let (group, choice) = planner.choose(relations, batches, after: change.departed?.progress)
         guard group.count == relations.count else { return .first(Set(group.map(\.id))) }
         // It may have inherited operators that still run, from a relation that was dropped since.
@@ -231,7 +231,7 @@ struct BackfillPlanner {
         case .resume(let resumption):
             return BackfillPlanner(change: change, lane: lane, queue: queue, sinks: sinks, fold: past)
                 .decide(new, resuming: resumption)
-        case .impossible(let reason): return sinks.isResumable ? .suspend(reason) : .fail(reason)
+        case .impossible(let reason): return .suspend(reason)
         }
     }
 

@@ -337,7 +337,7 @@ struct GraphChanges: Sendable {
 
     mutating func prepare(_ plan: inout StepPlan, _ record: inout EpochRecord, _ lane: MainLane, _ fold: ControlState) {
         let unfinished: Set<RelationID> = queue.coming(lane).filter {
-            [.materializedView, .sink].contains(fold.catalog[$0]?.kind)
+            fold.catalog[$0]?.isMaintained == true
         }
         record.building = unfinished.isEmpty ? nil : unfinished.sorted()
         plan.superseded = switches.takeSuperseded()

@@ -36,7 +36,7 @@ struct GraphInputs: Sendable {
     /// Notes a table's operator. For an operator of another relation, notes everything that it reads, down to the
     /// tables.
     private mutating func share(_ node: GraphNode, _ catalog: Catalog) {
-        if case .table = catalog[node.owner]?.kind {
+        if catalog[node.owner]?.schema != nil {
             tables.insert(node.owner)
             return
         }

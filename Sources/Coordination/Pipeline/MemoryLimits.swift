@@ -30,7 +30,7 @@ struct MemoryLimits: Sendable {
             shares[name]?.disk = limits[.viewDisk]
         }
         guard !shares.isEmpty else { return [] }
-        let views: [Relation] = fold.catalog.ordered.filter { $0.kind == .materializedView || $0.kind == .sink }
+        let views: [Relation] = fold.catalog.ordered.filter { $0.isMaintained }
         for (owner, own) in Dictionary(grouping: views, by: { $0.owner ?? Access.admin }) {
             let roles: Set<String> = fold.access.closure(of: [owner])
             for role in roles where !roles.contains(Access.admin) { shares[role]?.views.formUnion(own.map(\.id)) }

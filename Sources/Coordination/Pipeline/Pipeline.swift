@@ -91,7 +91,7 @@ struct Pipeline: Sendable {
         absent: Set<RelationID>, stops: [SinkStop]
     ) {
         lane.holds = holds.open(opening, fold)
-        let written: [RelationID: SinkRecord] = sinks.open(opening, in: lane.generation, fold)
+        let written: [RelationID: SinkRecord] = sinks.open(opening, fold)
         let absent: Set<RelationID> = changes.open(opening, exchanged: sinks.exchanged(written), fold)
         let stops: [SinkStop] = SinkStop.all(written.filter { !absent.contains($0.key) }, in: fold)
         return (absent, stops.filter { $0.epoch > opening.snapshot?.manifest.epoch ?? .min })
@@ -147,9 +147,9 @@ struct Pipeline: Sendable {
     mutating func guardStep(_ plan: inout StepPlan, records: Int64, _ lane: MainLane, _ fold: ControlState) {
         memory.limit(&plan, fold)
         guard plan.lane == .main else { return }
-        let canRestore: Bool = sinks.isResumable && !snapshots.isInDoubt
+        let canRestore: Bool = !snapshots.isInDoubt
         plan.viewTime = slowViews.viewTime(records: records, canRestore: canRestore, lane, fold)
-        if sinks.isResumable, !sinks.sinks.isEmpty { plan.resumesSinks = true }
+        if !sinks.sinks.isEmpty { plan.resumesSinks = true }
         plan.watched = holds.watched
     }
 

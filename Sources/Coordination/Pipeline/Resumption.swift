@@ -42,8 +42,6 @@ struct Resumption: Sendable {
 struct ResumePlanner {
     let lane: MainLane
     let badSnapshots: [RelationID: [(epoch: Epoch, reason: String)]]
-    /// Whether all workers can follow a ``Resumption``.
-    let isAllowed: Bool
     let fold: ControlState
 
     enum Choice {
@@ -62,9 +60,6 @@ struct ResumePlanner {
         let first: Relation = relations[0]
         let failure: String = badSnapshots[first.id]?.last.map { " (\($0.reason))" } ?? ""
         if let last: SinkRecord = batches[first.id] {
-            guard isAllowed else {
-                return ([first], .impossible("its input was built again; it goes on once all nodes run this release"))
-            }
             if let progress, let (input, stop) = progress.owed {
                 let departure: Resumption.Departure = .init(
                     sink: input.nodes.last?.owner ?? first.id, progress: .init(pointsPassed: progress.pointsPassed))
@@ -110,7 +105,7 @@ struct ResumePlanner {
     /// Those that the relation's lane may begin with, the best first.
     private func snapshots(for id: RelationID) -> [SnapshotManifest] {
         let usable: [SnapshotManifest] = fold.snapshots.reversed().filter { snapshot in
-            isAllowed && snapshot.epoch <= lane.committed.epoch
+            snapshot.epoch <= lane.committed.epoch
                 && badSnapshots[id]?.contains { $0.epoch == snapshot.epoch } != true
                 && fold.frontier(of: snapshot).map(lane.committed.frontier.covers) == true
         }
@@ -206,7 +201,7 @@ struct ResumePlanner {
 
     /// Whether the input can be computed again, but only from a snapshot on. The sink's last batch may be older than all.
     private func needsSnapshotRows(_ input: SinkInput) -> Bool {
-        fold.member(below: WireVersions.workflows) == nil && fold.cutTable(neededBy: input.nodes, fold.catalog) == nil
+        fold.cutTable(neededBy: input.nodes, fold.catalog) == nil
             && !fold.cutUpsertTables(among: GraphInputs(of: input.nodes, fold.catalog).tables).isEmpty
     }
 

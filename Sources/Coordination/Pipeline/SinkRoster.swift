@@ -44,19 +44,16 @@ package struct SinkRoster: Sendable {
     /// event must be followed by one.
     private var reviewed: [Int64]?
     private var catalogVersion: Int64?
-    /// Whether all workers can backfill a sink from its last batch, and a view from a snapshot.
-    private(set) var isResumable: Bool = false
 
     private mutating func read(_ fold: ControlState) {
         if exchange(&catalogVersion, with: fold.catalogVersion) != fold.catalogVersion { sinks = fold.sinks }
     }
 
     /// The logs of all sinks were opened with the generation. Returns the last batches that count.
-    mutating func open(_ opening: EpochDriver.Opening, in generation: Generation, _ fold: ControlState) -> [RelationID:
+    mutating func open(_ opening: EpochDriver.Opening,   _ fold: ControlState) -> [RelationID:
         SinkRecord]
     {
         read(fold)
-        isResumable = fold.cluster.speaks(WireVersions.resumedBuilds, in: generation)
         var written = opening.sinks
         for sink in sinks {
             if let reason = opening.unreadableSinks[sink.id] {
@@ -167,7 +164,7 @@ package struct SinkRoster: Sendable {
             awaitingSnapshot.remove(sink.id)
             keptUp.remove(sink.id)
             states[sink.id] = .running(since: since)
-            pass.effects.append(.runSink(sink, since: since, nets: isResumable))
+            pass.effects.append(.runSink(sink, since: since))
         case .opening, .running, .stopping, .failed: break
         }
     }
@@ -196,7 +193,7 @@ package struct SinkRoster: Sendable {
     ///
     /// - Parameter coming: relations that the main lane does not have yet.
     func handover(to id: RelationID, coming: Set<RelationID>, _ lane: MainLane, _ fold: ControlState) -> SinkHandover? {
-        guard fold.cluster.speaks(WireVersions.releases, in: lane.generation), let sink: Relation = fold.catalog[id],
+        guard  let sink: Relation = fold.catalog[id],
             let history: SinkHistory = sink.history, let input: SinkInput = history.inputs.last,
             let last: GraphNode = input.nodes.last, last.owner != id, lane.has(last.owner),
             !unreadable.contains(last.owner), fold.suspension(of: id) == nil

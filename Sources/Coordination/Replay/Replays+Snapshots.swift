@@ -10,7 +10,7 @@ extension Replays {
         let content: SnapshotContent = try await snapshots.content(of: snapshot, try snapshots.storeAside())
         let start = try SnapshotStart(snapshot, content, state, owners: content.owners, clock: nil)
         let views: [RelationID] = state.catalog.ordered
-            .filter { $0.kind == .materializedView && start.relations.contains($0.id) }.map(\.id)
+            .filter { $0.isQueryable && start.relations.contains($0.id) }.map(\.id)
         if let table: RelationID = ReplayStarts(of: views, state).cutTable {
             throw CoordinationError(
                 .refused,

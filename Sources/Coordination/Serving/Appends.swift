@@ -189,7 +189,7 @@ package struct AppendRequest: Sendable {
         guard let writer else { preconditionFailure("the node is ready before the writer is open") }
         var target = AppendTarget(
             writer: writer, partitionCount: topic.partitionCount, partition: 0, requests: requests)
-        if control.state.readsMovedOffsets { target.tag = topic.tag }
+        target.tag = topic.tag
         if all.count > topic.tables.count {
             let followers = topic.tables.filter { $0.schema.lineage.map { all.contains($0.predecessor) } == true }
             target.renaming = followers.first.flatMap { FieldRenaming($0.schema) }

@@ -7,7 +7,6 @@ internal import Reading
 extension Coordinator {
     /// Builds a slice of some views again, and puts it in the place of theirs. Returns once queries see that.
     package func replay(_ splice: Splice, after version: Int64) async throws(CoordinationError) -> SpliceReport {
-        guard takesReleases else { throw CoordinationError(.refused, "a node runs an older build: upgrade it first") }
         return try await changes.replay(splice, after: version)
     }
 

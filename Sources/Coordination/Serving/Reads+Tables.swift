@@ -6,10 +6,6 @@ internal import Reading
 
 /// Queries of tables. One with a key is in shards, and one without is scanned in the log.
 extension Reads {
-    /// Whether the shards of all nodes have the table's rows. Nodes of an earlier build keep none.
-    func isInShards(_ table: Relation) -> Bool {
-        table.hasShards && (context.cluster == nil || control.state.member(below: WireVersions.shardReads) == nil)
-    }
 
     /// Nothing computes the records of a virtual topic before they are needed.
     func checkIsRead(_ id: RelationID, _ frontier: Frontier) throws(CoordinationError) {

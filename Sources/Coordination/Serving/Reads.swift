@@ -313,7 +313,7 @@ package struct ViewRead: Sendable {
 
     /// Whether it is a table that is read from the log.
     private func isTable(_ name: RelationID) -> Bool {
-        state.catalog[name].map { $0.schema != nil && !isInShards($0) } ?? false
+        state.catalog[name].map { $0.schema != nil && !$0.hasShards } ?? false
     }
 
     /// A place where rows are kept.
@@ -340,7 +340,7 @@ package struct ViewRead: Sendable {
             throw CoordinationError(.relationUnknown, "there is no topic or view \"\(RelationID(owner).label)\"")
         }
         try epochs.checkNotLost(relation.id, state)
-        if case .table = relation.kind { return [ShardPart(kind: .deadLetters, name: relation.id)] }
+        if relation.schema != nil { return [ShardPart(kind: .deadLetters, name: relation.id)] }
         try checkActive(relation.id)
         return [ShardPart(kind: .errors, name: relation.id)]
     }

@@ -30,8 +30,6 @@ internal import Synchronization
     var appendTimes: AppendTimes = AppendTimes()
     /// It has the ``Moment/reach`` of `serving`.
     nonisolated let gate = CommitGate()
-    /// Whether all members take short tokens.
-    nonisolated let givesShortTokens = Atomic<Bool>(true)
     /// The names of topics by their ``ControlState/Topic/tag``, and the version of the catalog that they are of.
     var tagged: (version: Int64?, names: [String: String]) = (nil, [:])
     nonisolated let tickets: LookUpTickets = LookUpTickets()
@@ -50,7 +48,6 @@ internal import Synchronization
         self.generation = generation
         control.accepted.listen(self) { served, _ in
             served.tickets.revoke()
-            served.givesShortTokens.store(served.control.state.readsMovedOffsets, ordering: .relaxed)
         }
         seat.events.listen(self) { served, event in
             served.tickets.revoke()
@@ -111,7 +108,7 @@ internal import Synchronization
             return
         }
         var notice: CommitNotice = notice
-        if notice.isBrief == true || notice.changes != nil {
+        if  notice.changes != nil {
             guard let known: CommitNotice = self.notice, let whole: CommitNotice = notice.whole(after: known) else {
                 throw CoordinationError(.superseded, "the notice needs one that this node does not have")
             }

@@ -10,8 +10,7 @@ internal import Synchronization
 /// | `e` and 16 digits | an epoch | its number, for the epochs' topic |
 /// | `a` and 36 digits | an append | the end of one of its records, for its topic's tag. No epoch cuts an append |
 ///
-/// The text that spells a frontier out is taken too. Earlier releases gave it, and it is given while one of them is a
-/// member.
+/// The text that spells a frontier out is taken too. Earlier releases gave it.
 extension Frontier {
     /// What waits for an epoch.
     package init(epoch: Epoch) {
@@ -141,8 +140,6 @@ extension Coordinator {
         served.lasting(frontier, isOneAppend: isOneAppend)
     }
 
-    /// Whether all members take short tokens.
-    package nonisolated var givesShortTokens: Bool { served.givesShortTokens.load(ordering: .relaxed) }
 
     /// The token of an answer. If `points` has more than one, this waits for an epoch that covers them all.
     package nonisolated func token(covering points: Frontier, timeout: Duration) async -> String {

@@ -16,7 +16,6 @@ extension Coordinator {
         guard let topic: ControlState.Topic = table.schema.flatMap({ state.topics[$0.topic] }),
             topic.plan.origin.isStored
         else { throw refuse("its records are not in the log; remove them at their source, and replay its views") }
-        guard takesReleases else { throw refuse("a node runs an older build; upgrade it first") }
         let tables: [RelationID] = topic.tables.map(\.schema.id).filter { state.catalog[$0]?.standby == nil }
         if let other: RelationID = tables.first(where: { $0 != table.id }) {
             throw refuse("\"\(state.catalog.name(of: other))\" reads the same topic; drop that table first")

@@ -25,7 +25,7 @@ extension ControlState {
     }
 
     private func schema(of table: RelationID) -> TableSchema? {
-        if case .table(let schema) = catalog[table]?.kind { schema } else { nil }
+        if let schema: TableSchema = catalog[table]?.schema { schema } else { nil }
     }
 
     /// Whether anybody counts on what came of the table's deleted records.

@@ -73,16 +73,12 @@ extension ControlState {
 
     /// Those of the relations that a lane can take from a snapshot.
     func resumable(_ names: Set<RelationID>) -> Set<RelationID> {
-        guard resumesBuilds else { return [] }
-        return names.filter { name in
+        names.filter { name in
             guard let relation = catalog[name] else { return false }
-            if case .table = relation.kind { return false }
+            if relation.schema != nil { return false }
             return snapshots.contains { $0.input(of: relation) != nil || begins(relation, with: $0) }
         }
     }
-
-    /// Whether all members can follow a ``Resumption``.
-    var resumesBuilds: Bool { cluster.lives.allSatisfy { $0.description.wire.highest >= WireVersions.resumedBuilds } }
 }
 
 extension SnapshotManifest {

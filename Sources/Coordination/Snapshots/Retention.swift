@@ -19,10 +19,7 @@ internal import Logging
     private let replays: Replays
     /// Moves records from the log to the archive, where they still count as kept.
     nonisolated let archiver: Archiver
-    /// When this node last looked at each topic, and what kept it from deleting records then.
-    private var looked: [String: (time: Instant, problem: String?)] = [:]
-    /// The topics with a retention.
-    private var limited = ByCatalog<[ControlState.Topic]>()
+    private var limited = ByCatalog<[JobOrder]>()
 
     nonisolated init(
         _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served,
@@ -46,38 +43,29 @@ internal import Logging
 
     /// Microseconds between two looks at a topic: a tenth of its retention, from a second to ten minutes.
     private static func interval(_ retention: Int64) -> Int64 { min(max(retention / 10, 1_000_000), 600_000_000) }
-    /// After a problem, it is ten seconds at most.
-    private static let retryInterval: Int64 = 10_000_000
 
-    /// Runs on the node that drives the epochs, until the task is cancelled.
-    func run() async {
-        defer { looked = [:] }
-        while true {
-            do { try await Task.sleep(for: .seconds(1)) } catch { return }
-            looked = looked.filter { state.topics[$0.key] != nil }
-            for topic in limited(state, { $0.orderedTopics.filter { $0.retention != nil } }) {
-                guard let retention = topic.retention, generation.progress.isCaughtUp else { continue }
-                let last = looked[topic.plan.name]
-                let interval = min(Self.interval(retention), last?.problem == nil ? .max : Self.retryInterval)
-                if let last, context.now - last.time < interval { continue }
-                var problem: String?
-                do throws(CoordinationError) {
-                    try await expire(topic, before: WallClock.microseconds - retention)
-                } catch {
-                    problem = error.message
-                    // A reader is done soon.
-                    if last?.problem == nil, error.code != .logBusy, !Task.isCancelled {
-                        context.logger.warning(
-                            "old records cannot be deleted yet",
-                            metadata: ["topic": "\(topic.plan.name)", "reason": "\(error.message)"])
-                    }
-                }
-                looked[topic.plan.name] = (context.now, problem)
-            }
-        }
-    }
 
-    /// Deletes the records that were appended before `time`, as far as all kept snapshots cover them.
+    nonisolated static let job: String = "retention"
+
+/// For the node that drives the epochs.
+var orders: [JobOrder] {
+limited(state) { state in
+state.orderedTopics.filter { $0.retention != nil }.map { topic in
+JobOrder(Self.job, of: topic.plan.name, key: Self.key(topic), takesTurns: true, Chore { [unowned self] in try await step(topic.plan.name) })
+}
+}
+}
+
+/// Another retention makes it a new job, which is due at once.
+private nonisolated static func key(_ topic: ControlState.Topic) -> String { "\(topic.plan.name) \(topic.retention ?? 0)" }
+
+private func step(_ name: String) async throws(CoordinationError) -> Wake {
+guard let topic: ControlState.Topic = state.topics[name], let retention: Int64 = topic.retention else { return .on(.catalog) }
+try await expire(topic, before: WallClock.microseconds - retention)
+return .after(.microseconds(Self.interval(retention)))
+}
+
+/// Deletes the records that were appended before `time`, as far as all kept snapshots cover them.
     private func expire(_ topic: ControlState.Topic, before time: Int64) async throws(CoordinationError) {
         var below: [TopicPartition: Int64] = [:]
         try await context.once { () async throws(LogError) in
@@ -176,7 +164,7 @@ internal import Logging
         if let reason = obstacle(of: topic) { return reason }
         // Each look makes one snapshot, until the oldest one covers the records.
         guard age - retention > Int64(kept + 2) * (Self.interval(retention) + 1_000_000) else { return nil }
-        if let problem = looked[topic.plan.name]?.problem { return problem }
+        if let problem = context.jobs.problem(of: Self.job, Self.key(topic)) { return problem }
         return served.isReady ? "not all kept snapshots cover them yet" : served.catchingUp.message
     }
 

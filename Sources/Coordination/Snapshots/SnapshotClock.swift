@@ -91,8 +91,7 @@ struct SnapshotClock: Sendable {
         if (lane.activations.count - activations) * Self.relationsPerChange >= max(lane.activeSince.count, 1) {
             isDue = true
         }
-        guard let interval, self.epoch == nil, isWanted || now >= next || isDue && now >= soon && failures == 0,
-            pass.fold.readsSnapshots
+        guard let interval, self.epoch == nil, isWanted || now >= next || isDue && now >= soon && failures == 0
         else { return nil }
         self.epoch = epoch
         (isDue, isWanted) = (false, false)
@@ -106,11 +105,9 @@ struct SnapshotClock: Sendable {
         if rewrites { nextRewrite = now + Self.rewriteInterval }
         files.insert(epoch, at: 0)
         var order = SnapshotOrder(isWhole: files.count == 1)
-        order.packs = pass.fold.readsPackedSnapshots
-        order.derives = pass.fold.derivesViews
-        order.derivesTops = pass.fold.derivesTops
+        
         order.writesChanges = pass.fold.member(below: WireVersions.rowChanges) == nil
-        if pass.fold.member(below: WireVersions.coldFiles) == nil { order.cold = rewrites ? .rewritten : .shared }
+        order.cold = rewrites ? .rewritten : .shared
         if order.cold == .rewritten { coldSince = epoch }
         guard isBeforeMove else { return order }
         (order.isBeforeMove, isBeforeMove) = (true, false)

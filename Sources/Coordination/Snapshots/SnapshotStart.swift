@@ -40,13 +40,6 @@ package struct SnapshotStart: Sendable {
         // What expired by a clock that was ahead cannot come back.
         if let clock, let before = manifest.clock, clock < before { missing.formUnion(fold.clockReaders) }
         missing = fold.dependents(of: missing)
-        // For earlier builds, only the main lane's replay shows what a sink has written of rows that are built again.
-        if isComplete, !fold.resumesBuilds,
-            let name = sinks.keys.sorted().first(where: { missing.contains($0) && !idle.contains($0) })
-        {
-            throw CoordinationError(
-                .refused, "it cannot say what sink \"\(fold.catalog.name(of: name))\" has still to write")
-        }
         let older = fold.resumable(missing.filter { fold.catalog[$0].map(manifest.has) == false })
         if isComplete, let table = fold.cutTable(neededFor: missing.subtracting(fold.dependents(of: older))) {
             throw CoordinationError(

@@ -99,7 +99,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
                         level: error.code == .refused ? .warning : .error, "a snapshot cannot be used",
                         metadata: ["epoch": "\(manifest.epoch)", "reason": "\(error.message)"])
                     // It is the same with all others.
-                    if store == nil || !state.readsSnapshots { break }
+                    if store == nil  { break }
                 }
             }
         }
@@ -127,9 +127,6 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         guard let last, manifest.epoch <= last.epoch, let frontier = state.frontier(of: manifest),
             last.frontier.covers(frontier)
         else { throw CoordinationError(.log, "the log does not have its epoch") }
-        guard state.readsSnapshots else {
-            throw CoordinationError(.refused, "a node runs a build that cannot read it: upgrade that node")
-        }
         guard !unreadable.contains(manifest) else { throw CoordinationError(.log, "its files cannot be read") }
         let content = try await content(of: manifest, store, waits: context.cluster != nil)
         return try SnapshotStart(
@@ -360,9 +357,6 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         // The end of a generation answers those that wait. Nothing would answer a later one.
         guard generation.leads, generation.isAtWork, generation.progress.isCaughtUp else {
             throw served.catchingUp
-        }
-        guard state.readsSnapshots else {
-            throw CoordinationError(.refused, "a node runs a build that cannot read snapshots: upgrade that node first")
         }
         let after = generation.progress.begunSnapshot
         let result = await withCheckedContinuation { continuation in

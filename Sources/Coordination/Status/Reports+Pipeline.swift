@@ -43,7 +43,12 @@ extension Reports {
         let delays = status.sources.sorted { $0.key < $1.key }.compactMap { name, source in
             source.retentionDelay.map { "\"\(name)\" has records that are older than its retention: \($0)" }
         }
-        let found = hindrances + delays + anomalies().map(\.message) + (await warnings) + (await connectors.warnings())
+        status.jobs = Array(context.jobs.lines.prefix(1_000))
+        let jobs: [String] = (status.jobs ?? []).filter { $0.isHeldUp && $0.kind != Retention.job }.prefix(20).map {
+            "the \($0.kind)\($0.subject.map { " of \"\($0)\"" } ?? " job") is held up: \($0.problem ?? "")"
+        }
+        let found =
+            hindrances + jobs + delays + anomalies().map(\.message) + (await warnings) + (await connectors.warnings())
         if !found.isEmpty { status.warnings = found }
         return status
     }
@@ -76,7 +81,7 @@ extension Reports {
             found.append(text)
         }
         if let (_, reason) = snapshots.unwritten { found.append("the last snapshot was not written: \(reason)") }
-        return found + retention.archiver.warnings + move.warnings
+        return found + move.warnings
     }
 
     /// How the last start or change of nodes went, step by step.
@@ -180,7 +185,7 @@ extension Reports {
             var needed = Set(own.map(\.id)).union(own.flatMap(\.inputs))
             for node in state.nodes.reversed() where needed.contains(node.id) {
                 var isBelow = false
-                if case .table = state.catalog[node.owner]?.kind { isBelow = true }
+                if state.catalog[node.owner]?.schema != nil { isBelow = true }
                 if node.owner != view, case .view = node.kind { isBelow = true }
                 if isBelow { needed.remove(node.id) } else { needed.formUnion(node.inputs) }
             }

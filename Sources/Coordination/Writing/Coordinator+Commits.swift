@@ -103,29 +103,36 @@ extension Coordinator {
 
     // MARK: On the driver
 
-    /// Completes the commits whose clients have gone, and keeps the journal short, until the task is cancelled.
-    func runCommits() async {
-        let news: News = news(of: .catalog)
-        var seen: [Int64: ContinuousClock.Instant] = [:]
-        var trimmed: ContinuousClock.Instant = .now
-        var told: String?
-        while await news.next(within: control.state.catalog.commits.isEmpty ? Self.trimInterval : .seconds(1)) {
-            guard drives, findsRows else { continue }
-            let ready: [PendingCommit] = control.state.catalog.commits.filter(hasTables)
-            seen = Dictionary(uniqueKeysWithValues: ready.map { ($0.id, seen[$0.id] ?? .now) })
-            do {
-                for commit in ready where seen[commit.id].map({ .now - $0 >= Self.clientTime }) == true {
-                    _ = try await complete(commit, try await rows(of: commit))
-                }
-                if !ready.isEmpty { trimmed = .now }
-                guard .now - trimmed >= Self.trimInterval else { continue }
-                trimmed = .now
-                _ = try await emptyJournal()
-            } catch {
-                let reason: String = (error as? CoordinationError)?.message ?? "\(error)"
-                guard !ready.isEmpty, exchange(&told, with: reason) != reason else { continue }
-                context.logger.warning("the rows of a transaction are held up", metadata: ["reason": "\(reason)"])
+    /// Completes the commits whose clients have gone, and keeps the journal short.
+    var commitOrders: [JobOrder] {
+        let commits: [PendingCommit] = control.state.catalog.commits
+        guard commits.isEmpty else {
+            return commits.map {
+                JobOrder("commit", of: "\($0.id)", takesTurns: true, Completion(node: self, commit: $0))
             }
+        }
+        return [
+            JobOrder(
+                "journal", after: Self.trimInterval,
+                Chore { @NodeActor in
+                    if self.findsRows { _ = try await self.emptyJournal() }
+                    return .after(Self.trimInterval)
+                })
+        ]
+    }
+
+    @NodeActor private struct Completion: Job {
+        let node: Coordinator
+        let commit: PendingCommit
+        var wasReady: Bool = false
+
+        @NodeActor mutating func step() async throws -> Wake {
+            let isReady: Bool =
+                node.findsRows && node.hasTables(commit) && node.control.state.catalog.commits.contains(commit)
+            if exchange(&wasReady, with: isReady), isReady {
+                _ = try await node.complete(commit, try await node.rows(of: commit))
+            }
+            return isReady ? .after(Coordinator.clientTime) : .on(.catalog, within: .seconds(1))
         }
     }
 

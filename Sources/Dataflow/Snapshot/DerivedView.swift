@@ -13,8 +13,6 @@ package struct DerivedView {
     /// Each group has a row, unless it has an error.
     fileprivate let keepsAll: Bool
 
-    /// Builds that speak less than wire version 6 can compute only these.
-    package var isOfGroups: Bool { origin is AggregateOperator }
 
     /// From now on, `table` gets what comes of all rows that the operator reads, by way of `thread`. Unless it
     /// `isInherited`, it also gets the rows that the operator shows now.

@@ -8,7 +8,6 @@ package final class StateSnapshot {
     private var parts: [Part] = []
     private var next = 0
     private(set) var isOver = false
-    private let isCompact: Bool
     /// The rows that the tables had at the barrier, and those that have been put out.
     package private(set) var keptCount = 0
     package private(set) var rowCount = 0
@@ -43,8 +42,6 @@ package final class StateSnapshot {
 
     /// How the rows of a ``ColdStore`` come into a snapshot.
     package enum ColdState: String, Sendable, Codable {
-        /// Like all others, which older builds can read. They need those of a ``TableLookup`` too.
-        case copied
         /// It names the store's files.
         case shared
         /// The same, after the store has written them all anew.
@@ -60,28 +57,22 @@ package final class StateSnapshot {
     package static var largeRows: Int { 128 }
 
     /// Between two epochs. `worker` is the number of the worker; `put` is called by ``advance()`` and whenever a table
-    /// changes. Unless it `isCompact`, it has no blocks that are ``StateBlock/Kind/added`` or
-    /// ``StateBlock/Kind/derived``, which older builds cannot read. Without `largeRows`, it has none that are
+    /// changes. Without `largeRows`, it has no blocks that are
     /// ``StateBlock/Kind/changed``.
     package init(
-        _ tables: [StateTable], worker: Int, isCompact: Bool = true, cold: ColdState = .shared,
+        _ tables: [StateTable], worker: Int,   cold: ColdState = .shared,
         largeRows: Int? = largeRows,
         put: @escaping (StateBlock) -> Void
     ) {
-        (self.put, self.isCompact) = (put, isCompact)
+        self.put = put
         for table in tables {
-            let version: ColdVersion? = cold == .copied ? nil : table.cold?.save(rewrites: cold == .rewritten)
+            let version: ColdVersion? =  table.cold?.save(rewrites: cold == .rewritten)
             guard table.place != .nowhere, table.place != .everywhere || worker == 0 else { continue }
-            if let lookup: TableLookup = table.lookup, cold == .copied {
-                begin(table)
-                lookup.showAll { put(StateBlock(table: table.name, kind: .rows, rows: $0)) }
-                continue
-            }
             if let version, table.lookup == nil {
                 name(version, of: table)
                 continue
             }
-            if table.isDerived && isCompact || table.lookup != nil {
+            if table.isDerived  || table.lookup != nil {
                 table.forgetSnapshots()
                 put(StateBlock(table: table.name, kind: .derived, rows: Delta(columns: [], count: 0)))
                 continue
@@ -104,10 +95,8 @@ package final class StateSnapshot {
                 part.gone = keys.beginSnapshot { [unowned self] slots in self.write(table, slots) }
                 continue
             }
-            if !isCompact { growth.forgetSnapshots() }
             if growth.savedEra == 0 { begin(table) }
             (part.eras, part.seen, part.isDense) = growth.beginSnapshot(end: part.end)
-            if !isCompact { growth.forgetSnapshots() }
             growth.writeRest = { [unowned self, unowned part] in while self.advance(part) {} }
         }
     }
@@ -238,7 +227,7 @@ package final class StateSnapshot {
         if let side = part.table.growing {
             rowCount += slots.count
             let rows = slots.withUnsafeBufferPointer { side.added($0) }
-            return put(StateBlock(table: part.table.name, kind: isCompact ? .added : .rows, vnodes: vnodes, rows: rows))
+            return put(StateBlock(table: part.table.name, kind: .added, vnodes: vnodes, rows: rows))
         }
         let taken = part.keys.take(slots)
         if !taken.isEmpty { taken.withUnsafeBufferPointer { write(part.table, $0, vnodes: vnodes) } }

@@ -13,7 +13,7 @@ final class ClusterLink: Sendable {
     private struct State {
         var peers: PeerDirectory?
         var transport: ClusterTransport?
-        var exchange: (any ClusterExchange)?
+        var exchange: NodeExchange?
         /// The lives that the control log lists.
         var listed: Set<NodeID> = []
     }
@@ -213,14 +213,12 @@ final class ClusterLink: Sendable {
                 throw table.answer(to: error)
             }
         }
-        for path in [NodeExchange.path, RemoteExchange.path] {
-            routes.stream(path) { [weak self] (stream, metadata) throws(CallError) in
+        routes.stream(NodeExchange.path) { [weak self] (stream, metadata) throws(CallError) in
                 guard let exchange = self?.state.with({ $0.exchange }) else {
                     throw CallError(.stale, "this node takes part in no generation")
                 }
                 return try exchange.accept(stream, metadata: metadata)
-            }
-        }
+}
         return routes
     }
 

@@ -89,7 +89,7 @@ struct RecordCaseCommand: AsyncParsableCommand {
     }
 
     private func chosen(of catalog: Catalog) throws(ConfigurationFailure) -> [Relation] {
-        let all: [Relation] = catalog.ordered.filter { $0.isQueryable || $0.kind == .sink }
+        let all: [Relation] = catalog.ordered.filter { $0.isMaintained }
         if let unknown: String = view.first(where: { name in !all.contains { $0.name == name } }) {
             throw ConfigurationFailure("view: \(file ?? "the project") has no materialized view \"\(unknown)\"")
         }

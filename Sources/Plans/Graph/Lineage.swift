@@ -87,7 +87,10 @@ package struct Inheritance: Hashable, Sendable, Codable {
         }
     }
 
-    package init(from relation: Relation) { (from, sequence) = (relation.id, relation.sequence) }
+    package init(from id: RelationID, sequence: Int64) {
+        from = id
+        self.sequence = sequence
+    }
 }
 
 extension TableSchema {

@@ -8,7 +8,7 @@ package struct RelationID: RawRepresentable, Hashable, Sendable, Comparable {
     package init(rawValue: String) { self.rawValue = rawValue }
     package init(_ rawValue: String) { self.rawValue = rawValue }
 
-    init(_ name: String, number: Int) { rawValue = "\(name)#\(number)" }
+    package init(_ name: String, number: Int) { rawValue = "\(name)#\(number)" }
 
     package static func < (first: RelationID, second: RelationID) -> Bool { first.rawValue < second.rawValue }
 

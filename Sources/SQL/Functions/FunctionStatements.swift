@@ -30,9 +30,10 @@ struct CreateFunction: OwnStatement {
         let columns: [ColumnSchema] = try result(&head, binder)
         try binder.check(FunctionBody(syntax, head, columns))
         var relation: Relation = Relation(
-            id: catalog.newID(for: name.text), name: name.text, kind: .view, columns: columns, node: nil,
+            id: catalog.newID(for: name.text), name: name.text, kind: .function(head), columns: columns, node: nil,
             dependencies: binder.dependencies, statement: statement)
-        (relation.function, relation.bindings, relation.plugins) = (head, binder.bindings, binder.calledPlugins)
+        relation.bindings = binder.bindings
+        relation.plugins = binder.calledPlugins
         (relation.schemaName, relation.style) = (head.schema, TextStyle.current ?? .standard)
         try catalog.checkApart(relation, at: name.location)
         return Deployment(relation: relation, graph: Graph())
@@ -104,7 +105,7 @@ struct CreateFunction: OwnStatement {
             let name: NameSyntax = try NameSyntax(
                 parts: type.name.split(separator: ".").map(String.init), location: type.location)
             guard error.code == .undefinedObject, !type.isArray,
-                let rows: Relation = binder.inputOfFollower(named: name) ?? binder.catalog[name], rows.isType != true
+                let rows: Relation = binder.inputOfFollower(named: name) ?? binder.catalog[name], rows.kind != .type
             else {
                 throw error
             }
@@ -147,7 +148,7 @@ struct ReplaceFunction: OwnStatement {
                     "Use DROP FUNCTION \(old.name) first, or release a pipeline file that has both it and its callers.")
         }
         let isReleased: Bool = binder.catalog.ordered.contains { $0.standby?.serving == old.id }
-        guard all.count == 1, !isReleased, catalog.numbersIDs else {
+        guard all.count == 1, !isReleased else {
             return binder.release(of: old, tag: "CREATE FUNCTION")
         }
         (new.relation.comment, new.relation.owner, new.succeeds) = (old.comment, old.owner, old.id)

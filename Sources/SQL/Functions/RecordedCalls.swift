@@ -108,9 +108,9 @@ extension Catalog {
     package func callers(of function: RelationID) -> [Relation] {
         var (open, seen): ([RelationID], Set<RelationID>) = (readers(of: function), [])
         while let id: RelationID = open.popLast() {
-            if seen.insert(id).inserted, self[id]?.kind == .view { open += readers(of: id) }
+            if seen.insert(id).inserted, self[id]?.isInlined == true { open += readers(of: id) }
         }
-        return relations(among: seen).filter { $0.kind != .view }
+        return relations(among: seen).filter { !$0.isInlined }
     }
 
     /// A graph whose row errors are the questions of these relations: those that are open, or else all.

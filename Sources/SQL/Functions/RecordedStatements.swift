@@ -61,7 +61,9 @@ extension StatementBinder {
             var catalog: Catalog = catalog
             catalog.emptiesNewTables = true
             var made: (Deployment, Lowering) = try TableBinder.bind(table, text, catalog: catalog, connectors)
-            made.0.relation.recorded = function
+            if let answers: TableSchema = made.0.relation.schema {
+                made.0.relation.kind = .recordedFunction(function, answers: answers)
+            }
             made.0.relation.constraints = nil
             made.0.relation.plugins = function.code.map { [$0] }
             return made

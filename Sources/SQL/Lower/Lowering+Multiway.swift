@@ -61,7 +61,7 @@ extension Lowering {
             first != second
         else { return false }
         return catalog.relations(with: .reads(first)).contains {
-            $0.kind == .materializedView && $0.standby == nil && $0.dependencies.contains(second)
+            $0.isQueryable && $0.standby == nil && $0.dependencies.contains(second)
         }
     }
 

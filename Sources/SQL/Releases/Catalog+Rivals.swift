@@ -100,7 +100,7 @@ extension Catalog {
 
     package func readsDeletedRecords(_ relation: Relation, besides tables: [RelationID] = []) -> Bool {
         relation.dependencies.compactMap { self[$0] }.contains {
-            $0.kind == .view ? readsDeletedRecords($0, besides: tables) : $0.lostRows != nil && !tables.contains($0.id)
+            $0.isInlined ? readsDeletedRecords($0, besides: tables) : $0.lostRows != nil && !tables.contains($0.id)
         }
     }
 

@@ -64,7 +64,7 @@ struct CreateText {
 
     /// Whether it says what the relation is, apart from the name.
     func describes(_ relation: Relation, in catalog: Catalog) -> Bool {
-        guard kind == DropBinder.word(relation).uppercased() else { return false }
+        guard kind == relation.kind.word.uppercased() else { return false }
         if body == CreateText(relation.statement)?.body, relation.namesItsInputs(in: catalog) { return true }
         return body == CreateText(relation.presentStatement(in: catalog))?.body
     }

@@ -93,7 +93,7 @@ extension Relation {
             lineage.fields.aliases[newer] = name
         }
         table.lineage = lineage
-        kind = .table(table)
+        set(schema: table)
         inheritance?.rows = nil
         inheritance?.operators = [:]
     }

@@ -54,7 +54,7 @@ struct ReleaseChanges {
             guard old?.standby == nil else { throw statement.error(.wrongObjectType, Standby.refusal(of: name.text)) }
             guard
                 old == nil
-                    || (old?.kind == .sink) == (text.kind == "SINK") && (old?.isType == true) == (text.kind == "TYPE")
+                    || (old?.kind == .sink) == (text.kind == "SINK") && (old?.kind == .type) == (text.kind == "TYPE")
             else {
                 throw statement.error(
                     .duplicateTable, "relation \"\(name.name)\" already exists, and is of another kind")

@@ -129,7 +129,7 @@ struct ReplaceView: OwnStatement {
         guard let old: Relation = binder.catalog[named: placed.text], !binder.isExplained else {
             return try create(binder)
         }
-        guard DropBinder.word(old) == word else {
+        guard old.kind.word == word else {
             throw Failure(.wrongObjectType, "\"\(name.name)\" is not \(DropBinder.one(word))", at: name.location)
         }
         return binder.release(of: old, tag: "CREATE \(word.uppercased())")
@@ -154,7 +154,7 @@ struct ReplaceView: OwnStatement {
 extension StatementBinder {
     /// This CREATE OR REPLACE statement as a release.
     func release(of old: Relation, tag: String) -> BoundStatement {
-        release("CREATE OR REPLACE \(DropBinder.word(old).uppercased()) \(old.name)", replacing: old.id, tag: tag)
+        release("CREATE OR REPLACE \(old.kind.word.uppercased()) \(old.name)", replacing: old.id, tag: tag)
     }
 
     func release(_ source: String, replacing old: RelationID?, tag: String) -> BoundStatement {

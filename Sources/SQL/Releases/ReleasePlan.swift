@@ -136,7 +136,7 @@ package struct ReleasePlan: Sendable {
 
     private func version(_ relation: Relation) -> Release.Version {
         let text: String = relation.kind == .sink ? relation.statementForRelease(in: before) : relation.statement
-        return Release.Version(relation, kind: DropBinder.word(relation).uppercased(), statement: text)
+        return Release.Version(relation, kind: relation.kind.word.uppercased(), statement: text)
     }
 
     /// Frees the name of an old version.
@@ -299,7 +299,7 @@ extension Relation {
         comment = old.comment
         let kept: [String: String]? = old.columnComments?.filter { name, _ in columns.contains { $0.name == name } }
         columnComments = kept?.isEmpty == false ? kept : nil
-        if kind == .materializedView, isSame || CreateText(old.statement)?.option("memory") == nil {
+        if isQueryable, isSame || CreateText(old.statement)?.option("memory") == nil {
             memory = isSame ? old.memory : memory ?? old.memory
         }
         keepPromise(of: old)
@@ -323,7 +323,7 @@ extension Relation {
 extension RelationIndex {
     /// The same index of another version. nil if that lacks a column.
     func moved(from old: Relation, to new: Relation) -> RelationIndex? {
-        guard new.kind != .view else { return nil }
+        guard !new.isInlined else { return nil }
         var index: RelationIndex = self
         let names: [String: String] = old.columnNames(in: new)
         // Its expressions and its WHERE name columns, too.

@@ -38,7 +38,7 @@ package struct SlicePlan: Sendable {
         var roots: [OperatorID: [SliceNeeds.Term]] = [origin.id: terms]
         let flow: SliceFlow = SliceFlow(from: origin, catalog.nodes)
         narrowed = [view.id]
-        for reader in catalog.dependents(of: view.id) where reader.kind == .materializedView {
+        for reader in catalog.dependents(of: view.id) where reader.isQueryable {
             guard let node: OperatorID = reader.node, let known: SliceFlow.Known = flow.known[node] else { continue }
             var wider: [OperatorID: [SliceNeeds.Term]] = roots
             wider[node] = Self.terms(terms, for: known)
@@ -195,7 +195,7 @@ extension Catalog {
 
     fileprivate func reads(_ relation: Relation, anyOf ids: [RelationID]) -> Bool {
         relation.dependencies.contains { id in
-            ids.contains(id) || self[id].map { $0.kind == .view && reads($0, anyOf: ids) } == true
+            ids.contains(id) || self[id].map { $0.isInlined && reads($0, anyOf: ids) } == true
         }
     }
 

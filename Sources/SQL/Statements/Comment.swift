@@ -95,7 +95,7 @@ extension StatementBinder {
     package func relation(_ name: NameSyntax, ofKind kind: String?) throws(Failure) -> Relation {
         let found: Relation = try relation(name)
         try catalog.check(.see, found.id, at: name.location)
-        guard let kind, DropBinder.word(found) != kind else { return found }
+        guard let kind, found.kind.word != kind else { return found }
         throw Failure(.wrongObjectType, "\"\(name.name)\" is not \(DropBinder.one(kind))", at: name.location)
     }
 }

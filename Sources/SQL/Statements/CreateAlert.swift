@@ -37,7 +37,8 @@ struct CreateAlert: OwnStatement {
             catalog.emptiesNewTables = true
             var made: (Deployment, Lowering) = try TableBinder.bind(
                 table, binder.text, catalog: catalog, binder.connectors)
-            (made.0.relation.alert, made.0.relation.constraints) = (alert, nil)
+            if let states: TableSchema = made.0.relation.schema { made.0.relation.kind = .alert(alert, states: states) }
+            made.0.relation.constraints = nil
             return made
         }
     }

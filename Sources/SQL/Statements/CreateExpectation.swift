@@ -93,11 +93,12 @@ struct CreateExpectation: OwnStatement {
             {
                 throw .unsupported("EXCLUDE with now()", at: nil, hint: "Compare with the row's _append_time instead.")
             }
-            made.0.relation.expectation = Expectation(
-                action: action,
-                targets: try targets(
-                    among: made.0.relation.dependencies.filter { binder.catalog[$0]?.isType != true }, binder),
-                check: check.map(binder.catalog.withQualifiedTypes))
+            made.0.relation.kind = .expectation(
+                Expectation(
+                    action: action,
+                    targets: try targets(
+                        among: made.0.relation.dependencies.filter { binder.catalog[$0]?.kind != .type }, binder),
+                    check: check.map(binder.catalog.withQualifiedTypes)))
             return made
         }
         guard case .create(let new, _) = bound, action == .exclude,

@@ -15,7 +15,7 @@ struct DeadLetterInput {
         let owner: String = ownerName.text
         var topic: String = owner
         switch catalog[ownerName] {
-        case let view? where view.kind == .materializedView:
+        case let view? where view.isQueryable:
             try catalog.check(.readDeadLetters, view.id, at: name.location)
             (owners, kind) = ([view], .ofView)
             return
@@ -24,7 +24,7 @@ struct DeadLetterInput {
                 .wrongObjectType, "a sink cannot read the dead letters of sink \"\(owner)\"", at: name.location,
                 hint: "Read them with SELECT * FROM \(SQLText.identifier(name.text)).")
         case let other?:
-            guard case .table(let schema) = other.kind else {
+            guard let schema: TableSchema = other.schema else {
                 throw Failure(
                     .wrongObjectType, "\"\(owner)\" has no dead letters", at: name.location,
                     hint: "A sink can read the dead letters of a table or a materialized view.")
@@ -57,7 +57,7 @@ struct DeadLetterInput {
         for node in catalog.nodes.reversed() where needed.contains(node.id) {
             lowering.read(node)
             if case .view = node.kind { continue }
-            if case .table = catalog[node.owner]?.kind { continue }
+            if catalog[node.owner]?.schema != nil { continue }
             needed.formUnion(node.inputs)
             own.append(node)
         }

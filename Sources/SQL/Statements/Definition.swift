@@ -16,19 +16,15 @@ struct Definition {
     /// The CREATE statement.
     func create() throws(Failure) -> String {
         let name: String = SQLText.typed(relation)
-        if let type: EnumType = relation.enumType { return type.statement }
-        if relation.isSequence { return relation.sequenceStatement }
-        if relation.function != nil || relation.recorded != nil {
+        switch relation.kind {
+        case .type: return relation.enumType?.statement ?? relation.statement
+        case .sequence: return relation.sequenceStatement
+        case .function, .recordedFunction:
             return SQLText.definition(relation.statement, named: relation.localName, in: relation.schemaName)
-        }
-        if let own: Expectation = relation.expectation {
-            return try relation.statement(of: own, in: catalog, query: query)
-        }
-        if let alert: Alert = relation.alert {
+        case .expectation(let own): return try relation.statement(of: own, in: catalog, query: query)
+        case .alert(let alert, _):
             guard relation.statement.hasSuffix(alert.query) else { return relation.statement }
             return relation.statement.dropLast(alert.query.count) + SQLText.query(of: alert, in: catalog)
-        }
-        switch relation.kind {
         case .table: return try table(named: name)
         case .sink: return sink(named: name)
         case .view, .materializedView:
@@ -49,7 +45,7 @@ struct Definition {
         func comment(_ subject: String, _ text: String?) -> [String] {
             text.map { ["COMMENT ON \(subject) IS \(SQLText.literal($0))"] } ?? []
         }
-        var all: [String] = comment("\(DropBinder.word(relation).uppercased()) \(name)", relation.comment)
+        var all: [String] = comment("\(relation.kind.word.uppercased()) \(name)", relation.comment)
         for column in relation.columns {
             all += comment("COLUMN \(name).\(SQLText.typed(column.name))", relation.columnComments?[column.name])
         }

@@ -33,7 +33,7 @@ struct ReadingView {
         let start: [UInt8] = Array(whole.utf8.dropLast(own.count))
         let options: ArraySlice<Token> = Lexer.tokens(start).drop { !$0.isWord("with", in: start) }.dropLast()
         head =
-            "CREATE \(DropBinder.word(view).uppercased()) \(SQLText.typed(view)) "
+            "CREATE \(view.kind.word.uppercased()) \(SQLText.typed(view)) "
             + "(\(view.columns.map { SQLText.typed($0.name) }.joined(separator: ", "))) "
             + "\(SQLText.text(of: options, in: start)) AS "
     }

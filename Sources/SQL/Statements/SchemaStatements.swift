@@ -64,7 +64,7 @@ struct DropSchema: OwnStatement {
             let own: [Relation] = catalog.relations(in: name)
             guard cascade || own.isEmpty else {
                 let lines: [String] = own.prefix(100).map {
-                    "\(DropBinder.word($0)) \(catalog.name(of: $0.id)) depends on schema \(name)"
+                    "\($0.kind.word) \(catalog.name(of: $0.id)) depends on schema \(name)"
                 }
                 throw Failure(
                     .dependentObjectsStillExist, "cannot drop schema \(name) because other objects depend on it",

@@ -1,9 +1,6 @@
 package import Dataflow
 
-/// A sequence is kept as a view without a query. Its one column is numbered as an identity column is.
 extension Relation {
-    package var isSequence: Bool { kind == .view && function == nil && columns.first?.identity != nil }
-
     /// Whether it goes with the table whose default uses it.
     package var isOwnedSequence: Bool { isSequence && statement.hasSuffix(Self.ownedMark) }
 
@@ -147,7 +144,8 @@ package struct CreateSequence: OwnStatement {
         let name: NameSyntax = try binder.catalog.placed(name)
         return try binder.create(name, ifNotExists: ifNotExists) { () throws(Failure) in
             var sequence: Relation = Relation(
-                id: binder.catalog.newID(for: name.text), name: name.text, kind: .view, columns: [column], node: nil,
+                id: binder.catalog.newID(for: name.text), name: name.text, kind: .sequence, columns: [column],
+                node: nil,
                 dependencies: [], statement: "")
             sequence.schemaName = name.qualifier ?? Namespace.standard
             sequence.statement = sequence.sequenceStatement + (isOwned ? Relation.ownedMark : "")

@@ -93,7 +93,7 @@ extension Deployment {
         // One that has no place yet comes from the same change, and never runs.
         let last: Int64? = old.sequence > 0 ? old.sequence : old.history?.inputs.last?.sequence
         if let last, shapes.last?.lastInput != last, !ColumnMap(from: old.columns, to: relation.columns).isSame {
-            shapes.append(SinkShape(of: old))
+            shapes.append(SinkShape(lastInput: old.sequence, columns: old.columns, key: old.key))
             shapes[shapes.count - 1].lastInput = last
         }
         // The driver keeps older inputs than the new sink names, if its last batch is of them.

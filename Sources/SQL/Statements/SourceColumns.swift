@@ -122,7 +122,7 @@ extension StatementBinder {
             connectors)
         return TableSchema(
             name: name.text, topic: options.topic ?? TopicName.of(name, options, catalog), columns: [],
-            format: options.logForm, connector: options.connector, options: options.options, rules: catalog.readingRules
+            format: options.logForm, connector: options.connector, options: options.options, rules: ReadingRules.newest
         )
     }
 

@@ -22,14 +22,12 @@ struct CreateType: OwnStatement {
         try Self.check(labels)
         return try binder.create(name, ifNotExists: false) { () throws(Failure) in
             var type: Relation = Relation(
-                id: catalog.newID(for: name.text), name: name.text, kind: .view, columns: [], node: nil,
+                id: catalog.newID(for: name.text), name: name.text, kind: .type, columns: [], node: nil,
                 dependencies: [], statement: binder.text)
             let own: EnumType = EnumType(
                 oid: catalog.replaced.flatMap { catalog[$0]?.enumType?.oid } ?? type.numberedOID ?? 0,
                 schema: name.qualifier ?? Namespace.standard, name: name.name, labels: labels)
-            (type.isType, type.columns) = (
-                true, [ColumnSchema(name: "label", type: .text, modifier: .enumeration(own))]
-            )
+            type.columns = [ColumnSchema(name: "label", type: .text, modifier: .enumeration(own))]
             return (
                 Deployment(relation: type, graph: Graph()),
                 Lowering(mode: .maintained, owner: type.id, catalog: catalog)
@@ -187,7 +185,7 @@ extension Catalog {
 
     /// Refuses to drop a type without its tables. CASCADE would take a whole table, where PostgreSQL takes a column.
     func checkColumns(outlasting dropped: [RelationID]) throws(Failure) {
-        for id in dropped where self[id]?.isType == true {
+        for id in dropped where self[id]?.kind == .type {
             for table in relations(with: .reads(id))
             where table.schema != nil && !dropped.contains(table.id) && !isFormerVersion(table.id) {
                 throw Failure(

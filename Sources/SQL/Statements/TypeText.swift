@@ -71,11 +71,11 @@ extension Catalog {
 extension Relation {
     /// Itself, with a statement that has the present names of its enums.
     func withPresentTypes(in catalog: Catalog) -> Relation {
-        let types: [RelationID] = dependencies.filter { catalog[$0]?.isType == true }
+        let types: [RelationID] = dependencies.filter { catalog[$0]?.kind == .type }
         guard !types.isEmpty, function == nil else { return self }
         var own: Relation = self
         own.statement = SQLText.retyped(statement, isTable: schema != nil) { name in
-            input(named: name, in: catalog).flatMap { $0.isType == true ? catalog.typed($0) : nil }
+            input(named: name, in: catalog).flatMap { $0.kind == .type ? catalog.typed($0) : nil }
         }
         for case let type? in types.map({ catalog[$0] }) {
             own.bindings = (own.bindings ?? [:]).merging([type.name: type.id]) { $1 }
@@ -85,11 +85,6 @@ extension Relation {
 }
 
 extension Deployment {
-    /// Whether it has enums or full-text search, which nodes of earlier releases lack.
-    package var usesOwnTypes: Bool {
-        relation.columns.contains { $0.modifier?.isOwnType == true } || calls(Self.ownKeys)
-    }
-
     /// Whether it has anything that nodes of the last release lack.
     var needsUpgrade: Bool {
         calls(Set(FunctionRegistry.newest.map(\.key)))
@@ -112,6 +107,4 @@ extension Deployment {
         }
         return graph.nodes.contains { $0.kind.expressions.contains(where: calls) }
     }
-
-    private static let ownKeys: Set<String> = Set(FunctionRegistry.ofOwnTypes.map(\.key))
 }

@@ -30,7 +30,7 @@ package struct TracePlan: Sendable {
         var read: Set<RelationID> = [view.id]
         var names: [RelationID] = catalog.inputs(of: view)
         while let id: RelationID = names.popLast() {
-            guard read.insert(id).inserted, let input: Relation = catalog[id], input.kind == .view else { continue }
+            guard read.insert(id).inserted, let input: Relation = catalog[id], input.isInlined else { continue }
             names += catalog.inputs(of: input)
         }
         var own: [OperatorID: GraphNode] = [last.id: last]
@@ -72,7 +72,7 @@ extension StatementBinder {
         plan.terms = try (wishes(for: relation, where: condition, from: nil, to: nil, in: "a trace") ?? [])
             .enumerated().map { SliceNeeds.Term(term: $1.term, root: $0) }
         guard catalog.refusal?(.read, relation.id) == nil else { return plan }
-        let unstored: [GraphNode] = relation.kind == .view ? try operators(ofPlainView: name) : []
+        let unstored: [GraphNode] = relation.isInlined ? try operators(ofPlainView: name) : []
         if let last: GraphNode = unstored.last ?? catalog.node(relation.node),
             plan.add(last, of: relation, unstored: unstored)
         {

@@ -48,7 +48,7 @@ struct Erasure: Sendable {
 
     /// The records of dropped tables that have the condition's columns and texts.
     private func findUnread() async throws -> [String: OffsetSet] {
-        guard search.namesText, await coordinator.canOverwrite, await coordinator.takesWorkflows else { return [:] }
+        guard search.namesText, await coordinator.canOverwrite else { return [:] }
         var found: [String: OffsetSet] = [:]
         for topic in try await coordinator.unreadTopicsWithRecords() where topic != schema.formerTopic {
             let records: OffsetSet = try await search.run(coordinator, inUnread: topic)

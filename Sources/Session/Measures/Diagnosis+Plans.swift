@@ -23,7 +23,7 @@ extension Diagnosis {
             .filter { $0.kind.anyJoin != nil && $0.inputs.contains(where: isJoined) }
         let memory: Int = max(survey.flow(view.id).memory ?? 0, bytes(joins))
         let least: Int = max(memory / 2, Self.savingMin)
-        guard view.kind == .materializedView, survey.allows(.steer(view.id)), bytes(joins) >= least else { return [] }
+        guard view.isQueryable, survey.allows(.steer(view.id)), bytes(joins) >= least else { return [] }
         let catalog: Catalog = await context.coordinator.catalog().0
         let use = StatisticsCache.Use(context.sessions.statistics, ageMax: StatisticsCache.ageMax)
         let new: [GraphNode]?

@@ -38,7 +38,7 @@ struct Outage {
     var snapshotAge: Double?
 
     var measures: Measures { survey.measures }
-    private var relations: [Relation] { survey.catalog.listed.filter { $0.kind != .view } }
+    private var relations: [Relation] { survey.catalog.listed.filter { !$0.isInlined } }
 
     init(_ part: Part, for length: Double, _ survey: Survey, sharing: [RelationID]) {
         (self.survey, self.part, self.length) = (survey, part, length)

@@ -28,7 +28,7 @@ struct LetterOrder: Sendable {
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         let table: Relation = try binder.relation(table, "table") {
-            $0.standby == nil && ($0.schema != nil || $0.kind != .view && kind != .backfill)
+            $0.standby == nil && ($0.schema != nil || !$0.isInlined && kind != .backfill)
         }
         guard let schema: TableSchema = table.schema else { return try bind(table, withoutRecords: binder) }
         guard kind != .retry || schema.primaryKey.isEmpty || table.cut == nil else {

@@ -18,7 +18,7 @@ struct Replan: OwnStatement {
     }
 
     private static func hasPlan(_ view: Relation) -> Bool {
-        view.kind == .materializedView && view.standby == nil && view.expectation == nil
+        view.kind == .materializedView && view.standby == nil
     }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {

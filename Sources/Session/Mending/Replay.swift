@@ -88,8 +88,7 @@ struct Replay: OwnStatement {
         release.members = views.compactMap { catalog[$0] }.map {
             Release.Member(.rebuilt, old: nil, new: Release.Version($0, kind: "MATERIALIZED VIEW", statement: ""))
         }
-        let takesSeveral: Bool = await context.coordinator.takesWorkflows
-        if let open: Release = catalog.releases.open.first(where: { !takesSeveral || release.overlaps($0, catalog) }) {
+        if let open: Release = catalog.releases.open.first(where: { release.overlaps($0, catalog) }) {
             guard open.isAutomatic else { throw Releaser.busy(with: open) }
             try await context.releaser.awaitEnd(of: open)
             throw CoordinationError(.conflict, "release \(open.number) came first")

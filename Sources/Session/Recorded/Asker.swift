@@ -346,19 +346,14 @@ actor Asker {
 }
 
 extension Sessions {
-    /// While this node drives, makes the calls of all recorded functions. It ends when it is cancelled.
-    package func askRecordedFunctions() async {
-        await runOnDriver { catalog in
-            catalog.relations(with: .recorded).map(\.questionPrefix)
-        } each: { prefix in
-            let catalog: Catalog = await self.coordinator.catalog().0
-            guard
-                let table: Relation = catalog.relations(with: .recorded).first(where: { $0.questionPrefix == prefix }),
-                let recording: Recording = Recording(table, catalog, self.coordinator)
-            else { return }
-            await Asker(recording, self).run()
-        }
-    }
+    /// Makes the calls of a recorded function, until it is cancelled.
+func ask(_ prefix: String) async -> Wake {
+let catalog: Catalog = await coordinator.catalog().0
+if let table: Relation = catalog.relations(with: .recorded).first(where: { $0.questionPrefix == prefix }), let recording = Recording(table, catalog, coordinator) {
+await Asker(recording, self).run()
+}
+return .on(.catalog)
+}
 
     /// How many rows wait for answers, once an epoch covers all answers so far.
     package func waitingRows() async throws -> Int {

@@ -22,7 +22,7 @@ struct BuildMeter {
         let built: [ReleasePlan.Version] = plan.versions.filter { $0.new.relation.kind != .sink }
         let new: [GraphNode] = Self.graph(to: built.compactMap(\.new.relation.node), plan.after)
         let owners: Set<RelationID> = Set(new.map(\.owner) + built.compactMap(\.old?.id))
-        facts = await coordinator.operators(of: owners.filter { catalog[$0]?.kind == .materializedView }.sorted())
+        facts = await coordinator.operators(of: owners.filter { catalog[$0]?.isQueryable == true }.sorted())
         // The old versions run too, because it is known what comes of them.
         let graph: [GraphNode] = Self.graph(
             to: built.flatMap { [$0.new.relation.node, $0.old?.node] }.compactMap { $0 }, plan.after)
@@ -78,7 +78,7 @@ struct BuildMeter {
         _ line: inout ReleaseForecast.Line, _ version: ReleasePlan.Version, _ most: (new: Int64, other: Int64)
     ) async throws(SessionError) {
         let new: Relation = version.new.relation
-        guard new.kind != .view, new.kind != .sink else { return (line.seconds, line.bytes) = (0, 0) }
+        guard !new.isInlined, new.kind != .sink else { return (line.seconds, line.bytes) = (0, 0) }
         let kept: Set<OperatorID> = Set(version.outlook.kept.map(\.id).filter { $0.rawValue < catalog.nextOperator })
         (line.operatorsKept, line.operatorsBuilt) = (kept.count, version.outlook.built.count)
         if let schema: TableSchema = new.schema {

@@ -4,7 +4,7 @@ internal import Dataflow
 internal import SQL
 
 /// On the driver: gives the new tables of a database their sources and sinks, as their ``Family`` says.
-struct NewTables {
+struct NewTables: Job {
     private let sessions: Sessions
     /// By the oldest source of each family.
     private var looks: [RelationID: Look] = [:]
@@ -21,13 +21,8 @@ struct NewTables {
 
     init(_ sessions: Sessions) { self.sessions = sessions }
 
-    func run() async {
-        var own: NewTables = self
-        let news: News = sessions.coordinator.news(of: .log, gap: .seconds(1))
-        while await news.next() { await own.look() }
-    }
 
-    private mutating func look() async {
+    mutating func step() async -> Wake {
         let coordinator: Coordinator = sessions.coordinator
         var (before, seen): ([RelationID: Look], Set<String>) = (exchange(&looks, with: [:]), [])
         let catalog: Catalog = await coordinator.catalog().0
@@ -51,6 +46,7 @@ struct NewTables {
             }
         }
         await coordinator.show(newTables: looks.values.flatMap(\.problems))
+return .on(.log, after: .seconds(1))
     }
 
     /// It acts as the owner of the family's oldest source, and in that one's schema. Returns what has failed.
@@ -92,8 +88,8 @@ struct NewTables {
             }
             do {
                 try await sessions.run(
-                    [family.source(for: table, in: schema, follows: true)]
-                        + takers.map { try $0.sink(for: table.name, in: schema, follows: true) },
+                    [family.source(for: table, in: schema)]
+                        + takers.map { try $0.sink(for: table.name, in: schema) },
                     as: source.owner.map { Client(.owner($0), address: "") } ?? .node)
             } catch {
                 problems.append(

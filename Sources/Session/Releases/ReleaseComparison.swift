@@ -107,7 +107,7 @@ struct ReleaseComparison {
             let pair: Pair = Pair(member, catalog)
             guard (pair.new ?? pair.old)?.isDefinition != true else { continue }
             // A plain view has no rows of its own, and may take long.
-            let isPlain: Bool = (pair.new ?? pair.old)?.kind == .view && member.change != .changed
+            let isPlain: Bool = (pair.new ?? pair.old)?.isInlined == true && member.change != .changed
             let rules: [Int] = release.rules.indices.filter { place in
                 guard release.rules[place].isExpectation != true else { return false }
                 return release.rules[place].relation.map { $0 == member.name } ?? !isPlain

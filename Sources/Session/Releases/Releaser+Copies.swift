@@ -119,28 +119,16 @@ extension Releaser {
     }
 }
 
-extension Sessions {
-    /// On the driver: follows the columns and tables that the databases of sources get, until the task is cancelled. `failed` is called
-    /// once for each reason why it cannot.
-    package func watchColumns(failed: @Sendable (String) -> Void) async {
-        let releaser: Releaser = .init(self, for: .node)
-        // Sources note new columns among their positions.
-        let news: News = coordinator.news(of: .log, gap: .seconds(1))
-        var tried: (version: Int64, tables: Set<RelationID>) = (0, [])
-        var told: String?
-        async let tables: Void = NewTables(self).run()
-        while await news.next() {
-            guard await coordinator.drives, await coordinator.findsRows else { continue }
-            do throws(SessionError) {
-                try await releaser.addNewColumns(&tried)
-                told = nil
-            } catch {
-                if error.isFinal, told != error.message { failed(error.message) }
-                told = error.isFinal ? error.message : nil
-            }
-        }
-        await tables
-    }
+/// Follows the columns that the tables of sources get.
+struct NewColumns: Job {
+let sessions: Sessions
+var tried: (version: Int64, tables: Set<RelationID>) = (0, [])
+
+mutating func step() async throws -> Wake {
+if await sessions.coordinator.findsRows { try await Releaser(sessions, for: .node).addNewColumns(&tried) }
+// Sources note new columns among their positions.
+return .on(.log, after: .seconds(1))
+}
 }
 
 extension Platform {

@@ -27,9 +27,7 @@ extension Releaser {
     }
 
     func compile(_ given: ReleaseDraft, _ catalog: Catalog) async throws(SessionError) -> ReleasePlan {
-        var draft: ReleaseDraft = try await withColumns(given, catalog)
-        // Nodes of an earlier release know a file by its name alone.
-        if await !coordinator.takesWorkflows { draft.file = draft.file.map { PipelineName(stored: $0).name } }
+        let draft: ReleaseDraft = try await withColumns(given, catalog)
         let (rights, act): (Rights?, Release.Act) = (try await platform.caller.rights(), try await act())
         let connectors: [ConnectorDescription] = coordinator.connectors.descriptions
         var whole: Catalog = catalog.with(platform.sessions.system.objects)

@@ -51,7 +51,7 @@ extension Releaser {
                 try await awaitEnd(of: running)
                 return nil
             }
-            if let other: Release = await replaced(by: plan, replacing: replacing, catalog) {
+            if let other: Release = replaced(by: plan, replacing: replacing, catalog) {
                 if other.state == .staged, replacing { try await require(other, catalog) }
                 if other.state == .rolledBack, !draft.acceptsLoss { try Self.checkReturn(after: other, plan, catalog) }
                 try await drop(catalog.ending(other), after: version)
@@ -63,21 +63,17 @@ extension Releaser {
                 }
                 return (await platform.catalog().0.releases[plan.release.number] ?? plan.release, plan.notes)
             }
-            guard await coordinator.takesReleases else {
-                throw Self.refusal("a node runs a build without releases", hint: "Upgrade all nodes first.")
-            }
             if isAutomatic { try Self.checkLosses(of: plan.release, plan.after, accepted: draft.acceptsLoss) }
             let fates: [String] =
                 isAutomatic ? catalog.fates(ofRivalsOf: plan.release) : [plan.schemaNote].compactMap { $0 }
-            try await checkLimits(isAutomatic: isAutomatic, catalog)
+            try checkLimits(isAutomatic: isAutomatic, catalog)
             try await stage(plan, prelude, isAutomatic: isAutomatic, after: version)
             return (await platform.catalog().0.releases[plan.release.number] ?? plan.release, plan.notes + fates)
         }
     }
 
     /// A release that must end before this plan is staged.
-    private func replaced(by plan: ReleasePlan, replacing: Bool, _ catalog: Catalog) async -> Release? {
-        let takesSeveral: Bool = await coordinator.takesWorkflows
+    private func replaced(by plan: ReleasePlan, replacing: Bool, _ catalog: Catalog) -> Release? {
         let new: Release = plan.release
         return catalog.releases.kept.last { other in
             let isRival: Bool = new.overlaps(other, plan.after)
@@ -85,19 +81,13 @@ extension Releaser {
             switch other.state {
             case .switched: return false
             case .rolledBack: return isRival && !new.onlyRebuilds
-            case .blocked: return !takesSeveral || !new.onlyRebuilds && (isRival || isOwn && new.file == other.file)
-            default: return replacing && (isRival || isOwn || !takesSeveral)
+            case .blocked: return  !new.onlyRebuilds && (isRival || isOwn && new.file == other.file)
+            default: return replacing && (isRival || isOwn )
             }
         }
     }
 
-    private func checkLimits(isAutomatic: Bool, _ catalog: Catalog) async throws(SessionError) {
-        if let open: Release = catalog.releases.open.last, await !coordinator.takesWorkflows {
-            var error: SessionError = Self.busy(with: open)
-            error.hint =
-                "A node runs a build that takes one release at a time. Wait for that one, or upgrade all nodes."
-            throw error
-        }
+    private func checkLimits(isAutomatic: Bool, _ catalog: Catalog) throws(SessionError) {
         guard !isAutomatic, catalog.releases.open.count >= Catalog.keptReleasesMax else { return }
         throw SessionError(
             .statement, .programLimitExceeded, "\(Catalog.keptReleasesMax) releases are staged already",
@@ -140,7 +130,6 @@ extension Releaser {
 
     /// Notes a release that needed no staging.
     private func record(_ plan: ReleasePlan, after version: Int64) async throws(SessionError) {
-        guard await coordinator.takesReleases else { return }
         var release: Release = plan.release.stored
         (release.state, release.switched, release.isKept) = (.switched, release.staged, false)
         release.members = release.members.prefix(Release.keptMax).map { member in

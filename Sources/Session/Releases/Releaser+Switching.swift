@@ -45,12 +45,7 @@ extension Releaser {
     /// That may take time, and the switch must not. Nobody gives way to a release that would be refused.
     func makeWay(for release: Release, toNew: Bool, _ catalog: Catalog, _ version: Int64) async throws(SessionError) {
         _ = try await checked(release, toNew: toNew, note: nil, catalog)
-        var operations: [CatalogOperation] = catalog.makingWay(for: release)
-        if await !coordinator.takesWorkflows {
-            let cause: String = "release \(release.number) (\(release.source))"
-            operations = catalog.giving(wayTo: cause, catalog.rivals(of: release), keeps: false)
-        }
-        try await drop(operations, after: version)
+        try await drop(catalog.makingWay(for: release), after: version)
     }
 
     /// The exchange, if it is possible and allowed now.
@@ -87,7 +82,6 @@ extension Releaser {
     func end(_ number: Int, ifOpen: Bool = false, note: String? = nil, failure: Release.Failure? = nil)
         async throws(SessionError)
     {
-        let failure: Release.Failure? = await coordinator.takesWorkflows ? failure : nil
         _ = try await retrying { catalog, version async throws(SessionError) -> Bool? in
             if let release: Release = catalog.releases[number], release.isKept, release.isOpen || !ifOpen {
                 try await drop(catalog.ending(release, note: note, failure: failure), after: version)

@@ -15,7 +15,7 @@ extension Releaser {
     func progress(of release: Release) async throws(SessionError) -> Progress? {
         let catalog: Catalog = await platform.catalog().0
         var found: Progress? = release.isOutdated ? Progress(done: 0, total: 0) : nil
-        for id in release.ids where catalog[id]?.standby != nil && catalog[id]?.kind != .view {
+        for id in release.ids where catalog[id]?.standby != nil && catalog[id]?.isInlined != true {
             do throws(CoordinationError) {
                 guard try await coordinator.isBeingBuilt(id) else { continue }
             } catch {

@@ -127,7 +127,7 @@ extension KeyedCopy {
     private func noteOrigin(_ coordinator: Coordinator) async throws(SessionError) {
         var origin: Amendment = Amendment(.copy, time: WallClock.microseconds)
         origin.topic = table.schema?.topic
-        while await coordinator.takesReleases {
+        while true {
             do throws(CoordinationError) {
                 try await coordinator.readControlLog()
                 let catalog: Catalog = await coordinator.catalog().0

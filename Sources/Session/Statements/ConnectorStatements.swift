@@ -37,10 +37,6 @@ struct OrderSource: OwnStatement {
                     .statement, .wrongObjectType,
                     "\"\(source.name)\" has no task: its records are pushed, or read where they are")
             }
-            guard await context.coordinator.takesReleases else {
-                throw SessionError(
-                    .execution, .objectNotInPrerequisiteState, "ALTER SOURCE needs all nodes to be upgraded")
-            }
             let target: Target = Target(source: source, group: group, catalog: catalog, context: context)
             let notice: String? =
                 switch verb {

@@ -34,9 +34,8 @@ struct CreateSinks: OwnStatement {
             }
             let sinks: Set<String> = Set(all.filter { $0.kind == .sink }.map(\.localName))
             let new: [String] = inputs.filter { !sinks.contains(family.sinkName(for: $0)) }
-            let follows: Bool = await context.coordinator.takesWorkflows
             try await context.sessions.run(
-                new.map { try family.sink(for: $0, in: family.schema, follows: follows) }, as: context.caller.client)
+                new.map { try family.sink(for: $0, in: family.schema) }, as: context.caller.client)
             return StatementResult(.session("CREATE SINKS"), notice: "\(new.count) of \(inputs.count) sinks are new")
         }
     }

@@ -35,11 +35,10 @@ struct CreateSources: OwnStatement {
                 throw SessionError(.execution, .invalidTableDefinition, "no sources were created: \(error.message)")
             }
             let new: [ListedTable] = family.unread(listed, in: family.schema, catalog)
-            let follows: Bool = await context.coordinator.takesWorkflows
             try await context.sessions.run(
-                new.map { try family.source(for: $0, in: family.schema, follows: follows) }, as: context.caller.client)
+                new.map { try family.source(for: $0, in: family.schema) }, as: context.caller.client)
             let limit: String =
-                follows && family.options["cursor"] == nil ? "" : ". Later tables get no source by themselves"
+                 family.options["cursor"] == nil ? "" : ". Later tables get no source by themselves"
             return StatementResult(
                 .session("CREATE SOURCES"), notice: "\(new.count) of \(listed.count) tables are new" + limit)
         }

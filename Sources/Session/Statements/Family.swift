@@ -57,9 +57,9 @@ struct Family: Sendable, Codable {
     }
 
     /// A source that polls has no task that would see new tables.
-    func source(for table: ListedTable, in schema: String, follows: Bool) throws -> String {
+    func source(for table: ListedTable, in schema: String) throws -> String {
         let list: String = try list(
-            options.merging(["table": table.spellings[0]]) { $1 }, follows: follows && options["cursor"] == nil)
+            options.merging(["table": table.spellings[0]]) { $1 }, follows:  options["cursor"] == nil)
         return "CREATE SOURCE \(SQLText.identifier(schema)).\(SQLText.identifier(table.name)) WITH (\(list))"
     }
 
@@ -74,13 +74,13 @@ struct Family: Sendable, Codable {
 
     func sinkName(for input: String) -> String { "\(input)_to_\(options[Connection.option] ?? "")" }
 
-    func sink(for input: String, in schema: String, follows: Bool) throws -> String {
+    func sink(for input: String, in schema: String) throws -> String {
         var own: [String: String] = options
         own["index"]?.replace("*", with: input.lowercased())
         own["table"]?.replace("*", with: input.contains { ".\"`".contains($0) } ? SQLText.identifier(input) : input)
         let place: String = SQLText.identifier(schema)
         return
-            "CREATE SINK \(place).\(SQLText.identifier(sinkName(for: input))) FROM \(place).\(SQLText.identifier(input)) WITH (\(try list(own, follows: follows)))"
+            "CREATE SINK \(place).\(SQLText.identifier(sinkName(for: input))) FROM \(place).\(SQLText.identifier(input)) WITH (\(try list(own, follows: true)))"
     }
 }
 

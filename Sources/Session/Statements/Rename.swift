@@ -26,7 +26,7 @@ struct Rename: OwnStatement {
 
     /// As in PostgreSQL, ALTER TABLE also takes views.
     static func fits(_ kind: String, _ relation: Relation) -> Bool {
-        let own: String = relation.statementName
+        let own: String = relation.kind.statementName
         return own == kind || kind == "TABLE" && !["SINK", "TYPE", "FUNCTION"].contains(own)
             || kind == "SOURCE" && own == "TABLE"
     }
@@ -39,7 +39,7 @@ struct Rename: OwnStatement {
         var newName: NameSyntax = newName
         newName.qualifier = relation.schemaName
         try StatementBinder.checkName(newName)
-        if relation.isType == true { try binder.catalog.check(renaming: relation, to: newName) }
+        if relation.kind == .type { try binder.catalog.check(renaming: relation, to: newName) }
         guard binder.catalog[named: newName.text] == nil,
             binder.catalog.index(newName.name, in: relation.schemaName) == nil
         else {

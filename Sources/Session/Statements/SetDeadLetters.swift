@@ -25,7 +25,7 @@ struct SetDeadLetters: OwnStatement {
                     .invalidParameterValue, "option \"\(option.name)\" cannot be set to '\(option.value)'",
                     at: option.location, hint: Self.form)
             }
-            if option.value == "retention", case .table(let schema) = table.kind, schema.retention == nil {
+            if option.value == "retention", let schema: TableSchema = table.schema, schema.retention == nil {
                 throw Failure(
                     .invalidParameterValue, "table \"\(table.name)\" has no retention, so its records stay for ever",
                     at: option.location)

@@ -11,7 +11,7 @@ extension SQLSession {
         let all: [Relation] = await platform.catalogForQueries().limited(to: rights).shown.filter { $0.standby == nil }
         let policy: Policy? = platform.coordinator.lastPolicy
         var lacking: [String] =
-            all.filter(\.isBeyondDumps).map { "\($0.statementName.lowercased()) \($0.name)" }
+            all.filter(\.isBeyondDumps).map { "\($0.kind.word) \($0.name)" }
             + all.filter(\.hasOptions).map { "the options of \($0.name)" }
         lacking += all.filter { policy?.access.rowSecurity?[$0.id.rawValue]?.policies.isEmpty == false }.map {
             "the policies of \($0.name)"

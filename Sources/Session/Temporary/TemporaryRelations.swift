@@ -33,7 +33,8 @@ struct TemporaryRelations: Sendable {
             relation.bindings = relation.bindings?.mapValues(present)
             if var table: TableSchema = relation.schema, !relation.dependencies.isEmpty {
                 table.columns = table.columns.map(given.withPresentLabels)
-                (relation.kind, relation.columns) = (.table(table), table.columns)
+                relation.set(schema: table)
+                relation.columns = table.columns
             }
             catalog.restore(relations: [relation])
         }
@@ -75,7 +76,7 @@ struct TemporaryRelations: Sendable {
                     .statement, .programLimitExceeded, "the session has \(Self.countMax) temporary relations already",
                     hint: "Drop some, or DISCARD TEMP.")
             }
-            if !["TABLE", "VIEW"].contains(new.relation.statementName) {
+            if !["TABLE", "VIEW"].contains(new.relation.kind.statementName) {
                 throw Self.refusal("only tables and plain views can be temporary")
             }
         case .create(let new) where new.relation.dependencies.contains(where: has):

@@ -60,31 +60,28 @@ package struct ErasureWorkflow: Workflow {
         return table == nil || left.isEmpty ? .overwrite : .amend(.erase, left)
     }
 
-    private let sessions: Sessions
-    private var attempt: Attempt = Attempt()
-    private var failures: Int = 0
-    private var nextAttempt: ContinuousClock.Instant = .now
+    let sessions: Sessions
+let number: Int
+var attempt = Attempt()
 
     /// So long, in microseconds, the client is not told what holds it up. Readers of snapshots are mostly soon done.
     private static let patience: Int64 = 14_000_000
 
-    static func takes(_ release: Release) -> Bool { release.erasure != nil }
 
-    init(_ sessions: Sessions) { self.sessions = sessions }
 
-    mutating func advance(_ release: Release, _ catalog: Catalog, _ version: Int64) async throws(SessionError) -> Bool {
-        guard .now >= nextAttempt, let erasure: Release.Erasure = release.erasure,
+    mutating func advance(_ release: Release, _ catalog: Catalog, _ version: Int64) async throws(SessionError) -> Wake {
+guard let erasure: Release.Erasure = release.erasure,
             let step: Step = Self.step(of: release, in: catalog, attempt)
-        else { return false }
+else { return .on(.catalog) }
         var next: Release = release
         do {
             let eraser: Eraser = Eraser(release, erasure, catalog, version, sessions)
             try await eraser.take(step, &attempt)
-            guard step == .overwrite else { return true }
-            next.note = attempt.reasons.isEmpty ? nil : attempt.reasons.joined(separator: "; ")
+            guard step == .overwrite else { return .now }
+next.note = attempt.reasons.isEmpty ? nil : attempt.reasons.joined(separator: "; ")
         } catch {
             let failure: SessionError = SessionError(any: error)
-            if failure.origin == .node(.conflict) || Task.isCancelled { return false }
+            if failure.origin == .node(.conflict) || Task.isCancelled { return .on(.catalog, within: .seconds(1)) }
             next.note = failure.message
         }
         attempt = Attempt()
@@ -92,15 +89,13 @@ package struct ErasureWorkflow: Workflow {
             next.state = .erased
             next.erasure = nil
             next.switched = Release.Act(user: release.staged.user, time: WallClock.microseconds)
-        } else {
-            let isYoung: Bool = WallClock.microseconds - release.staged.time < Self.patience
-            failures += isYoung ? 0 : 1
-            nextAttempt = .now + .seconds(min(600, max(1, failures * failures)))
-            guard !isYoung, next != release else { return false }
-        }
+        } else if WallClock.microseconds - release.staged.time < Self.patience {
+return .after(.seconds(1))
+}
         // If this fails, the erasure runs again.
-        do { try await sessions.coordinator.store { [next] _ in next } } catch { throw SessionError(any: error) }
-        return true
+        do { if next != release { try await sessions.coordinator.store { [next] _ in next } } } catch { throw SessionError(any: error) }
+if let note: String = next.note { throw Releaser.refusal(note) }
+return .on(.catalog)
     }
 }
 

@@ -89,16 +89,15 @@ package struct ReleaseWorkflow: Workflow {
             }
     }
 
-    private let releaser: Releaser
+    let sessions: Sessions
+let number: Int
+private var releaser: Releaser { Releaser(sessions, for: .node) }
 
-    static func takes(_ release: Release) -> Bool { release.isKept }
-
-    init(_ sessions: Sessions) { releaser = Releaser(sessions, for: .node) }
-
-    func advance(_ release: Release, _ catalog: Catalog, _ version: Int64) async throws(SessionError) -> Bool {
+    func advance(_ release: Release, _ catalog: Catalog, _ version: Int64) async throws(SessionError) -> Wake {
+guard release.isKept else { return .on(.catalog) }
         do throws(SessionError) {
             switch Self.step(of: release, in: catalog, try await facts(of: release, catalog)) {
-            case nil: return false
+            case nil: return wake(for: release, catalog)
             case .makeWay: try await releaser.makeWay(for: release, toNew: true, catalog, version)
             case .switchOver: _ = try await releaser.exchange(release.number, toNew: true)
             case .rebuild: try await rebuild(release, catalog, version)
@@ -110,15 +109,15 @@ package struct ReleaseWorkflow: Workflow {
             try await releaser.end(
                 release.number, ifOpen: release.isOpen, note: reason + error.message, failure: error.failure)
         }
-        return true
-    }
+        return .now
+}
 
-    func trigger(of release: Release, _ catalog: Catalog) -> (news: News.Kind, time: Duration) {
-        if release.isRunning, !releaser.callers(in: release, catalog).isEmpty { return (.catalog, .milliseconds(500)) }
+private func wake(for release: Release, _ catalog: Catalog) -> Wake {
+        if release.isRunning, !releaser.callers(in: release, catalog).isEmpty { return .on(.catalog, within: .milliseconds(500)) }
         // A source's position says when its copy is complete.
         let awaitsCopy: Bool = release.isRunning && !releaser.copiedTables(of: release, catalog).isEmpty
         let rest: Int64 = (release.keptUntil ?? 0) - WallClock.microseconds
-        return (awaitsCopy ? .log : .catalog, rest > 0 ? .microseconds(rest) : News.silenceMax)
+        return awaitsCopy ? .on(.log, after: .milliseconds(25)) : .on(.catalog, within: rest > 0 ? .microseconds(rest) : Wake.silenceMax)
     }
 
     /// - Throws: if a new version will get no rows. Only the driver knows all builds that have failed.

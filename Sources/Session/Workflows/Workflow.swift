@@ -1,87 +1,56 @@
+internal import SQL
 internal import Coordination
 package import Dataflow
 
-/// Long work that takes several durable steps. Its state is a record in the list of releases, which the control log has.
+/// A job whose state is a record in the list of releases, which the control log has.
 ///
 /// The driver runs it, so it goes on whichever node fails. A session only writes the first record, and waits. Each workflow
-/// has a function `step` without effects, which says what is due. So any node can go on at any step.
-protocol Workflow: Sendable {
-    /// Whether a record has work for it, now or later.
-    static func takes(_ release: Release) -> Bool
+/// has a function without effects, which says what is due. So any node can go on at any step.
+protocol Workflow: Job {
+    var sessions: Sessions { get }
+    /// That of its record.
+    var number: Int { get }
 
-    init(_ sessions: Sessions)
-
-    /// Takes the step that is due. Returns false if there is none. What it keeps in itself is lost in a crash.
-    mutating func advance(_ release: Release, _ catalog: Catalog, _ version: Int64) async throws(SessionError) -> Bool
-
-    /// What can make a step due while none is: a kind of news, or so much time.
-    func trigger(of release: Release, _ catalog: Catalog) -> (news: News.Kind, time: Duration)
+    mutating func advance(_ release: Release, _ catalog: Catalog, _ version: Int64) async throws(SessionError) -> Wake
 }
 
 extension Workflow {
-    /// For a workflow with timers of its own.
-    func trigger(of _: Release, _: Catalog) -> (news: News.Kind, time: Duration) { (.catalog, .seconds(1)) }
+    package mutating func step() async throws -> Wake {
+        let (catalog, version) = await sessions.coordinator.catalog()
+        guard let release: Release = catalog.releases[number], await sessions.coordinator.findsRows else {
+            return .on(.catalog, within: .seconds(1))
+        }
+        return try await advance(release, catalog, version)
+    }
 }
 
 extension Sessions {
-    private static let workflows: [any Workflow.Type] = [
-        ReleaseWorkflow.self, ErasureWorkflow.self, ReplayWorkflow.self,
-    ]
-
-    /// Runs the workflows while this node drives, until the task is cancelled. Each has a task of its own. `failed` is
-    /// called once for each reason why one is held up.
-    package func runWorkflows(failed: @escaping @Sendable (String) -> Void = { _ in }) async {
-        await runOnDriver { catalog in
-            catalog.releases.all.filter { Self.workflow(of: $0) != nil }.map(\.number)
-        } each: { number in
-            guard
-                let kind: any Workflow.Type = await self.coordinator.catalog().0.releases[number].flatMap(Self.workflow)
-            else { return }
-            await self.run(kind, number, failed)
-        }
+    /// While this node drives, runs the jobs that need SQL. It ends when it is cancelled.
+    package func runJobs() async {
+        await coordinator.jobs.run { await coordinator.drives ? orders(await coordinator.catalog().0) : [] }
     }
 
-    private static func workflow(of release: Release) -> (any Workflow.Type)? { workflows.first { $0.takes(release) } }
-
-    /// While this node drives, keeps one task for each key that the catalog has. It ends when it is cancelled.
-    func runOnDriver<Key: Hashable & Sendable>(
-        _ keys: (Catalog) -> [Key], each work: @escaping @Sendable (Key) async -> Void
-    ) async {
-        let news: News = coordinator.news(of: .catalog)
-        var tasks: [Key: Task<Void, Never>] = [:]
-        repeat {
-            let wanted: Set<Key> = await coordinator.drives ? Set(keys(await coordinator.catalog().0)) : []
-            for key in tasks.keys where !wanted.contains(key) { tasks.removeValue(forKey: key)?.cancel() }
-            for key in wanted where tasks[key] == nil { tasks[key] = Task { await work(key) } }
-        } while await news.next()
-        for task in tasks.values { task.cancel() }
-        for task in tasks.values { await task.value }
-    }
-
-    private func run<Kind: Workflow>(_: Kind.Type, _ number: Int, _ failed: (String) -> Void) async {
-        var news: News = coordinator.news(of: .catalog)
-        var workflow: Kind = .init(self)
-        var told: String?
-        while !Task.isCancelled {
-            let (catalog, version): (Catalog, Int64) = await coordinator.catalog()
-            guard let release: Release = catalog.releases[number], Kind.takes(release) else { return }
-            do throws(SessionError) {
-                guard await coordinator.findsRows else { throw SessionError(await coordinator.catchingUp) }
-                let trigger: (news: News.Kind, time: Duration) = workflow.trigger(of: release, catalog)
-                guard trigger.news == news.kind else {
-                    news = coordinator.news(of: trigger.news)
-                    continue
-                }
-                if try await workflow.advance(release, catalog, version) { continue }
-                told = nil
-                _ = await news.next(within: trigger.time)
-            } catch {
-                if error.isFinal, told != error.message { failed(error.message) }
-                told = error.isFinal ? error.message : nil
-                // The step is tried again.
-                _ = await news.next(within: .seconds(told == nil ? 1 : 10))
+    private func orders(_ catalog: Catalog) -> [JobOrder] {
+        var orders: [JobOrder] = []
+        for release in catalog.releases.all {
+            func add(_ kind: String, _ job: any Job) {
+                orders.append(JobOrder(kind, of: release.source, key: "\(release.number)", job))
             }
+            if release.isKept { add("release", ReleaseWorkflow(sessions: self, number: release.number)) }
+            if release.erasure != nil { add("erasure", ErasureWorkflow(sessions: self, number: release.number)) }
+            if release.state == .replaying { add("replay", ReplayWorkflow(sessions: self, number: release.number)) }
         }
+        for table in catalog.relations(with: .alert) where table.standby == nil {
+            orders.append(
+                JobOrder("alert", of: table.name, key: table.id.rawValue, AlertWatch(sessions: self, id: table.id)))
+        }
+        for table in catalog.relations(with: .recorded) {
+            orders.append(
+                JobOrder(
+                    "calls", of: table.firstName, key: table.questionPrefix,
+                    Chore { await self.ask(table.questionPrefix) }))
+        }
+        return orders + [JobOrder("new columns", NewColumns(sessions: self)), JobOrder("new tables", NewTables(self))]
     }
 }
 
@@ -92,11 +61,11 @@ extension News {
     }
 }
 
-extension SessionError {
+extension SessionError: JobError {
     /// Whether trying again would not help.
     package var isFinal: Bool {
         guard case .node(let code) = origin else { return code != .queryCanceled }
-        return [.refused, .notWritable, .sourceFailed, .tooLarge].contains(code)
+        return CoordinationError(code, message).isFinal
     }
 
     /// What a release's record keeps of it, beside the message.

@@ -51,14 +51,6 @@ struct RowRules {
         return Delta(columns: columns, count: source.count)
     }
 
-    /// With SQL's NULL for the JSON value null, as nodes of earlier releases read it.
-    static func withoutJSONNulls(_ column: Column) -> Column {
-        guard column.type == .jsonb || column.type == .json else { return column }
-        let null: [UInt8] =
-            column.type == .json ? Array("null".utf8) : ValueBytes.withRaw(of: .jsonb("null")) { Array($0) }
-        return column.masked(
-            by: Validity(count: column.count) { row in column.withRaw(row) { !$0.elementsEqual(null) } })
-    }
 
     func check(_ rows: Delta) throws(SessionError) {
         let name: String = target.relation.localName

@@ -115,9 +115,9 @@ extension SQLSession {
         }
     }
 
-    /// Writes the rows to the journal. nil if there are none, or if a node runs a build without one.
+    /// Writes the rows to the journal. nil if there are none.
     private func journal(_ ended: Transaction) async throws(SessionError) -> PendingCommit? {
-        guard !ended.work.topics.isEmpty, await platform.coordinator.takesWorkflows else { return nil }
+        guard !ended.work.topics.isEmpty else { return nil }
         let turn: TableTurn = ended.turn ?? platform.coordinator.makeTurn()
         ended.turn = turn
         do throws(CoordinationError) {
@@ -285,7 +285,7 @@ extension TransactionWork {
     fileprivate var exposedTables: [RelationID] {
         topics.values.flatMap(\.tables).filter { table in
             guard let catalog, catalog[table]?.standby == nil else { return false }
-            let names: [RelationID] = [table] + catalog.dependents(of: table).filter { $0.kind == .view }.map(\.id)
+            let names: [RelationID] = [table] + catalog.dependents(of: table).filter { $0.isInlined }.map(\.id)
             return operations.contains {
                 switch $0 {
                 case .bind(let id, _, _), .move(let id, _, _, _): names.contains(id)

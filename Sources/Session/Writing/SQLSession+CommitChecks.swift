@@ -60,7 +60,7 @@ extension SQLSession {
             return table
         }
         guard !tables.isEmpty else { return }
-        if await platform.coordinator.takesWorkflows { holder = ended.turn }
+        holder = ended.turn
         let pushed: Frontier = await holder?.holdPushes(to: tables.map(\.topic)) ?? Frontier()
         if Task.isCancelled { throw .cancelled }
         for table in tables {

@@ -168,7 +168,7 @@ extension SQLSession {
         // With `newest_by`, only a deletion makes room for a row that is older.
         let removesFirst: Bool = !deletes && (rules.rewrite.movesKey || write.target.keepsNewest)
         var moved: [(rows: Delta, formerKeys: [RunningWrite.RecordKey?])] = []
-        let takesBasis: Bool = await platform.coordinator.takesWorkflows && !removesFirst && !deletes
+        let takesBasis: Bool =  !removesFirst && !deletes
         while let batch: Delta = try await source.pull() {
             let slots: [Int32] = keys.slots(of: batch)
             let old: Delta = batch.kept { row in
@@ -218,9 +218,6 @@ extension SQLSession {
         var rows: Delta = try rules.rows(from: source)
         for index in rules.rewrite.numbered {
             rows.columns[index] = try await numbered(rows.columns[index], index, write)
-        }
-        if rows.columns.contains(where: \.hasJSONNull), await !platform.coordinator.takesWorkflows {
-            rows.columns = rows.columns.map(RowRules.withoutJSONNulls)
         }
         try rules.check(rows)
         return rows

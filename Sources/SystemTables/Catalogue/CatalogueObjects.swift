@@ -205,7 +205,7 @@ extension CatalogueObjects {
                 // A view may be proved to have no NULL, but that is no constraint.
                 if relation.schema == nil { columns[place] = columns[place].asPart(keepsComment: true) }
             }
-            let kind: Class.Kind = relation.schema != nil ? .table : relation.kind == .view ? .view : .materializedView
+            let kind: Class.Kind = relation.schema != nil ? .table : relation.isInlined ? .view : .materializedView
             let table: Class = Class(
                 own, relation.localName, schema, kind, columns, relation,
                 partner: kind == .table ? 0 : oid("\(id) rule"))

@@ -11,7 +11,7 @@ extension OwnState {
     private static let freshness: SystemTable = table(
         "freshness", of: Of<(flow: Measures.Flow?, isBroken: Bool?)>.self,
         Of.names + [
-            .text("kind") { $0.relation.kind.statementName.lowercased() },
+            .text("kind") { $0.relation.kind.word },
             .span("freshness") { $0.part.flow?.freshness }, .span("promise") { $0.relation.freshness },
             .flag("broken") { $0.part.isBroken }, .span("latency") { $0.part.flow?.latency },
         ]
@@ -23,7 +23,7 @@ extension OwnState {
     private static let rates: SystemTable = table(
         "rates", of: Of<Measures.Flow>.self,
         Of.names + [
-            .text("kind") { $0.relation.kind.statementName.lowercased() },
+            .text("kind") { $0.relation.kind.word },
             .real("rows_in") { rounded($0.part.rowsIn) }, .real("rows_out") { rounded($0.part.rowsOut) },
             .real("bytes_in") { rounded($0.part.bytesIn) }, .real("refused") { rounded($0.part.refused) },
             .number("lag") { $0.part.lag }, .real("busy") { rounded($0.part.busy) },
@@ -32,7 +32,7 @@ extension OwnState {
         ]
     ) { context in
         let measures: Measures = await context.coordinator.measures()
-        return each(context) { $0.kind == .view ? [] : [measures.flows[$0.id] ?? Measures.Flow()] }
+        return each(context) { $0.isInlined ? [] : [measures.flows[$0.id] ?? Measures.Flow()] }
     }
 
     private static let history: SystemTable = table(

@@ -72,7 +72,7 @@ extension OwnState {
     private static let versions: SystemTable = table(
         "versions", of: Running.self,
         Of.names + [
-            .text("kind") { $0.relation.statementName.lowercased() },
+            .text("kind") { $0.relation.kind.word },
             .text("owner") { $0.relation.owner ?? Access.admin },
             .count("rows") { $0.view?.rows },
             .count("memory") { $0.view?.memory },

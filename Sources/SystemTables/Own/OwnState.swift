@@ -7,7 +7,8 @@ internal import Session
 /// The schema `dataprism`: what the node knows about itself. docs/system.md lists its relations.
 enum OwnState {
     static let tables: [SystemTable] =
-        ofCatalog + [releases] + ofPipeline + ofMeasures + ofConnectors + ofNodes + ofAccess + ofQuality + ofOperating
+        ofCatalog + [releases, jobs] + ofPipeline + ofMeasures + ofConnectors + ofNodes + ofAccess + ofQuality
+        + ofOperating
 
     /// A table with a row for each item. A client that lacks what it `needs` is refused.
     static func table<Item>(
@@ -65,11 +66,11 @@ enum OwnState {
             .text("kind") { $0.part },
             .text("owner") { $0.relation.owner ?? Access.admin },
             .texts("key") { item in item.relation.key.map { item.relation.columns[$0].name } },
-            .flag("append_only") { $0.relation.kind == .view ? nil : $0.relation.isAppendOnly },
+            .flag("append_only") { $0.relation.isInlined ? nil : $0.relation.isAppendOnly },
             .text("comment") { $0.relation.comment },
             .text("definition") { item in item.inner(SQLText.definition(of: item.relation, in: item.context.catalog)) },
         ]
-    ) { each($0) { [$0.statementName.lowercased()] } }
+    ) { each($0) { [$0.kind.word] } }
 
     private static let columns: SystemTable = table(
         "columns", of: Of<Int>.self,

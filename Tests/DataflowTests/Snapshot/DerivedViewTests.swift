@@ -65,7 +65,7 @@ import Testing
         let expiring = Self.top(isAppendOnly: isAppendOnly, expiry: Expiry(column: 0, offset: 0, sources: ["t"]))
         #expect(try Self.cluster(of: expiring).workers[0].derivedViews.isEmpty)
         let cluster = try Self.cluster(of: Self.top(isAppendOnly: isAppendOnly))
-        #expect(cluster.workers[0].derivedViews.map(\.isOfGroups) == [false])
+        #expect(cluster.workers[0].derivedViews.count == 1)
         cluster.run([OperatorID(1): (0..<300).map { (row: [Datum.bigint($0 % 100), .bigint($0)], weight: Int64(1)) }])
         let table = ViewTable(types: Self.types, key: [])
         cluster.workers[0].fillDerivedViews(
@@ -77,22 +77,19 @@ import Testing
         #expect(found == expected && table.rowCount == 200)
     }
 
-    /// Older builds get the rows, all of them. A reader that expects rows must not take the view for empty.
+    ///  A reader that expects rows must not take the view for empty.
     @Test func aSnapshotSaysThatItLeavesTheRowsOut() throws {
         let view = ViewTable(types: Self.types, key: [0])
         view.apply(Values.delta([[.bigint(1), .bigint(2)]], Self.types), epoch: 1)
         var table = view.stateTable(name: "v", place: .columns([0]))
         table.isDerived = true
-        let files = [false, true, false].map { isCompact in
-            var blocks: [StateBlock] = []
-            let snapshot = StateSnapshot([table], worker: 0, isCompact: isCompact) { blocks.append($0) }
-            while snapshot.advance() {}
-            return blocks
-        }
-        #expect(files.map { $0.map(\.kind) } == [[.whole, .rows], [.derived], [.whole, .rows]])
+        var blocks: [StateBlock] = []
+        let snapshot = StateSnapshot([table], worker: 0) { blocks.append($0) }
+        while snapshot.advance() {}
+        #expect(blocks.map(\.kind) == [.derived])
         let owners = [Int32](repeating: 0, count: VNode.count)
         let loader = StateLoader([table], worker: 0, workerCount: 1, owners: owners)
         loader.begin(former: 0, owners: owners)
-        #expect(throws: StateError.self) { try loader.take(files[1][0]) }
+        #expect(throws: StateError.self) { try loader.take(blocks[0]) }
     }
 }

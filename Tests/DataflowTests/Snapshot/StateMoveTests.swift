@@ -287,14 +287,14 @@ import Testing
         cluster.run([OperatorID(source): numbers.map { ([.bigint($0 % 10), .text("row \($0)")], weight) }])
     }
 
-    /// By keys, each snapshot would have all rows. A build that cannot read added rows gets them so.
+    /// By keys, each snapshot would have all rows. 
     @Test(arguments: [OperatorKind.Join.Kind.inner, .left]) func aGrowingJoinWritesOnlyItsNewRows(
         _ kind: OperatorKind.Join.Kind
     ) throws {
         let cluster = try Self.join(kind)
-        func write(isCompact: Bool = true, while change: () -> Void = {}) -> [Int] {
+        func write( while change: () -> Void = {}) -> [Int] {
             var blocks: [StateBlock] = []
-            let snapshot = StateSnapshot([cluster.workers[0].stateTables[0]], worker: 0, isCompact: isCompact) {
+            let snapshot = StateSnapshot([cluster.workers[0].stateTables[0]], worker: 0) {
                 blocks.append($0)
             }
             change()
@@ -306,7 +306,7 @@ import Testing
         #expect(write { Self.run(cluster, 1000..<1020) } == [1, 1000, 0])
         #expect(write() == [0, 20, 0])
         #expect(write() == [0, 0, 0])
-        #expect(write(isCompact: false) == [1, 0, 1020])
+        cluster.workers[0].stateTables[0].forgetSnapshots()
         // The first deletion comes before its row is written.
         #expect(write { Self.run(cluster, 0..<1, weight: -1) } == [1, 1020, 0])
         #expect(write() == [1, 0, 1019])

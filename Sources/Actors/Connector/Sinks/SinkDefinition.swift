@@ -18,8 +18,6 @@ package struct SinkDefinition: Sendable, Equatable, Codable {
     package var input: Int64?
     /// See ``SinkHistory/forgetsUpTo``.
     package var forgetsUpTo: Int64?
-    /// Whether a node of wire version 6 or earlier may take the sink over. Its records then stay as that node knows them.
-    package var hasOlderNodes: Bool = false
     /// The columns that it had with former inputs, the oldest first.
     package var shapes: [SinkShape] = []
     /// How many nodes write at most.

@@ -160,7 +160,7 @@ package struct SinkProgress: Sendable {
 
     private mutating func advance(_ outcome: Outcome, now: Int64) {
         switch (step, outcome) {
-        case (.publish(let batch), .failed(let error)) where error.refusal != nil && !sink.hasOlderNodes:
+        case (.publish(let batch), .failed(let error)) where error.refusal != nil :
             return narrow(batch, error)
         case (.examine(let batch), .examined(hasChanged: true)): return pass(batch, .nextBatch)
         case (.examine(let batch), .examined): return wait(at: batch, nil)

@@ -92,6 +92,10 @@ ORDER BY number DESC LIMIT 20`,
         {title: 'Why', cell: row => muted(row.why), style: 'prose'},
       ]) : empty('node', 'Nothing has moved', 'Vnodes move when a node joins, leaves or is drained.')),
     }),
+    panel(signal, {title: 'Jobs', sql: 'SELECT * FROM dataprism.jobs LIMIT 100', seconds: 5, render: rows => table(rows, [
+      {title: 'Job', cell: row => [row.kind, ' ', muted(row.subject || '')], style: 'prose'}, {title: 'State', cell: row => badge(row.state)},
+      {title: 'For', cell: row => interval(row.duration), style: 'number'}, {title: 'Problem', cell: row => row.problem || '', style: 'prose'},
+    ])}),
     panel(signal, {
       title: 'Long queries on this node', sql: "SELECT * FROM dataprism.queries WHERE duration > INTERVAL '1 second' ORDER BY id",
       render: rows => (rows.length ? table(rows, [

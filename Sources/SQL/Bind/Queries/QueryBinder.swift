@@ -324,7 +324,7 @@ final class QueryBinder {
         }
         try count(1, at: name.location)
         if let sequence = try sequenceRow(name) { return sequence }
-        if let relation = relation(named: name), relation.isType != true {
+        if let relation = relation(named: name), relation.kind != .type {
             let part: Restriction? = readsAsClient ? try restriction(on: relation, at: name.location) : nil
             note(relation.id, as: bindingKey(name, relation))
             if views.count == 1 { mentions.append((name, relation)) }
@@ -410,7 +410,7 @@ final class QueryBinder {
             isNullable: columns.map(\.isNullable), isAppendOnly: relation?.isAppendOnly ?? false,
             key: relation?.key ?? [],
             eventTimes: relation?.eventTimes ?? [])
-        if case .table(let schema) = relation?.kind {
+        if let schema: TableSchema = relation?.schema {
             leaf.isPlacedByKey = !schema.primaryKey.isEmpty
             leaf.arrival = schema.arrivalColumns
         }
@@ -419,15 +419,15 @@ final class QueryBinder {
 
     func rows(of relation: Relation, at location: Int) throws(Failure) -> (plan: Plan, columns: [Scope.Column]) {
         switch relation.kind {
-        case .sink:
-            throw Failure(.wrongObjectType, "\"\(relation.name)\" is a sink: it has no rows to read", at: location)
-        case .view where relation.isType == true:
-            throw Failure(.wrongObjectType, "\"\(relation.name)\" is a type: it has no rows to read", at: location)
-        case .view: return try inlined(relation, at: location)
-        case .materializedView:
+        case .sink, .type:
+            throw Failure(
+                .wrongObjectType, "\"\(relation.name)\" is a \(relation.kind.word): it has no rows to read",
+                at: location)
+        case .view, .function, .sequence: return try inlined(relation, at: location)
+        case .materializedView, .expectation:
             scans.insert(relation.id)
             return (leaf(relation.id, relation.columns, relation), relation.columns.map(Self.scopeColumn))
-        case .table(let schema):
+        case .table(let schema), .alert(_, let schema), .recordedFunction(_, let schema):
             // A query replays the table's records up to its epoch.
             let former: Relation? =
                 mode == .adHoc && relation.isUncommittedVersion && relation.inheritance?.values != nil
@@ -509,7 +509,7 @@ final class QueryBinder {
         } catch {
             var failure = error
             failure.location = location
-            failure.detail = "in \(DropBinder.word(relation)) \"\(relation.name)\""
+            failure.detail = "in \(relation.kind.word) \"\(relation.name)\""
             throw failure
         }
     }
@@ -518,14 +518,15 @@ final class QueryBinder {
     private func deadLetters(of name: NameSyntax) -> (id: RelationID, columns: [ColumnSchema], owner: RelationID)? {
         if let relation = catalog[name] {
             switch relation.kind {
-            case .materializedView, .sink: return (relation.id.deadLetters, TableSchema.rowErrorColumns, relation.id)
-            case .table(let schema):
+            case .materializedView, .expectation, .sink:
+                return (relation.id.deadLetters, TableSchema.rowErrorColumns, relation.id)
+            case .table(let schema), .alert(_, let schema), .recordedFunction(_, let schema):
                 return (.deadLetters(ofTopic: schema.topic), TableSchema.deadLetterColumns, relation.id)
-            case .view: return nil
+            case .view, .function, .type, .sequence: return nil
             }
         }
         for relation in catalog.ordered.filter({ $0.standby == nil }) + catalog.ordered {
-            if case .table(let schema) = relation.kind, schema.topic == name.text {
+            if let schema: TableSchema = relation.schema, schema.topic == name.text {
                 return (.deadLetters(ofTopic: name.text), TableSchema.deadLetterColumns, relation.id)
             }
         }
@@ -547,6 +548,6 @@ extension Relation {
         let id: RelationID = whole ?? bindings?[name.text] ?? RelationID(name.text)
         if dependencies.contains(id) { return catalog[id] }
         // A materialized view has no bindings if its inputs had their first names.
-        return dependencies.first { kind != .view && $0.label == name.text }.flatMap { catalog[$0] }
+        return dependencies.first { !isInlined && $0.label == name.text }.flatMap { catalog[$0] }
     }
 }

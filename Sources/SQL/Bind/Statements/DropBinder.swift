@@ -24,7 +24,7 @@ enum DropBinder {
             let target = named.first { dependent.dependencies.contains($0.id) } ?? named[0]
             throw Failure(
                 .dependentObjectsStillExist,
-                "cannot drop \(word(target)) \(target.name) because other objects depend on it", at: nil,
+                "cannot drop \(target.kind.word) \(target.name) because other objects depend on it", at: nil,
                 hint: "Use DROP ... CASCADE to drop the dependent objects too.", detail: details(order, ids, catalog))
         }
         if !drop.cascade { try checkForeignKeys(to: ids, catalog) }
@@ -65,23 +65,8 @@ enum DropBinder {
             guard let relation = catalog[id],
                 let on = relation.dependencies.first(where: { order.contains($0) }).flatMap({ catalog[$0] })
             else { return nil }
-            return "\(word(relation)) \(catalog.name(of: id)) depends on \(word(on)) \(catalog.name(of: on.id))"
+            return "\(relation.kind.word) \(catalog.name(of: id)) depends on \(on.kind.word) \(catalog.name(of: on.id))"
         }.joined(separator: "; ")
-    }
-
-    static func word(_ relation: Relation) -> String {
-        switch relation.kind {
-        case .table where relation.recorded != nil: "function"
-        case .table where relation.alert != nil: "alert"
-        case .materializedView where relation.expectation != nil: "expectation"
-        case .view where relation.function != nil: "function"
-        case .view where relation.isType == true: "type"
-        case .view where relation.isSequence: "sequence"
-        case .table: "table"
-        case .view: "view"
-        case .materializedView: "materialized view"
-        case .sink: "sink"
-        }
     }
 
     /// A kind of relation with its article.
@@ -90,7 +75,7 @@ enum DropBinder {
     }
 
     private static func checkKind(_ relation: Relation, _ kind: DropSyntax.Kind) throws(Failure) {
-        let actual = word(relation)
+        let actual = relation.kind.word
         guard actual != (kind == .source ? "table" : kind.rawValue) else { return }
         throw Failure(
             .wrongObjectType, "\"\(relation.name)\" is not \(one(kind.rawValue))", at: nil,

@@ -17,16 +17,16 @@ enum ShowBinder {
         switch name {
         case "tables", "sources":
             return list(catalog, ["name", "connector", "topic", "columns"]) { relation in
-                guard case .table(let schema) = relation.kind else { return nil }
+                guard let schema: TableSchema = relation.schema else { return nil }
                 return [schema.connector, schema.topic, columns(relation)]
             }
         case "views":
             return list(catalog, ["name", "kind", "key", "columns"]) { relation in
                 let kind: String
                 switch relation.kind {
-                case .materializedView: kind = "materialized"
-                case .view: kind = "inlined"
-                case .table, .sink: return nil
+                case .materializedView, .expectation: kind = "materialized"
+                case .view, .function, .type, .sequence: kind = "inlined"
+                case .table, .alert, .recordedFunction, .sink: return nil
                 }
                 return [
                     kind, relation.key.map { relation.columns[$0].name }.joined(separator: ", "), columns(relation),

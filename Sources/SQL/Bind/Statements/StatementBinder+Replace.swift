@@ -12,14 +12,11 @@ extension StatementBinder {
         guard let old: Relation = catalog[named: name.text] else {
             return try StatementBinder(catalog: catalog, connectors: connectors, text: plain).create(view)
         }
-        guard old.kind == .view, !old.isSequence, old.isType != true else {
+        guard case .view = old.kind else {
             throw Failure(.wrongObjectType, "\"\(name.name)\" is not a view", at: name.location)
         }
         try catalog.check(.see, old.id, at: name.location)
         let all: [Relation] = withReaders(old).filter { $0.id == old.id || !$0.isTemporary }
-        guard catalog.numbersIDs else {
-            throw .unsupported("replacing a view", at: name.location, hint: "Upgrade all nodes first.")
-        }
         var after: Catalog = catalog.numbering(name)
         after.apply(.drop(all.map(\.id)))
         let created: BoundStatement = try StatementBinder(catalog: after, connectors: connectors, text: plain)
@@ -28,7 +25,7 @@ extension StatementBinder {
         // A view over a temporary table is temporary, and replaces no other.
         guard new.relation.isTemporary == old.isTemporary else { return created }
         try Self.check(new.relation.columns, follow: old.columns)
-        if all.contains(where: { $0.kind != .view || $0.standby != nil || $0.function != nil }) {
+        if all.contains(where: { $0.kind != .view || $0.standby != nil }) {
             return release(of: old, tag: "CREATE VIEW")
         }
         // Readers are bound anew at each use, so more columns could change what `*` and their names mean.

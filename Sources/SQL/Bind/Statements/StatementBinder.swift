@@ -18,7 +18,7 @@ extension Catalog {
             while let next: RelationID = open.popLast() {
                 guard seen.insert(next).inserted else { continue }
                 guard refusal(.read, next) == nil else { return "the plan would show what \(name(of: id)) hides" }
-                if self[next]?.kind == .view { open += self[next]?.dependencies ?? [] }
+                if self[next]?.isInlined == true { open += self[next]?.dependencies ?? [] }
             }
             return nil
         }
@@ -160,9 +160,9 @@ package struct StatementBinder {
         if deployment.graph.nodes.contains(where: { $0.kind.expressions.contains(where: \.isVolatile) }) {
             throw .volatile("a volatile function", at: nil)
         }
-        if !catalog.isUpgraded, deployment.needsUpgrade {
+        if let node: String = catalog.olderNode, deployment.needsUpgrade {
             throw Failure(
-                .objectNotInPrerequisiteState, "\"\(name.text)\" uses SQL that some nodes do not know",
+                .objectNotInPrerequisiteState, "\"\(name.text)\" uses SQL that \(node) does not know",
                 hint: "Upgrade all nodes first.")
         }
         guard isExplained else { return .create(deployment, ifNotExists: ifNotExists) }

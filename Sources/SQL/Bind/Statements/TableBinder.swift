@@ -19,7 +19,7 @@ enum TableBinder {
         let time = try eventTime(options, columns, create)
         // Records without an event time are refused, so only tombstones lack it.
         if let time, primaryKey.isEmpty { columns[time.column].isNullable = false }
-        let newRules: Int = catalog.numbersIDs ? catalog.readingRules : options.rules
+        let newRules: Int = catalog.numbersIDs ? ReadingRules.newest : options.rules
         let old: Relation? = catalog.replaced.flatMap { catalog[$0] }
         let topic: String =
             create.formerTopic.flatMap { catalog.relations(with: .topic($0)).isEmpty ? $0 : nil }
@@ -88,11 +88,6 @@ enum TableBinder {
         _ schema: TableSchema, _ create: CreateTableSyntax, _ catalog: Catalog
     ) throws(Failure) {
         for option in create.options where option.name == "newest_by" || option.name == "idle_timeout" {
-            guard catalog.numbersIDs else {
-                throw Failure(
-                    .invalidParameterValue, "option \"\(option.name)\" needs all nodes to be upgraded",
-                    at: option.location)
-            }
             guard option.name == "idle_timeout", schema.options["storage"] == "virtual" || schema.eventTime == nil
             else {
                 continue
@@ -135,16 +130,14 @@ enum TableBinder {
     private static func dropsDeadLetters(
         _ schema: TableSchema, _ create: CreateTableSyntax, _ catalog: Catalog
     ) throws(Failure) -> Bool {
-        // Nodes of wire version 6 would not know it.
-        let isPossible: Bool = schema.retention != nil && catalog.numbersIDs
+        let isPossible: Bool = schema.retention != nil
         guard let option: OptionSyntax = create.options.first(where: { $0.name == "dead_letters" }) else {
             return isPossible
         }
         guard option.value == "retention", !isPossible else { return option.value == "retention" }
         throw Failure(
             .invalidParameterValue,
-            "dead_letters = 'retention' needs "
-                + (schema.retention == nil ? "option \"retention\"" : "all nodes to be upgraded"),
+            "dead_letters = 'retention' needs option \"retention\"",
             at: option.location)
     }
 
@@ -302,7 +295,7 @@ enum TableBinder {
     ) throws(Failure) {
         let location = create.options.first { $0.name == "topic" }?.location ?? create.name.location
         for relation in catalog.relations(with: .topic(schema.topic)) {
-            guard case .table(let other) = relation.kind else { continue }
+            guard let other: TableSchema = relation.schema else { continue }
             try catalog.check(.read, relation.id, at: location)
             if relation.id == catalog.replaced || relation.standby != nil, other.connector == schema.connector {
                 continue

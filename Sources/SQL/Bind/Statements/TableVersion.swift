@@ -152,7 +152,7 @@ struct TableVersion {
 
     /// Says what the new version keeps of deleted records.
     func inherit(_ table: inout Relation) {
-        var heir: Inheritance = Inheritance(from: old)
+        var heir: Inheritance = Inheritance(from: old.id, sequence: old.sequence)
         heir.keepsTimes = keepsTimes
         let clock: Datum = .timestamptz(old.cut?.time ?? 0)
         let others: [Expression] = new.sourceColumns.dropFirst(new.columns.count).map { column in

@@ -13,10 +13,10 @@ struct ViewTwins {
     static func inheritance(of new: Deployment, from old: Relation, _ catalog: Catalog) -> Inheritance? {
         let all: [GraphNode] = catalog.nodes + new.graph.nodes
         var twins: ViewTwins = ViewTwins(catalog: catalog, nodes: Dictionary(all.map { ($0.id, $0) }) { $1 })
-        guard old.kind == .materializedView, let own: OperatorID = new.relation.node, let former: OperatorID = old.node,
+        guard old.isQueryable, let own: OperatorID = new.relation.node, let former: OperatorID = old.node,
             twins.match(own, former) != nil
         else { return nil }
-        var heir: Inheritance = Inheritance(from: old)
+        var heir: Inheritance = Inheritance(from: old.id, sequence: old.sequence)
         heir.operators = twins.operators
         return old.sequence == 0 ? old.inheritance.map(heir.following) : heir
     }

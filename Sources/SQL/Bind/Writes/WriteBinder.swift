@@ -67,10 +67,10 @@ struct WriteBinder {
             case .copy: "copy to"
             }
         switch relation.kind {
-        case .table: try catalog.check(.write, relation.id, at: name.location)
-        case .materializedView:
+        case .table, .alert, .recordedFunction: try catalog.check(.write, relation.id, at: name.location)
+        case .materializedView, .expectation:
             throw Failure(.wrongObjectType, "cannot change materialized view \"\(name.text)\"", at: name.location)
-        case .view:
+        case .view, .function, .type, .sequence:
             let code: SQLState = verb == .truncate || verb == .copy ? .wrongObjectType : .objectNotInPrerequisiteState
             throw Failure(code, "cannot \(action) view \"\(name.text)\"", at: name.location)
         case .sink: throw Failure(.wrongObjectType, "cannot \(action) sink \"\(name.text)\"", at: name.location)
@@ -94,7 +94,7 @@ struct WriteBinder {
             constraint.check.flatMap(relation.condition(ofCheck:)).map { (constraint.name, $0) }
         }
         let others: [TableSchema] = catalog.relations(with: .topic(schema.topic)).compactMap { other in
-            guard case .table(let table) = other.kind, other.id != relation.id,
+            guard let table: TableSchema = other.schema, other.id != relation.id,
                 other.standby == nil, other.inheritance?.from != relation.id
             else {
                 return nil
@@ -253,7 +253,7 @@ struct WriteBinder {
                         || other.constraints?.contains { $0.target == id } == true)
             }
             // Then it is an amendment.
-            guard user == nil, catalog.numbersIDs, !target.relation.isTemporary else {
+            guard user == nil, !target.relation.isTemporary else {
                 plan.targets.append(target)
                 continue
             }

@@ -53,7 +53,7 @@ extension Catalog {
 
     /// What a relation reads itself or through functions, without these and without types.
     package func inputs(of relation: Relation) -> [RelationID] {
-        guard !signatures.isEmpty else { return relation.dependencies.filter { self[$0]?.isType != true } }
+        guard !signatures.isEmpty else { return relation.dependencies.filter { self[$0]?.kind != .type } }
         var (open, seen): ([RelationID], Set<RelationID>) = (relation.dependencies, [])
         while let id: RelationID = open.popLast() {
             if seen.insert(id).inserted, let function: Relation = self[id], function.function != nil {

@@ -55,7 +55,7 @@ extension Catalog {
         for relation in ordered where relation.expectation == nil {
             guard relation.dependencies.contains(where: reached.contains) else { continue }
             reached.insert(relation.id)
-            if relation.kind != .view { held.insert(relation.id) }
+            if !relation.isInlined { held.insert(relation.id) }
         }
         return held
     }

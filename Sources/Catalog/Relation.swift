@@ -22,25 +22,16 @@ package struct Deployment: Hashable, Sendable, Codable {
     }
 }
 
-/// A table, view or sink.
-package struct Relation: Hashable, Sendable, Codable {
-    package enum Kind: Hashable, Sendable, Codable {
-        case table(TableSchema)
-        /// A maintained view.
-        case materializedView
-        /// A view that is inlined wherever it is named.
-        case view
-        case sink
-    }
-
+/// One version of something that has a name in the catalog. ``StoredRelation`` is its form in the log.
+package struct Relation: Hashable, Sendable {
     /// nil if the id is the name.
-    private var ownID: RelationID?
+    var ownID: RelationID?
     /// With its schema, unless that is `public`: see ``Namespace/fullName(_:in:)``.
     package private(set) var name: String
     /// nil for `public`.
-    private var namespace: String?
+    var namespace: String?
     /// The name that it was created with. nil if it was never renamed.
-    private var formerName: String?
+    var formerName: String?
     package var kind: Kind
     package var columns: [ColumnSchema]
     /// The node that gives the relation's rows; nil for an inlined view.
@@ -89,10 +80,6 @@ package struct Relation: Hashable, Sendable, Codable {
     /// nil unless it is the version of a release that does not serve.
     package var standby: Standby?
 
-    /// Set if the view is a function in SQL.
-    package var function: FunctionHead?
-    /// Whether the view stands for an enum. nil for no.
-    package var isType: Bool?
     /// The keys of the plug-ins' items that its statement itself calls, sorted. nil if there are none.
     package var plugins: [String]?
 
@@ -103,10 +90,6 @@ package struct Relation: Hashable, Sendable, Codable {
     /// nil if it takes nothing from a former version.
     package var inheritance: Inheritance?
 
-    /// nil unless it is one.
-    package var expectation: Expectation?
-    package var alert: Alert?
-    package var recorded: RecordedFunction?
     /// The expectations that keep rows of its inputs from it. nil if there are none.
     package var exclusions: [RelationID]?
 
@@ -126,7 +109,7 @@ package struct Relation: Hashable, Sendable, Codable {
 
     /// The same as ``cut``, but nil for an upsert table: it keeps its rows when their records go.
     package var lostRows: Cut? {
-        if case .table(let schema) = kind, schema.primaryKey.isEmpty { cut } else { nil }
+        schema?.primaryKey.isEmpty == true ? cut : nil
     }
 
     package var id: RelationID { ownID ?? RelationID(name) }
@@ -145,9 +128,6 @@ package struct Relation: Hashable, Sendable, Codable {
     /// Whether it is a table's new version that an open transaction has made.
     package var isUncommittedVersion: Bool { sequence == 0 && schema != nil && inheritance != nil }
 
-    /// nil if it is no table.
-    package var schema: TableSchema? { if case .table(let schema) = kind { schema } else { nil } }
-
     /// What other systems know it by: the files of a sink, for example, are not renamed.
     package var firstName: String { formerName ?? name }
 
@@ -165,7 +145,9 @@ package struct Relation: Hashable, Sendable, Codable {
         let (new, source): (RelationID, OperatorID) = (catalog.newID(for: name), OperatorID(catalog.nextOperator))
         var empty: Relation = self
         table.id = new
-        (empty.ownID, empty.kind, empty.node) = (new, .table(table), source)
+        empty.ownID = new
+        empty.node = source
+        empty.set(schema: table)
         (empty.sequence, empty.cut, empty.since, empty.inheritance) = (0, nil, nil, nil)
         for place in eventTimes.indices { empty.eventTimes[place].sources = [new] }
         for (place, constraint) in (constraints ?? []).enumerated() where constraint.target == id {
@@ -208,12 +190,6 @@ package struct Relation: Hashable, Sendable, Codable {
         self.dependencies = dependencies
         self.statement = statement
         self.sequence = sequence
-    }
-
-    /// Whether the relation's rows are kept, so that queries can scan them.
-    package var isQueryable: Bool {
-        if case .materializedView = kind { return true }
-        return false
     }
 }
 

@@ -33,16 +33,14 @@ package struct Catalog: Sendable {
     package private(set) var releases: Releases = Releases()
     /// What new relations may read of these nodes.
     package private(set) var known: KnownNodes = KnownNodes()
-    /// Whether new ids get a number. Without one, nodes of wire version 6 can still run the relation.
+    /// Whether new ids get a number. Without one, they are the names, as up to wire version 6.
     package var numbersIDs: Bool = false
-    /// Whether all nodes know the operators and types of this release. A session sets it for binding.
-    package var isUpgraded: Bool = true
+    /// A node that lacks the operators and types of this release. A session sets it for binding.
+    package var olderNode: String?
     /// What is known of a relation's rows. A session sets it for binding.
     package var statistics: (@Sendable (RelationID) -> RowStatistics?)?
     /// Whether a new version only gets a new plan.
     package var replans: Bool = false
-    /// The newest reading rules that all nodes know, if ids get a number. A session sets it for binding.
-    package var readingRules: Int = ReadingRules.newest
 
     /// Says why the client who is binding a statement may not use a relation so. nil if the client may do everything.
     package var refusal: (@Sendable (Use, RelationID) -> String?)?
@@ -186,7 +184,7 @@ package struct Catalog: Sendable {
             namespaces[namespace.name] = namespace
             nextOperator = max(nextOperator, namespace.number + 1)
         case .dismiss(let id, let amendment):
-            update(id) { table in if let schema = table.schema { table.kind = .table(schema.amended(by: amendment)) } }
+            update(id) { table in if let schema = table.schema { table.set(schema: schema.amended(by: amendment)) } }
         case .deleteTopics(let names):
             deletedTopics.formUnion(names)
             for name in names { leftAmendments[name] = nil }
@@ -208,7 +206,8 @@ package struct Catalog: Sendable {
             update(id) { table in
                 guard var schema: TableSchema = table.schema else { return }
                 schema.options = options
-                (table.kind, table.statement) = (.table(schema), statement)
+                table.set(schema: schema)
+                table.statement = statement
             }
         case .standBy(let id, let standby):
             update(id) { $0.standby = standby }
@@ -323,9 +322,9 @@ package struct Catalog: Sendable {
         var times: [Int64?] = []
         while let id = open.popLast() {
             guard seen.insert(id).inserted, let input = self[id] else { continue }
-            if input.kind == .view { open += input.dependencies } else { times += [input.lostRows?.time, input.since] }
+            if input.isInlined { open += input.dependencies } else { times += [input.lostRows?.time, input.since] }
         }
-        return relation.kind == .view ? nil : times.compactMap { $0 }.max()
+        return relation.isInlined ? nil : times.compactMap { $0 }.max()
     }
 }
 

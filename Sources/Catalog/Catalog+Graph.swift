@@ -25,19 +25,23 @@ extension Relation: Listed {
         var traits: [Trait] = schema != nil && standby?.role == .previous ? [] : dependencies.map(Trait.reads)
         traits += (constraints ?? []).compactMap(\.target).map(Trait.refers)
         traits += (indexes ?? []).map { Trait.index($0.name) }
-        if case .table(let table) = kind {
+        if let table: TableSchema = schema {
             traits.append(.topic(table.topic))
             if table.connector != "http" { traits.append(.connector) }
             if table.amendments != nil { traits.append(.amended) }
         }
-        if case .sink = kind { traits.append(.sink) }
+        switch kind {
+        case .sink: traits.append(.sink)
+        case .function: traits.append(.function)
+        case .type: traits.append(.type)
+        case .expectation: traits.append(.expectation)
+        case .alert: traits.append(.alert)
+        case .recordedFunction: traits.append(.recorded)
+        case .table, .view, .materializedView, .sequence: break
+        }
         if indexes != nil || constraints != nil { traits.append(.indexes) }
         if memory != nil { traits.append(.memory) }
-        if function != nil { traits.append(.function) }
-        if isType == true { traits.append(.type) }
-        if expectation != nil { traits.append(.expectation) }
-        if alert != nil { traits.append(.alert) }
-        if recorded != nil { traits.append(.recorded) }
+
         if plugins != nil { traits.append(.plugins) }
         if standby != nil { traits.append(.standby) }
         return traits

@@ -1,0 +1,2 @@
+// A relation is made of these types.
+@_exported public import Plans

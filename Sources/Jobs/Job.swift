@@ -1,0 +1,101 @@
+/// Long or recurring work, in steps. See `docs/decisions/0103-jobs.md`.
+///
+/// What a job keeps in itself is lost in a crash. So each step finds out from the log what is due, and may be repeated.
+package protocol Job: Sendable {
+    /// Does what is due. A job has no timer: it says when to go on, and the runner repeats a step that throws.
+    @concurrent mutating func step() async throws -> Wake
+}
+
+/// When a job takes its next step.
+package struct Wake: Hashable, Sendable {
+    var earliest: Duration
+    var latest: Duration
+    /// Between the two times, this wakes it. One that came during the step counts too.
+    var event: NodeEvent?
+
+    /// A safety net, so that an event which nobody announces cannot hang anything.
+    package static let silenceMax: Duration = .seconds(10)
+    package static let now: Wake = .after(.zero)
+
+    package static func after(_ time: Duration) -> Wake { Wake(earliest: time, latest: time) }
+
+    package static func on(_ event: NodeEvent, after gap: Duration = .zero, within limit: Duration = silenceMax) -> Wake
+    {
+        Wake(earliest: gap, latest: max(gap, min(limit, silenceMax)), event: event)
+    }
+}
+
+/// Whoever waits for any of these is also woken by the first.
+package enum NodeEvent: Sendable, CaseIterable {
+    /// A record of the control log was accepted, a change has taken effect, or a generation has begun or ended.
+    case catalog
+    /// Queries see another epoch.
+    case epochs
+    /// Any process has appended to any topic.
+    case log
+    /// A sink has taken a step, a source's task was stopped, or rates were measured.
+    case status
+}
+
+/// Any other error counts as final.
+package protocol JobError: Error {
+    var message: String { get }
+    /// Whether it stays until somebody removes its cause.
+    var isFinal: Bool { get }
+}
+
+/// A job that should run.
+package struct JobOrder: Sendable {
+    package struct ID: Hashable, Sendable {
+        package let kind: String
+        package let key: String
+    }
+
+    let id: ID
+    let subject: String?
+    let delay: Duration
+    let takesTurns: Bool
+    /// As it is before its first step.
+    let job: any Job
+
+    /// - Parameters:
+    ///   - key: tells it from others of its kind, if `subject` may change.
+    ///   - delay: the time before its first step.
+    ///   - takesTurns: whether only one job of its kind may be in a step.
+    package init(
+        _ kind: String, of subject: String? = nil, key: String? = nil, after delay: Duration = .zero,
+        takesTurns: Bool = false, _ job: any Job
+    ) {
+        id = ID(kind: kind, key: key ?? subject ?? "")
+        self.subject = subject
+        self.delay = delay
+        self.takesTurns = takesTurns
+        self.job = job
+    }
+}
+
+/// A job that keeps nothing between its steps.
+package struct Chore: Job {
+    private let body: @Sendable () async throws -> Wake
+
+    package init(_ body: @escaping @Sendable () async throws -> Wake) { self.body = body }
+
+    package func step() async throws -> Wake { try await body() }
+}
+
+/// A job as operators see it.
+package struct JobLine: Hashable, Sendable, Codable {
+    package let kind: String
+    package let subject: String?
+    /// `running`, `waiting`, or `held up` after an error that is final or has lasted.
+    package let state: String
+    /// For how many microseconds it has been in that state.
+    package let time: Int64
+    package let steps: Int
+    /// Why its last step has failed.
+    package let problem: String?
+
+    static let heldUp: String = "held up"
+
+    package var isHeldUp: Bool { state == Self.heldUp }
+}

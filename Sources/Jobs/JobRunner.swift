@@ -1,0 +1,92 @@
+internal import Actors
+internal import Synchronization
+
+/// Runs all jobs of a node. It gives each ``JobSchedule`` its clock, its events and its tasks.
+package final class JobRunner: Sendable {
+    /// The jobs of one call of ``run(listing:_:)``.
+    private struct Group {
+        let bell: Doorbell
+        let followsCatalog: Bool
+        var schedule = JobSchedule()
+        var tasks: [JobOrder.ID: Task<Void, Never>] = [:]
+        /// When the orders are listed again.
+        var listing: Duration = .zero
+    }
+
+    private let groups = Mutex<[ObjectIdentifier: Group]>([:])
+    private let start: ContinuousClock.Instant = .now
+    private let report: @Sendable (JobLine) -> Void
+
+    private var now: Duration { .now - start }
+
+    /// `report` is called once for each reason why a job is held up.
+    package init(report: @escaping @Sendable (JobLine) -> Void) { self.report = report }
+
+    /// Runs the jobs that `orders` names, and cancels those that it names no more. It is asked at this interval, or else
+    /// whenever the catalog changes. When the task is cancelled, this returns after all steps have ended.
+    @concurrent
+    package func run(listing interval: Duration? = nil, _ orders: @Sendable () async -> [JobOrder]) async {
+        let bell = Doorbell()
+        let id = ObjectIdentifier(bell)
+        groups.withLock { $0[id] = Group(bell: bell, followsCatalog: interval == nil) }
+        while !Task.isCancelled {
+            let isDue: Bool? = update(id) { group in
+                guard group.listing <= now else { return false }
+                group.listing = now + (interval ?? Wake.silenceMax)
+                return true
+            }
+            if isDue == true, case let wanted = await orders() {
+                let gone = update(id) { group in group.schedule.follow(wanted, now: now).compactMap { group.tasks[$0] } }
+                for task in gone ?? [] { task.cancel() }
+            }
+            // Steps that are due at about the same time share one wake-up.
+            await bell.wait(atMost: max((update(id, begin) ?? now) - now, .milliseconds(20)))
+        }
+        let tasks = groups.withLock { $0.removeValue(forKey: id)?.tasks ?? [:] }.values
+        for task in tasks { task.cancel() }
+        for task in tasks { await task.value }
+    }
+
+    /// Returns when there is more to do.
+    private func begin(_ group: inout Group) -> Duration {
+        let (turns, next) = group.schedule.begin(now: now)
+        for turn in turns { group.tasks[turn.id] = Task { [bell = group.bell] in await take(turn, bell) } }
+        return min(next, group.listing)
+    }
+
+    private func take(_ given: JobSchedule.Turn, _ bell: Doorbell) async {
+        var turn: JobSchedule.Turn = given
+        await turn.take()
+        let heldUp: JobLine?? = update(ObjectIdentifier(bell)) { group in
+            group.tasks[turn.id] = nil
+            return group.schedule.end(turn, now: now)
+        }
+        if case let line?? = heldUp { report(line) }
+        bell.ring()
+    }
+
+    private func update<Value: Sendable>(_ id: ObjectIdentifier, _ change: (inout Group) -> Value) -> Value? {
+        groups.withLock { all in all.index(forKey: id).map { change(&all.values[$0]) } }
+    }
+
+    package func hear(_ event: NodeEvent) {
+        groups.withLock { all in
+            for index in Array(all.indices) {
+                let lists: Bool = event == .catalog && all.values[index].followsCatalog
+                if lists { all.values[index].listing = .zero }
+                if all.values[index].schedule.hear(event) || lists { all.values[index].bell.ring() }
+            }
+        }
+    }
+
+    /// Those that are held up come first.
+    package var lines: [JobLine] {
+        groups.withLock { $0.values.map(\.schedule) }.flatMap { $0.lines(now: now) }
+            .sorted { ($0.state, $0.kind, $0.subject ?? "") < ($1.state, $1.kind, $1.subject ?? "") }
+    }
+
+    /// Why the job's last step has failed.
+    package func problem(of kind: String, _ key: String) -> String? {
+        groups.withLock { $0.values.compactMap { $0.schedule.problem(of: kind, key) }.first }
+    }
+}

@@ -1,0 +1,133 @@
+/// Decides which jobs take a step. It has no clock and no tasks, so a simulation can run it. Times count from any fixed point.
+package struct JobSchedule: Sendable {
+    /// One step of a job.
+    package struct Turn: Sendable {
+        package let id: JobOrder.ID
+        fileprivate var job: any Job
+        fileprivate var outcome: Result<Wake, any Error> = .success(.now)
+
+        package mutating func take() async {
+            do { outcome = .success(try await job.step()) } catch { outcome = .failure(error) }
+        }
+    }
+
+    private struct Entry {
+        var order: JobOrder
+        /// nil during a step.
+        var job: (any Job)?
+        var wake: Wake
+        /// When its last step began or ended.
+        var since: Duration
+        /// The number of events before its last step.
+        var heard: Int = 0
+        var steps: Int = 0
+        var trouble: Trouble?
+    }
+
+    private struct Trouble {
+        let since: Duration
+        var count: Int = 0
+        var message: String = ""
+        /// The last message that was reported.
+        var told: String?
+    }
+
+    private var entries: [JobOrder.ID: Entry] = [:]
+    /// Also those that were cancelled, until their steps have ended.
+    private var running: Set<JobOrder.ID> = []
+    private var eventCount: Int = 0
+    private var lastEvents: [NodeEvent: Int] = [:]
+    /// Those that would bring a step forward.
+    private var awaited: Set<NodeEvent> = []
+
+    /// For so long, an error that is not final is not reported.
+    private static let patience: Duration = .seconds(10)
+
+    package init() {}
+
+    /// From now on, just these jobs are there. Returns those whose steps must be cancelled.
+    package mutating func follow(_ orders: [JobOrder], now: Duration) -> [JobOrder.ID] {
+        let before: [JobOrder.ID: Entry] = exchange(&entries, with: [:])
+        for order in orders where entries[order.id] == nil {
+            entries[order.id] = before[order.id] ?? Entry(order: order, job: order.job, wake: .after(order.delay), since: now)
+            entries[order.id]?.order = order
+        }
+        return running.filter { entries[$0] == nil }
+    }
+
+    /// Returns whether a step may be due sooner than ``begin(now:)`` has said.
+    package mutating func hear(_ event: NodeEvent) -> Bool {
+        eventCount += 1
+        lastEvents[event] = eventCount
+        return event == .catalog ? !exchange(&awaited, with: []).isEmpty : awaited.remove(event) != nil
+    }
+
+    /// The steps that are due, and when to ask again unless one ends before.
+    package mutating func begin(now: Duration) -> (turns: [Turn], next: Duration) {
+        var next: Duration = now + Wake.silenceMax
+        var due: [(time: Duration, id: JobOrder.ID)] = []
+        for (id, entry) in entries where !running.contains(id) {
+            var time: Duration = entry.since + entry.wake.latest
+            if let event: NodeEvent = entry.wake.event {
+                let hasCome: Bool = max(lastEvents[event] ?? 0, lastEvents[.catalog] ?? 0) > entry.heard
+                if hasCome { time = entry.since + entry.wake.earliest } else { awaited.insert(event) }
+            }
+            if time <= now { due.append((time, id)) } else { next = min(next, time) }
+        }
+        var busy = Set(running.map(\.kind))
+        var turns: [Turn] = []
+        for (_, id) in due.sorted(by: { ($0.time, $0.id.kind, $0.id.key) < ($1.time, $1.id.kind, $1.id.key) }) {
+            guard busy.insert(id.kind).inserted || entries[id]?.order.takesTurns == false, let job: any Job = entries[id]?.job.take() else { continue }
+            entries[id]?.since = now
+            entries[id]?.heard = eventCount
+            running.insert(id)
+            turns.append(Turn(id: id, job: job))
+        }
+        return (turns, next)
+    }
+
+    /// Returns the job if it is held up for a new reason.
+    package mutating func end(_ turn: Turn, now: Duration) -> JobLine? {
+        running.remove(turn.id)
+        // It was cancelled, and may have been ordered anew.
+        guard var entry: Entry = entries[turn.id], entry.job == nil else { return nil }
+        defer { entries[turn.id] = entry }
+        entry.job = turn.job
+        entry.since = now
+        entry.steps += 1
+        do {
+            entry.wake = try turn.outcome.get()
+            // Work of several steps may come to the same error again.
+            if entry.wake != .now { entry.trouble = nil }
+            return nil
+        } catch {
+            return Self.note(error, in: &entry, now: now) ? line(entry, now: now) : nil
+        }
+    }
+
+    /// The one policy for retries: a twentieth of the time for which it has failed, from a second to ten minutes.
+    private static func note(_ error: any Error, in entry: inout Entry, now: Duration) -> Bool {
+        let isFinal: Bool = (error as? any JobError)?.isFinal != false
+        var trouble: Trouble = entry.trouble ?? Trouble(since: now)
+        defer { entry.trouble = trouble }
+        trouble.count += 1
+        trouble.message = (error as? any JobError)?.message ?? "\(error)"
+        let pause: Duration = min(max((now - trouble.since) / 20, .seconds(1)), .seconds(600))
+        // Mostly, another change has come first.
+        entry.wake = !isFinal && trouble.count <= 3 ? .on(.catalog, within: pause) : .after(pause)
+        guard isFinal || now - trouble.since >= patience else { return false }
+        return exchange(&trouble.told, with: trouble.message) != trouble.message
+    }
+
+    package func lines(now: Duration) -> [JobLine] { entries.values.map { line($0, now: now) } }
+
+    package func problem(of kind: String, _ key: String) -> String? { entries[JobOrder.ID(kind: kind, key: key)]?.trouble?.message }
+
+    private func line(_ entry: Entry, now: Duration) -> JobLine {
+        let heldSince: Duration? = entry.trouble?.told == nil ? nil : entry.trouble?.since
+        return JobLine(
+            kind: entry.order.id.kind, subject: entry.order.subject,
+            state: heldSince != nil ? JobLine.heldUp : entry.job == nil ? "running" : "waiting",
+            time: Int64((now - (heldSince ?? entry.since)) / .microseconds(1)), steps: entry.steps, problem: entry.trouble?.message)
+    }
+}
