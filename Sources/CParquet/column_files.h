@@ -2,6 +2,7 @@
 #pragma once
 #include "columns.h"
 
+#include <parquet/arrow/schema.h>
 #include <parquet/file_reader.h>
 
 struct dp_footer {
@@ -66,6 +67,19 @@ std::unique_ptr<parquet::arrow::FileReader> reader_of(const dp_footer &footer, s
     return take(builder.memory_pool(memory)->properties(rows)->Build());
 }
 
+void outline(std::string &out, const FieldVector &fields, int depth) {
+    if (depth > 100) throw std::range_error("a column is nested more than 100 levels deep");
+    out += ",\"fields\":[";
+    for (const auto &own : fields) {
+        json_text::string(out += out.back() == '[' ? "{\"name\":" : ",{\"name\":", own->name());
+        out += ",\"id\":" + (own->metadata() ? own->metadata()->Get("PARQUET:field_id").ValueOr("-1") : "-1");
+        json_text::string(out += ",\"type\":", sql_type(*own->type()));
+        outline(out, own->type()->fields(), depth + 1);
+        out += '}';
+    }
+    out += ']';
+}
+
 std::unique_ptr<dp_footer> open_footer(dp_piece tail) {
     auto footer = std::make_unique<dp_footer>();
     footer->size = tail.offset + tail.bytes.count;
@@ -79,12 +93,12 @@ std::unique_ptr<dp_footer> open_footer(dp_piece tail) {
     for (int leaf = 0; leaf < columns.num_columns(); leaf++) footer->leaves.at(root.FieldIndex(*columns.GetColumnRoot(leaf))).push_back(leaf);
     std::string &out = footer->outline;
     json_text::string(out = "{\"note\":", notes ? notes->Get(note_key).ValueOr("") : "");
-    out += ",\"fields\":[";
-    for (int place = 0; place < root.field_count(); place++) {
-        json_text::string(out += place ? ",{\"name\":" : "{\"name\":", root.field(place)->name());
-        out += ",\"id\":" + std::to_string(root.field(place)->field_id()) + "}";
-    }
-    out += "],\"groups\":[";
+    std::shared_ptr<Schema> fields;
+    parquet::ArrowReaderProperties rows;
+    rows.set_arrow_extensions_enabled(true);
+    check(parquet::arrow::FromParquetSchema(&columns, rows, &fields));
+    outline(out, fields->fields(), 0);
+    out += ",\"groups\":[";
     for (int number = 0; number < footer->metadata->num_row_groups(); number++) {
         const auto group = footer->metadata->RowGroup(number);
         if (group->num_rows() < 0 || group->num_rows() > INT32_MAX) throw std::range_error("a row group has an impossible number of rows");

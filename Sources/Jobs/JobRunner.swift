@@ -36,7 +36,8 @@ package final class JobRunner: Sendable {
                 return true
             }
             if isDue == true, case let wanted = await orders() {
-                let gone = update(id) { group in group.schedule.follow(wanted, now: now).compactMap { group.tasks[$0] } }
+                let gone = update(id) { group in group.schedule.follow(wanted, now: now).compactMap { group.tasks[$0] }
+                }
                 for task in gone ?? [] { task.cancel() }
             }
             // Steps that are due at about the same time share one wake-up.

@@ -49,7 +49,8 @@ package struct JobSchedule: Sendable {
     package mutating func follow(_ orders: [JobOrder], now: Duration) -> [JobOrder.ID] {
         let before: [JobOrder.ID: Entry] = exchange(&entries, with: [:])
         for order in orders where entries[order.id] == nil {
-            entries[order.id] = before[order.id] ?? Entry(order: order, job: order.job, wake: .after(order.delay), since: now)
+            entries[order.id] =
+                before[order.id] ?? Entry(order: order, job: order.job, wake: .after(order.delay), since: now)
             entries[order.id]?.order = order
         }
         return running.filter { entries[$0] == nil }
@@ -77,7 +78,9 @@ package struct JobSchedule: Sendable {
         var busy = Set(running.map(\.kind))
         var turns: [Turn] = []
         for (_, id) in due.sorted(by: { ($0.time, $0.id.kind, $0.id.key) < ($1.time, $1.id.kind, $1.id.key) }) {
-            guard busy.insert(id.kind).inserted || entries[id]?.order.takesTurns == false, let job: any Job = entries[id]?.job.take() else { continue }
+            guard busy.insert(id.kind).inserted || entries[id]?.order.takesTurns == false,
+                let job: any Job = entries[id]?.job.take()
+            else { continue }
             entries[id]?.since = now
             entries[id]?.heard = eventCount
             running.insert(id)
@@ -121,13 +124,16 @@ package struct JobSchedule: Sendable {
 
     package func lines(now: Duration) -> [JobLine] { entries.values.map { line($0, now: now) } }
 
-    package func problem(of kind: String, _ key: String) -> String? { entries[JobOrder.ID(kind: kind, key: key)]?.trouble?.message }
+    package func problem(of kind: String, _ key: String) -> String? {
+        entries[JobOrder.ID(kind: kind, key: key)]?.trouble?.message
+    }
 
     private func line(_ entry: Entry, now: Duration) -> JobLine {
         let heldSince: Duration? = entry.trouble?.told == nil ? nil : entry.trouble?.since
         return JobLine(
             kind: entry.order.id.kind, subject: entry.order.subject,
             state: heldSince != nil ? JobLine.heldUp : entry.job == nil ? "running" : "waiting",
-            time: Int64((now - (heldSince ?? entry.since)) / .microseconds(1)), steps: entry.steps, problem: entry.trouble?.message)
+            time: Int64((now - (heldSince ?? entry.since)) / .microseconds(1)), steps: entry.steps,
+            problem: entry.trouble?.message)
     }
 }

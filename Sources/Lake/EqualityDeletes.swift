@@ -18,15 +18,17 @@ package struct EqualityDeletes {
 
     /// Hashes the values' texts, which stay the same when a column is widened.
     ///
-    /// - Parameter places: nil for a column that the file lacks, which is NULL.
-    package static func values(at places: [Int?], group: Int, of footer: ParquetFooter, _ pieces: [FilePiece])
+    /// - Parameter fields: the place of each in the file, or else the JSON of its value in all rows.
+    package static func values(
+        of fields: [(place: Int?, value: String)], group: Int, of footer: ParquetFooter, _ pieces: [FilePiece]
+    )
         async throws -> [RowHash]
     {
         let count: Int = footer.outline.groups[group].rows
         var columns: [Column] = []
-        for place in places {
+        for (place, value) in fields {
             guard let place else {
-                columns.append(.repeating(.text("{\"\":null}"), type: .text, count: count))
+                columns.append(.repeating(.text("{\"\":\(value)}"), type: .text, count: count))
                 continue
             }
             let texts: ColumnBuilder = ColumnBuilder(type: .text)

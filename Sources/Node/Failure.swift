@@ -20,6 +20,8 @@ struct Failure: Error, CustomStringConvertible {
         case sourceFailed
         case overloaded
         case notReady
+        /// The change may have been made.
+        case outcomeUnknown
         case timeout
         case diskFull
         case misdirected
@@ -60,7 +62,10 @@ struct Failure: Error, CustomStringConvertible {
             }
         message = error.message
         position = error.position
-        let hints = [error.detail, error.hint].compactMap { $0 }.map { $0.hasSuffix(".") ? $0 : $0 + "." }
+        let doubt: String? =
+            kind == .outcomeUnknown
+            ? "The change may have been made. Check that before you repeat it, unless it has an Idempotency-Key" : nil
+        let hints = [error.detail, error.hint, doubt].compactMap { $0 }.map { $0.hasSuffix(".") ? $0 : $0 + "." }
         hint = hints.isEmpty ? nil : hints.joined(separator: " ")
     }
 
@@ -75,7 +80,8 @@ struct Failure: Error, CustomStringConvertible {
         case .refused: .badRequest("refused")
         case .relationUnknown, .topicUnknown: .notFound
         case .notWritable: .conflict
-        case .notReady, .stopped, .superseded, .logBusy, .indefinite: .notReady
+        case .notReady, .stopped, .superseded, .logBusy: .notReady
+        case .indefinite: .outcomeUnknown
         case .timeout: .timeout
         case .tooLarge: .tooLarge
         case .diskFull: .diskFull
@@ -98,7 +104,7 @@ struct Failure: Error, CustomStringConvertible {
         case .foreignOrigin: 403
         case .overloaded: 429
         case .requestTimeout: 408
-        case .notReady, .sourceFailed: 503
+        case .notReady, .outcomeUnknown, .sourceFailed: 503
         case .timeout: 504
         case .diskFull: 507
         case .internalError: 500
@@ -121,6 +127,7 @@ struct Failure: Error, CustomStringConvertible {
         case .overloaded: "overloaded"
         case .requestTimeout: "request_timeout"
         case .notReady: "not_ready"
+        case .outcomeUnknown: "outcome_unknown"
         case .timeout: "timeout"
         case .diskFull: "disk_full"
         case .internalError: "internal"

@@ -515,7 +515,6 @@ import Testing
         #expect(bench.saves.map(\.manifest.files.count) == [1, 2, 3, 4, 5, 6, 7, 1])
     }
 
-
     /// A node that joins reads the move's snapshot. A newer one would make that useless.
     @Test(arguments: [false, true]) func noSnapshotFollowsThatOfAMove(isMoving: Bool) {
         var bench = Bench(snapshotInterval: 1)

@@ -16,7 +16,6 @@ import Testing
         NodeID(try #require(NodeName(name)), Incarnation(life))
     }
 
-
     /// Opens an edge; why it ends, in the end.
     private static func open(
         _ generation: Generation = generation, from first: Int = 0, on connection: PeerConnection
@@ -44,19 +43,21 @@ import Testing
         }
         try await ClusterNode.connected(from: b, to: a, routes, purpose: .data) { connection in
             let taken = Self.open(on: connection)
-for (generation, first, reason) in [(Generation(5), 0, "generation 6"), (7, 0, "generation 6"), (6, 3, "missing")] {
-var ends = Self.open(generation, from: first, on: connection).ends.makeAsyncIterator()
-let error = try #require(await ends.next())
-#expect(error?.status == .stale && error?.message.contains(reason) == true, "\(error as Any)")
-}
-// The next generation is read back; its predecessor's workers are still there.
-exchange.fence()
-#expect(taken.stream.send([1]) == .accepted)
-while counters.current.framesFenced == 0, !Task.isCancelled { await Task.yield() }
-#expect(counters.current.framesReceived == 0)
-var ends = Self.open(on: connection).ends.makeAsyncIterator()
-#expect(try #require(await ends.next())?.status == .stale)
-exchange.close()
+            for (generation, first, reason) in [
+                (Generation(5), 0, "generation 6"), (7, 0, "generation 6"), (6, 3, "missing"),
+            ] {
+                var ends = Self.open(generation, from: first, on: connection).ends.makeAsyncIterator()
+                let error = try #require(await ends.next())
+                #expect(error?.status == .stale && error?.message.contains(reason) == true, "\(error as Any)")
+            }
+            // The next generation is read back; its predecessor's workers are still there.
+            exchange.fence()
+            #expect(taken.stream.send([1]) == .accepted)
+            while counters.current.framesFenced == 0, !Task.isCancelled { await Task.yield() }
+            #expect(counters.current.framesReceived == 0)
+            var ends = Self.open(on: connection).ends.makeAsyncIterator()
+            #expect(try #require(await ends.next())?.status == .stale)
+            exchange.close()
         }
         await pool.close("the test is over")
     }

@@ -13,7 +13,7 @@ enum Golden {
     }
 
     static func samples() async throws -> [GoldenSample] {
-        try handshake() + gossip() + rows()  + records() + GoldenPlans.samples() + numbers()
+        try handshake() + gossip() + rows() + records() + GoldenPlans.samples() + numbers()
             + (await GoldenCalls.samples()) + (await GoldenCalls.errors())
     }
 
@@ -188,7 +188,6 @@ enum Golden {
                 }
             })
     }
-
 
     // MARK: Topics
 

@@ -105,7 +105,6 @@ struct MovedOffsetsTests {
         }
     }
 
-
     @Test func aBriefNoticeStandsForTheWholeOne() {
         var history = History(seed: 3)
         history.fill(partitions: 500)

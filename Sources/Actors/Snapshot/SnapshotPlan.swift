@@ -8,9 +8,9 @@ package struct SnapshotOrder: Hashable, Sendable, Codable {
     /// A join or a drain follows.
     package var isBeforeMove: Bool?
     /// Workers of wire version 10 must be told to pack columns, and to leave out the rows of a ``DerivedView``.
-private var packs: Bool = true
-private var derives: Bool = true
-private var derivesTops: Bool = true
+    private var packs: Bool = true
+    private var derives: Bool = true
+    private var derivesTops: Bool = true
     /// All members can read the changed rows of a large key.
     package var writesChanges: Bool?
     package var cold: StateSnapshot.ColdState = .shared

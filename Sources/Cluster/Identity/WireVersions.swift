@@ -12,7 +12,7 @@ package struct WireVersions: Hashable, Sendable, Codable, CustomStringConvertibl
     }
 
     /// The versions that this build speaks with other nodes: its own, and that of the release before. It reads what all have stored.
-package static let current = WireVersions(lowest: 10, highest: 11)
+    package static let current = WireVersions(lowest: 10, highest: 11)
 
     /// The version that a node must speak to read new relations in full. Earlier builds skip what they do not know.
     package static let relations = 2
@@ -20,21 +20,14 @@ package static let current = WireVersions(lowest: 10, highest: 11)
     /// What a node must speak to write snapshots and to begin from them.
     package static let snapshots = 3
 
-
-
-
-
-
     /// What a node must speak to read a change as a list of operations, and ids that are not names.
     package static let operations: Int = 7
-
 
     /// What a node must speak to ask for log-ins and rights.
     package static let access: Int = 7
 
     /// What a node must speak to read tables by the third and the fourth reading rules.
     package static let messageRules: Int = 7
-
 
     /// What a node must speak to take part in releases, and to read amended or erased records.
     package static let releases: Int = 9
@@ -56,7 +49,6 @@ package static let current = WireVersions(lowest: 10, highest: 11)
 
     /// What a node must speak to judge grant options, rights on columns and row policies.
     package static let finerRights: Int = 10
-
 
     /// Snapshots have only the changed rows of a large key.
     package static let rowChanges: Int = 11

@@ -133,10 +133,12 @@ package struct ServerHandshake: Sendable {
                 told: "the node there is also named \(peerName); give this node another --name")
         }
         guard let version = local.wireVersions.negotiated(with: hello.wireVersions) else {
-let advice: String = "; upgrade one release at a time, or stop all nodes of the older one first"
+            let advice: String = "; upgrade one release at a time, or stop all nodes of the older one first"
             throw refuse(
                 "node \(peerName) speaks wire versions \(hello.wireVersions), this node \(local.wireVersions)\(advice)",
-told: "node \(ownName) speaks wire versions \(local.wireVersions), this node \(hello.wireVersions)\(advice)")
+                told:
+                    "node \(ownName) speaks wire versions \(local.wireVersions), this node \(hello.wireVersions)\(advice)"
+            )
         }
         guard hello.hasSecret == (local.secret != nil) else {
             throw hello.hasSecret

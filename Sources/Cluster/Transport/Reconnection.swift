@@ -29,7 +29,7 @@ package enum Reconnection {
 
     /// Makes a call, and repeats it on a new connection whenever its own breaks.
     ///
-    /// - Parameter once: the peer runs the call only once, and gives a repetition the same answer. 
+    /// - Parameter once: the peer runs the call only once, and gives a repetition the same answer.
     package static func call(
         _ path: String, _ body: [UInt8], within timeout: Duration, once: Bool, patience: Duration = limit,
         _ connect: Connect
@@ -42,7 +42,7 @@ package enum Reconnection {
             do throws(CallError) {
                 return try await connection.call(path, body, within: left, ticket: ticket)
             } catch {
-                guard  error.status == .unavailable, !connection.isUsable else { throw error }
+                guard error.status == .unavailable, !connection.isUsable else { throw error }
                 let next: PeerConnection = try await Self.connection(within: min(patience, end - .now), connect)
                 left = end - .now
                 guard next !== connection, left > .zero else { throw error }

@@ -14,7 +14,7 @@ package struct NodeClient: Sendable {
     var authorization: String?
     private let tls: TLSConfiguration?
 
-    var url: String { address.text }
+    package var url: String { address.text }
 
     /// The most bytes of an answer.
     fileprivate static let answerBytesMax = 1 << 30

@@ -66,11 +66,13 @@ private final class ServiceAnswerer: Answerer {
             "the service answers \(answer.status): \(APIClient.shown(answer.body, without: access.headers))"
         switch answer.status {
         case 200...299: return try values(in: answer.body, count: arguments[0].count, shown: shown)
-        case 300...399, 401, 403, 405, 407, 429, 502, 503:
+        case 300...399, 401...403, 405, 407, 429, 502, 503, 529:
             if answer.status == 401 { lookup.withLock { $0 = nil } }
             throw CallFailure(
                 .outage, shown, wait: APIClient.wait(after: answer) ?? (answer.status == 429 ? .seconds(1) : nil))
-        case 408, 409, 425, 500...: throw CallFailure(.passing, shown)
+        case 408, 409, 425, 500...:
+            let wait: Duration? = APIClient.wait(after: answer)
+            throw CallFailure(wait == nil ? .passing : .outage, shown, wait: wait)
         default: throw CallFailure(.lasting, shown)
         }
     }
@@ -133,6 +135,7 @@ private final class ServiceAnswerer: Answerer {
             var (answers, fields): ([UnsafeRawBufferPointer], JSONFields) = ([whole], JSONFields())
             if isBatch {
                 answers = list.find(in: whole).map { fields.read(array: $0) } == true ? fields.fields.map(\.value) : []
+                answers = ordered(answers)
             }
             return answers.map { answer in
                 guard let value: UnsafeRawBufferPointer = path.find(in: answer) else {
@@ -149,6 +152,18 @@ private final class ServiceAnswerer: Answerer {
                 .passing, "option \"records\" finds \(found.count) answers for \(count) arguments; \(shown)")
         }
         return found
+    }
+
+    /// In the order of the arguments. It leaves out answers whose position is missing, or not that of an argument.
+    private func ordered(_ answers: [UnsafeRawBufferPointer]) -> [UnsafeRawBufferPointer] {
+        let given: String? = options.text("position")
+        // Elsewhere, an `index` may mean anything.
+        guard given != nil || options.text("result")?.hasSuffix("embedding") == true else { return answers }
+        var path = JSONPath(given ?? "index")
+        let places: [Int?] = answers.map { path.find(in: $0).flatMap(JSONPath.text(of:)).flatMap { Int($0) } }
+        guard given != nil || Set(places).count > 1 else { return answers }
+        let placed: [Int?: UnsafeRawBufferPointer] = Dictionary(zip(places, answers)) { $1 }
+        return answers.indices.compactMap { placed[$0] }
     }
 
     private static func value(_ written: UnsafeRawBufferPointer, as type: DataType) throws(RowError) -> Datum {

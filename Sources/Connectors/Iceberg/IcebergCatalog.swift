@@ -26,6 +26,7 @@ final class FolderCatalog: IcebergCatalog {
     private static let hint: String = "metadata/version-hint.text"
     /// So many former versions stay for readers that have just found one.
     private static let formerMax: Int = 5
+    private static let bytesMax: Int = 64 << 20
 
     init(_ store: any FileStore, writes: Bool) { (self.store, self.writes) = (store, writes) }
 
@@ -37,12 +38,15 @@ final class FolderCatalog: IcebergCatalog {
         Int32(name.dropFirst("metadata/v".count).prefix(while: \.isNumber)).map(Int.init)
     }
 
-    private static func newest(among names: some Sequence<String>) -> Int? {
-        names.compactMap { own in version(of: own).flatMap { name($0) == own ? $0 : nil } }.max()
+    /// Other writers may compress theirs.
+    private static func newest(among names: some Sequence<String>) -> (version: Int, name: String)? {
+        names.compactMap { own in
+            version(of: own).flatMap { name($0) == own.replacing(".gz", with: "") ? ($0, own) : nil }
+        }.max { $0 < $1 }
     }
 
     func load() async throws -> JSONTree? {
-        guard let version: Int = Self.newest(among: try await store.list("metadata/v").keys) else {
+        guard let (version, name) = Self.newest(among: try await store.list("metadata/v").keys) else {
             known = nil
             guard try await store.list("metadata/").keys.contains(where: { $0.hasSuffix(".metadata.json") }) else {
                 return nil
@@ -51,12 +55,23 @@ final class FolderCatalog: IcebergCatalog {
                 .lasting,
                 "the table in \(store.address) belongs to a catalog; set the options \"catalog\" and \"table\"")
         }
-        let bytes: [UInt8] = try await store.read(Self.name(version), nil)
+        var bytes: [UInt8] = try await store.read(name, nil)
+        guard !writes || name == Self.name(version) else {
+            throw LakeError(
+                .lasting,
+                "the table in \(store.address) has compressed metadata, so a sink would not notice its other writers; name another table"
+            )
+        }
+        do throws(InflateError) {
+            bytes = try BodyEncoding(firstBytesOf: bytes)?.inflate(bytes, bytesMax: Self.bytesMax) ?? bytes
+        } catch {
+            throw LakeError(.lasting, "\(store.address)\(name) \(error.message)")
+        }
         // A crash may have come between a version and its hint.
         if writes, known?.version != version {
             try await store.write(Array("\(version)".utf8), as: Self.hint, isNew: false)
         }
-        known = (version, try LakeError.naming(store.address + Self.name(version)) { try JSONTree(parsing: bytes) })
+        known = (version, try LakeError.naming(store.address + name) { try JSONTree(parsing: bytes) })
         return known?.metadata
     }
 
@@ -84,7 +99,7 @@ final class FolderCatalog: IcebergCatalog {
         try await store.write(Array(table.json.utf8), as: Self.name(version), isNew: true)
         // The number may have been free only because it is so old.
         let names: [String] = Array(try await store.list("metadata/v").keys)
-        guard Self.newest(among: names) == version else {
+        guard Self.newest(among: names)?.version == version else {
             throw LakeError(.conflict, "another writer has changed the table")
         }
         try await store.write(Array("\(version)".utf8), as: Self.hint, isNew: false)
@@ -110,7 +125,7 @@ final class FolderCatalog: IcebergCatalog {
         case "set-snapshot-ref":
             let (id, time): (JSONTree, JSONTree) = (update["snapshot-id"], table["last-updated-ms"])
             table["current-snapshot-id"] = id
-            table["refs"]["main"] = ["snapshot-id": id, "type": "branch"]
+            table["refs"]["main"] = .object(update.members.filter { !["action", "ref-name"].contains($0.key) })
             table["snapshot-log"].elements.append(["snapshot-id": id, "timestamp-ms": time])
         case "remove-snapshots":
             for list in ["snapshots", "snapshot-log"] {

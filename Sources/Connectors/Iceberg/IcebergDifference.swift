@@ -8,6 +8,8 @@ final class IcebergDifference {
         let isRemoved: Bool
         /// Whether both snapshots have the file.
         var stays: Bool = false
+        /// Whether they are the rows that stay, and have the key of one that went. Iceberg does not keep keys unique.
+        var restores: Bool = false
     }
 
     /// The columns that equality deletes compare, and their partition. nil for all partitions.
@@ -30,16 +32,39 @@ final class IcebergDifference {
     /// The old snapshot's, and the new one's.
     private var sides: [Side] = [Side(), Side()]
 
-    /// What an append or a compaction does is known without the snapshot before it.
-    static func needsParent(_ snapshot: JSONTree) -> Bool {
-        !["append", "replace"].contains(snapshot["summary"]["operation"].string)
+    private let key: [Int]
+    private let deletesMax: Int
+    /// The keys that go and do not come again. nil until they are needed.
+    private var lostKeys: Set<RowHash>?
+
+    /// Whether a snapshot is an append or a compaction. Some writers label others so, too, so the files must agree.
+    static func keepsAllRows(_ snapshot: JSONTree, of table: IcebergTable) async throws -> Bool {
+        let id: Int? = snapshot["snapshot-id"].integer
+        let label: String? = snapshot["summary"]["operation"].string
+        guard label == "append" || label == "replace" else { return false }
+        guard let parent: JSONTree = table.snapshot(snapshot["parent-snapshot-id"].integer) else {
+            return try await table.manifests(of: snapshot).contains { $0.removesRows(in: id) } == false
+                || label == "replace"
+        }
+        let old: [IcebergFile] = try await table.files(of: parent)
+        let new: [IcebergFile] = try await table.files(of: snapshot)
+        guard label == "replace" else {
+            return Set(new.filter { $0.snapshot != id || $0.content != .data }.map(\.path)) == Set(old.map(\.path))
+        }
+        let rows: [Int] = [old, new].map { $0.reduce(0) { $0 &+ ($1.content == .data ? $1.rows : 0) } }
+        return old.contains { $0.content != .data }
+            ? rows[1] <= rows[0] : rows[1] == rows[0] && new.allSatisfy { $0.content == .data }
     }
 
     /// - Parameter key: the ids of the fields that tell rows apart, if any do.
     init(from done: Int?, to next: JSONTree?, of table: IcebergTable, key: Set<Int>, deletesMax: Int) async throws {
         self.table = table
+        self.key = key.sorted()
+        self.deletesMax = deletesMax
         let new: [IcebergFile] = try await table.files(of: next)
-        if let next, done != nil, next["parent-snapshot-id"].integer == done, !Self.needsParent(next) {
+        if let next, done != nil, next["parent-snapshot-id"].integer == done,
+            try await Self.keepsAllRows(next, of: table)
+        {
             let id: Int? = next["summary"]["operation"].string == "append" ? next["snapshot-id"].integer : nil
             parts = new.filter { $0.content == .data && $0.snapshot == id }.map { Part(file: $0, isRemoved: false) }
             return
@@ -70,13 +95,18 @@ final class IcebergDifference {
                 }
             }
         }
+        let losing: [IcebergFile] = parts.filter { $0.isRemoved && $0.file.content == .data }.map(\.file)
+        let types: [Int: JSONTree] = Dictionary(uniqueKeysWithValues: key.map { ($0, table.field($0)["type"]) })
+        for file in new
+        where !key.isEmpty && file.content == .data && paths[0].contains(file.path)
+            && losing.contains(where: { $0.mayShare(types, with: file) })
+        {
+            parts.append(Part(file: file, isRemoved: false, stays: true, restores: true))
+        }
     }
 
     private func partitionFields(of file: IcebergFile) -> [Int] {
-        let spec: JSONTree? = table.metadata["partition-specs"].elements.first {
-            $0["spec-id"].integer == file.partition.spec
-        }
-        return (spec?["fields"].elements ?? []).filter { $0["transform"] != "void" }.map {
+        table.partitionFields(of: file).filter { $0["transform"] != "void" }.map {
             $0["source-id"].integer ?? -1
         }
     }
@@ -108,9 +138,40 @@ final class IcebergDifference {
     /// The sorted positions of a part's rows if its file stays, and else of all other rows.
     func positions(of part: Part) async throws -> [Int64] {
         guard part.file.content == .data else { return [] }
+        guard !part.restores else { return try await restored(in: part.file) }
         let own: [Int64] = try await deleted(from: part.file, side: part.isRemoved ? 0 : 1)
         guard part.stays else { return own }
         return try await Set(deleted(from: part.file, side: part.isRemoved ? 1 : 0)).subtracting(own).sorted()
+    }
+
+    private func restored(in file: IcebergFile) async throws -> [Int64] {
+        if lostKeys == nil { lostKeys = try await findLostKeys() }
+        guard let lostKeys, !lostKeys.isEmpty else { return [] }
+        var found: Set<Int64> = []
+        try await forEachGroup(of: file, key) { keys, first in
+            found.formUnion(keys.indices.filter { lostKeys.contains(keys[$0]) }.map { Int64(first + $0) })
+        }
+        return found.isEmpty ? [] : try await found.subtracting(deleted(from: file, side: 1)).sorted()
+    }
+
+    private func findLostKeys() async throws -> Set<RowHash> {
+        var lost: Set<RowHash> = []
+        for part in parts where part.file.content == .data && !part.restores {
+            let listed: Set<Int64> = Set(try await positions(of: part))
+            guard !part.stays || !listed.isEmpty else { continue }
+            try await forEachGroup(of: part.file, key) { keys, first in
+                let own: [RowHash] = keys.indices.filter { listed.contains(Int64(first + $0)) == part.stays }.map {
+                    keys[$0]
+                }
+                if part.isRemoved { lost.formUnion(own) } else { lost.subtract(own) }
+            }
+            guard lost.count <= deletesMax else {
+                throw LakeError(
+                    .lasting,
+                    "a snapshot removes \(lost.count) rows or more, and deletes_max is \(deletesMax); raise it")
+            }
+        }
+        return lost
     }
 
     private func deleted(from file: IcebergFile, side: Int) async throws -> [Int64] {
@@ -134,10 +195,20 @@ final class IcebergDifference {
     /// Passes on the values of some fields, and the position of the first.
     private func forEachGroup(of file: IcebergFile, _ ids: [Int], _ body: ([RowHash], Int) -> Void) async throws {
         let footer: ParquetFooter = try await table.footer(of: file)
-        let places: [Int?] = ids.map { id in
-            footer.place(
-                of: id, named: table.schema["fields"].elements.first { $0["id"].integer == id }?["name"].string ?? "")
+        let fields: [(place: Int?, value: String)] = try ids.map { id in
+            let own = try IcebergProjection(["": table.field(id)], in: file, footer, of: table)
+            // Values are compared as texts, and other types have several spellings.
+            guard
+                own.constants.isEmpty || ["boolean", "int", "long", "date", "string"].contains(table.field(id)["type"])
+            else {
+                throw LakeError(
+                    .lasting,
+                    "\(file.path) lacks the column \(table.field(id)["name"].json), by which rows are deleted; let the table's writer compact it"
+                )
+            }
+            return (own.names.keys.first, own.constants[""]?.json ?? "null")
         }
+        let places: [Int?] = fields.map(\.place)
         guard file.content == .data || !ids.isEmpty && !places.contains(nil) else {
             throw LakeError(
                 .lasting,
@@ -149,7 +220,7 @@ final class IcebergDifference {
             try Task.checkCancellation()
             let pieces: [FilePiece] = try await table.store.pieces(
                 of: table.store.name(of: file.path), places.compactMap { $0.map { group.chunks[$0] } })
-            do { body(try await EqualityDeletes.values(at: places, group: number, of: footer, pieces), first) } catch {
+            do { body(try await EqualityDeletes.values(of: fields, group: number, of: footer, pieces), first) } catch {
                 throw LakeError(LakeError(error).kind, "\(file.path): \(error)")
             }
             first += group.rows

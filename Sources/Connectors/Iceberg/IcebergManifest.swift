@@ -29,6 +29,22 @@ struct IcebergFile: Sendable {
     /// If it is a deletion vector. One file may have several.
     var vector: (dataFile: String, bytes: Range<Int>)?
 
+    /// False if their bounds show that no two rows agree in these fields.
+    ///
+    /// - Parameter types: by the fields' ids.
+    func mayShare(_ types: [Int: JSONTree], with other: IcebergFile) -> Bool {
+        func number(_ bytes: [UInt8]) -> Int {
+            bytes.reversed().reduce(bytes.last ?? 0 < 0x80 ? 0 : -1) { $0 << 8 | Int($1) }
+        }
+        return types.allSatisfy { id, type in
+            [(upper[id], other.lower[id]), (other.upper[id], lower[id])].allSatisfy { end, start in
+                guard let end, let start else { return true }
+                if type == "string" { return !end.lexicographicallyPrecedes(start) }
+                return !["int", "long", "date", "timestamptz"].contains(type) || number(end) >= number(start)
+            }
+        }
+    }
+
     mutating func set(_ bounds: [Int: ClosedRange<Int64>], of fields: [LakeField]) {
         for field in fields {
             func bytes(_ value: Int64?) -> [UInt8]? {
@@ -58,6 +74,15 @@ struct IcebergManifest: Sendable {
     ]
 
     // MARK: Reading
+
+    static func unlisted(_ path: String, spec: Int) -> IcebergManifest {
+        IcebergManifest(path: path, numbers: numberFields.map { $0.name == "partition_spec_id" ? spec : 0 })
+    }
+
+    /// Whether this snapshot has written it, and has deleted files or added deletes with it.
+    func removesRows(in snapshot: Int?) -> Bool {
+        numbers[5] == snapshot && (numbers[8] > 0 || numbers[2] != 0 && numbers[6] > 0)
+    }
 
     private static func forEachRecord(in bytes: [UInt8], _ body: (JSONB) -> Void) throws {
         var rest: ArraySlice<UInt8> = bytes[...]

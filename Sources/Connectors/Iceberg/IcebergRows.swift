@@ -37,6 +37,19 @@ final class IcebergRows {
     /// Refuses values that the table cannot hold.
     func check(_ changes: [Delta]) throws {
         try NetChange.check(changes, fields: sink.columns.map { LakeField($0, id: 0) })
+        let required: [String?] = table.schema["fields"].elements.filter { $0["required"] == .word("true") }.map {
+            $0["name"].string
+        }
+        let places: [Int] = sink.columns.indices.filter { required.contains(sink.columns[$0].name) }
+        guard !places.isEmpty else { return }
+        for rows in NetChange(changes, fields: sink.columns.map { LakeField($0, id: 0) }, key: key).added {
+            guard let place: Int = places.first(where: { (0..<rows.count).contains(where: rows.columns[$0].isNull) })
+            else { continue }
+            throw LakeError(
+                .lasting,
+                "column \"\(sink.columns[place].name)\" is required in \(table.location), and a row has NULL; correct the row, or make the column optional"
+            )
+        }
     }
 
     /// How many rows the table has. Another engine may have rewritten its files, but not added or deleted rows.

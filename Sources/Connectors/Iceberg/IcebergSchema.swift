@@ -3,18 +3,26 @@ internal import Lake
 
 /// Between the schemas in a table's metadata and our columns.
 enum IcebergSchema {
-    static func tree(_ fields: [LakeField], id: Int) -> JSONTree {
+    /// Fields that `former` has keep what its owner has said of them: comments, defaults, `required`, and the key.
+    static func tree(_ fields: [LakeField], id: Int, after former: JSONTree = .null) -> JSONTree {
         let all: [JSONTree] = fields.map { field in
             let list: JSONTree = [
                 "type": "list", "element-id": .number(field.elementID), "element": .text(field.typeName),
                 "element-required": .word("false"),
             ]
-            return [
-                "id": .number(field.id), "name": .text(field.name), "required": .word("false"),
-                "type": field.elementID == 0 ? .text(field.typeName) : list,
-            ]
+            var own: JSONTree =
+                former["fields"].elements.first { $0["id"].integer == field.id } ?? [
+                    "id": .number(field.id), "required": .word("false"),
+                ]
+            own["name"] = .text(field.name)
+            own["type"] = field.elementID == 0 ? .text(field.typeName) : list
+            return own
         }
-        return ["type": "struct", "schema-id": .number(id), "fields": .list(all)]
+        var schema: JSONTree = ["type": "struct", "schema-id": .number(id), "fields": .list(all)]
+        if former["identifier-field-ids"].elements.allSatisfy(all.map { $0["id"] }.contains) {
+            schema["identifier-field-ids"] = former["identifier-field-ids"]
+        }
+        return schema
     }
 
     /// Structs and maps are jsonb.
@@ -30,7 +38,8 @@ enum IcebergSchema {
     /// Whether a schema has just these fields.
     static func isSame(_ schema: JSONTree, _ fields: [LakeField]) -> Bool {
         schema["fields"].elements.elementsEqual(tree(fields, id: 0)["fields"].elements) {
-            $0["id"] == $1["id"] && $0["required"] == $1["required"] && column($0) == column($1)
+            $0["id"] == $1["id"] && $0["type"]["element-required"] == $1["type"]["element-required"]
+                && column($0) == column($1)
         }
     }
 

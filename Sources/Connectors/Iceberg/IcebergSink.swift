@@ -7,6 +7,7 @@ internal import Lake
 /// Each commit leaves a random mark in the table. A batch's note has the mark that it follows, and its own. So a batch is committed
 /// only on top of the one before it, whoever tries and however late.
 actor IcebergSink: SinkTarget {
+    nonisolated let hasSchema: Bool = true
     private let sink: SinkDefinition
     private let access: IcebergAccess
     private let snapshotsKept, rowsMax: Int
@@ -96,11 +97,21 @@ actor IcebergSink: SinkTarget {
     private func claim(_ rows: IcebergRows) async throws {
         let files: [IcebergFile] = try await rows.table.files(of: rows.table.current)
         guard files.isEmpty || sink.forgetsUpTo != nil else { throw refusal("has rows that this sink has not written") }
+        let fields: [LakeField] = try rows.fields(keepingRows: false)
+        guard IcebergSchema.isSame(rows.table.schema, fields) || Self.mark(Self.ownerName, of: rows.table) != nil else {
+            let columns: [String] = rows.table.schema["fields"].elements.map(IcebergSchema.column).map {
+                "\($0.name) \($0.typeName)"
+            }
+            throw LakeError(
+                .lasting,
+                "the Iceberg table \"\(access.name)\" has the columns (\(columns.joined(separator: ", "))). Give the sink a view with just these, or name another table"
+            )
+        }
         let marks: [String: JSONTree] = [
             Self.ownerName: .text(owner), Self.markName: .text(Self.newMark), IcebergRows.countName: "0",
         ]
         try await rows.table.commit(
-            .init(removed: Set(files.map(\.path)), marks: marks), as: rows.fields(keepingRows: false))
+            .init(removed: Set(files.map(\.path)), marks: marks), as: fields)
     }
 
     private func hasArrived(_ record: SinkRecord, in table: IcebergTable) throws -> Bool {
@@ -137,11 +148,12 @@ actor IcebergSink: SinkTarget {
             }
             own.expected = mark
             try await rows.compact(marks: [Self.markName: .text(mark)])
-            guard own.mayHaveLeftovers || rows.table.snapshots.count >= own.snapshotsKept + Self.expiredAtOnce else {
+            let kept: [JSONTree] = rows.table.history(atLeast: own.snapshotsKept)
+            guard own.mayHaveLeftovers || rows.table.snapshots.count >= kept.count + Self.expiredAtOnce else {
                 return
             }
             try await rows.table.expire(
-                allBut: Array(rows.table.ancestors.prefix(own.snapshotsKept)), in: ["data/", "metadata/"],
+                allBut: kept, in: ["data/", "metadata/"],
                 sweeps: own.mayHaveLeftovers)
             own.mayHaveLeftovers = false
         }

@@ -61,10 +61,18 @@ struct IcebergSource: SplitSource {
     /// Sets the snapshot to read next. Returns false if there is none.
     private func choose(_ position: inout Position, in table: IcebergTable, _ task: SourceTask) async throws -> Bool {
         let (line, uuid): ([JSONTree], String) = (table.ancestors, table.metadata["table-uuid"].string ?? "")
+        guard
+            !line.isEmpty && line[0]["snapshot-id"].integer != nil
+                || [.null, .number(-1)].contains(table.metadata["current-snapshot-id"])
+        else {
+            throw LakeError(
+                .lasting,
+                "the current snapshot of \"\(access.name)\", \(table.metadata["current-snapshot-id"].json), is not listed, or its id is no `long`; let the table's writer repair it"
+            )
+        }
         let child: JSONTree? = line.first { position.done != nil && $0["parent-snapshot-id"].integer == position.done }
-        let hasBase: Bool =
-            position.done == nil || table.snapshot(position.done) != nil
-            || child.map(IcebergDifference.needsParent) == false
+        var hasBase: Bool = position.done == nil || !line.isEmpty && table.snapshot(position.done) != nil
+        if !hasBase, let child { hasBase = try await IcebergDifference.keepsAllRows(child, of: table) }
         if position.table != uuid || !hasBase || position.next != nil && table.snapshot(position.next) == nil {
             if position.table != nil {
                 let reason: String = "\"\(access.name)\" was replaced, or has expired snapshots that were not read"
@@ -114,8 +122,9 @@ struct IcebergSource: SplitSource {
                     .lasting,
                     "a snapshot of \"\(access.name)\" deletes or changes rows; create the source with a primary key")
             }
-            try await forEachRecords(of: part, listed, from: number == position.part ? position.row : 0, fields, table)
-            {
+            try await forEachRecords(
+                of: part, listed, from: number == position.part ? position.row : 0, fields, table, task
+            ) {
                 records, row in
                 batch.add(records, to: fed, from: Origin(name: part.file.path))
                 guard batch.bytes >= Self.batchBytes else { return }
@@ -146,10 +155,30 @@ struct IcebergSource: SplitSource {
             else {
                 throw LakeError(.passing, "\"\(access.name)\" has no column \"\(name)\"; drop it from the source")
             }
+            if let type: String = IcebergProjection.unsupported(in: rest[place]["type"]) {
+                throw LakeError(
+                    .lasting,
+                    "column \"\(name)\" of \"\(access.name)\" has the type \(type), which cannot be read; drop it from the source"
+                )
+            }
             ids[name] = rest[place]["id"].integer
             found[name] = rest.remove(at: place)
         }
+        rest.removeAll { IcebergProjection.unsupported(in: $0["type"]) != nil }
         return found.merging(rest.map { ($0["name"].string ?? "", $0) }) { own, _ in own }
+    }
+
+    /// A column that the source does not have must not make a row too large.
+    private func withinLimit(
+        _ row: UnsafeRawBufferPointer, _ task: SourceTask, _ body: (UnsafeRawBufferPointer) -> Void
+    ) throws {
+        guard row.count > SourceDecoder.recordBytesMax else { return body(row) }
+        let all: [String: JSONTree] = try JSONTree(parsing: Array(row)).members
+        let own: [String: JSONTree] = all.filter { name, _ in fed.schema.columns.contains { $0.name == name } }
+        if own.count < all.count {
+            task.note("large rows are copied only with the source's columns; one that is added later is NULL in them")
+        }
+        Array(JSONTree.object(own).json.utf8).withUnsafeBytes(body)
     }
 
     /// Passes on records, and the position behind them.
@@ -157,22 +186,12 @@ struct IcebergSource: SplitSource {
     /// - Parameter positions: see ``IcebergDifference/positions(of:)``.
     private func forEachRecords(
         of part: Part, _ positions: [Int64], from start: Int, _ fields: [String: JSONTree], _ table: IcebergTable,
-        _ body: (RecordSet, Int) async throws -> Void
+        _ task: SourceTask, _ body: (RecordSet, Int) async throws -> Void
     ) async throws {
         let footer: ParquetFooter = try await table.footer(of: part.file)
-        var names: [Int: String] = [:]
-        for (name, field) in fields where !part.isRemoved || key.contains(name) {
-            if let place: Int = footer.place(of: field["id"].integer ?? 0, named: field["name"].string ?? "") {
-                names[place] = name
-            } else if field["initial-default"] != .null || footer.outline.fields.contains(where: { $0.id < 0 }),
-                fed.schema.columns.contains(where: { $0.name == name })
-            {
-                throw LakeError(
-                    .lasting,
-                    "\(part.file.path) lacks the column \"\(name)\", whose values may be in the table's metadata; let the table's writer compact it"
-                )
-            }
-        }
+        let projection = try IcebergProjection(
+            fields.filter { !part.isRemoved || key.contains($0.key) }, in: part.file, footer, of: table)
+        let names: [Int: String] = projection.names
         let input: FormatInput = FormatInput(messagesOf: fed.schema)
         let reader: UnpackedReader = UnpackedReader(input)
         var (end, passed): (Int, Int) = (0, 0)
@@ -189,14 +208,18 @@ struct IcebergSource: SplitSource {
                 try await footer.forEachLines(of: number, names: names, pieces) { lines in
                     try Task.checkCancellation()
                     var (builder, lengths): (RecordBuilder, [RecordSet.Lengths]) = (RecordBuilder(input), [])
-                    lines.withUnsafeBytes { all in
+                    try lines.withUnsafeBytes { all in
                         for line in all.split(separator: 0x0A).map({ UnsafeRawBufferPointer(rebasing: $0) }) {
                             defer { row += 1 }
                             guard row >= start, (firstListed(from: row) == row) == part.stays else { continue }
-                            lengths.append(
-                                .init(
-                                    reading: part.isRemoved ? nil : line, key: part.isRemoved ? line : nil,
-                                    with: reader, into: &builder))
+                            try projection.withRow(line) { whole in
+                                try withinLimit(whole, task) {
+                                    lengths.append(
+                                        .init(
+                                            reading: part.isRemoved ? nil : $0, key: part.isRemoved ? $0 : nil,
+                                            with: reader, into: &builder))
+                                }
+                            }
                         }
                     }
                     try await body(RecordSet(bytes: builder.bytes, lengths: lengths), max(row, start))

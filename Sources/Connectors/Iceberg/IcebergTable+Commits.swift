@@ -59,15 +59,16 @@ extension IcebergTable {
     static func schemaUpdates(to fields: [LakeField], in metadata: JSONTree) -> (schema: JSONTree, updates: [JSONTree])
     {
         let all: [JSONTree] = metadata["schemas"].elements
-        let same: [JSONTree] = all.filter { IcebergSchema.isSame($0, fields) }
-        if let own: JSONTree = same.first(where: { $0["schema-id"] == metadata["current-schema-id"] }) {
-            return (own, [])
+        let present: JSONTree = all.first { $0["schema-id"] == metadata["current-schema-id"] } ?? .null
+        if present != .null, IcebergSchema.isSame(present, fields) { return (present, []) }
+        let new: JSONTree = IcebergSchema.tree(
+            fields, id: (all.compactMap { $0["schema-id"].integer }.max() ?? -1) &+ 1, after: present)
+        func notes(_ schema: JSONTree) -> [JSONTree] {
+            schema["fields"].elements.flatMap { [$0["doc"], $0["required"]] } + schema["identifier-field-ids"].elements
         }
-        if let own: JSONTree = same.last {
+        if let own: JSONTree = all.last(where: { IcebergSchema.isSame($0, fields) && notes($0) == notes(new) }) {
             return (own, [["action": "set-current-schema", "schema-id": own["schema-id"]]])
         }
-        let new: JSONTree = IcebergSchema.tree(
-            fields, id: (all.compactMap { $0["schema-id"].integer }.max() ?? -1) &+ 1)
         let last: Int = fields.reduce(metadata["last-column-id"].integer ?? 0) { max($0, $1.id, $1.elementID) }
         return (
             new,
@@ -100,7 +101,10 @@ extension IcebergTable {
         ]
         snapshot["parent-snapshot-id"] = current?["snapshot-id"] ?? .null
         updates.append(["action": "add-snapshot", "snapshot": snapshot])
-        updates.append(["action": "set-snapshot-ref", "ref-name": "main", "type": "branch", "snapshot-id": .number(id)])
+        let branch: [String: JSONTree] = [
+            "action": "set-snapshot-ref", "ref-name": "main", "type": "branch", "snapshot-id": .number(id),
+        ]
+        updates.append(.object(metadata["refs"]["main"].members.merging(branch) { $1 }))
         if !change.marks.isEmpty { updates.append(["action": "set-properties", "updates": .object(change.marks)]) }
         metadata = try await catalog.commit(updates, on: metadata)
         guard current?["snapshot-id"].integer == id else {
@@ -156,6 +160,21 @@ extension IcebergTable {
         return all
     }
 
+    /// So many of the newest snapshots, and more if the table's settings ask for them.
+    func history(atLeast count: Int) -> [JSONTree] {
+        func setting(_ name: String) -> Int? {
+            metadata["refs"]["main"][name].integer
+                ?? metadata["properties"]["history.expire." + name].string.flatMap { Int($0) }
+        }
+        let since: Int = setting("max-snapshot-age-ms").map { Int(WallClock.microseconds / 1000) - max($0, 0) } ?? .max
+        let all: [JSONTree] = ancestors
+        return Array(
+            all.prefix(
+                max(
+                    count, setting("min-snapshots-to-keep") ?? 0, all.count { $0["timestamp-ms"].integer ?? 0 >= since }
+                )))
+    }
+
     /// Removes all other snapshots, except those of tags and branches, and deletes the files that only they have needed.
     /// Returns the addresses of all that is still needed.
     ///
@@ -164,7 +183,10 @@ extension IcebergTable {
     ///   - sweeps: whether it also looks for the files of commits that have failed.
     @discardableResult
     func expire(allBut kept: [JSONTree], in folders: [String], sweeps: Bool) async throws -> Set<String> {
-        let named: [JSONTree] = (kept + metadata["refs"].members.values).map { $0["snapshot-id"] }
+        let others: [JSONTree] = metadata["refs"].members.flatMap {
+            $0 != "main" && $1["type"] == "branch" ? ancestors(of: $1["snapshot-id"]) : [$1]
+        }
+        let named: [JSONTree] = (kept + others).map { $0["snapshot-id"] }
         let mayDelete: Bool = metadata["properties"]["gc.enabled"].string != "false"
         // Another engine may be about to publish a newer one.
         let oldest: Int = kept.last?["sequence-number"].integer ?? 0

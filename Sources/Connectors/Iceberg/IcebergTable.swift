@@ -42,21 +42,54 @@ final class IcebergTable {
         metadata["schemas"].elements.first { $0["schema-id"] == metadata["current-schema-id"] } ?? metadata["schema"]
     }
 
+    /// The ids for files that have only names. Null if the table has none.
+    var nameMapping: JSONTree {
+        get throws {
+            guard let text: String = metadata["properties"]["schema.name-mapping.default"].string else { return .null }
+            return try LakeError.naming("the name mapping of \(location)") { try JSONTree(parsing: Array(text.utf8)) }
+        }
+    }
+
+    func field(_ id: Int) -> JSONTree {
+        ([schema] + metadata["schemas"].elements).lazy.flatMap { $0["fields"].elements }.first {
+            $0["id"].integer == id
+        } ?? ["id": .number(id)]
+    }
+
+    func partitionFields(of file: IcebergFile) -> [JSONTree] {
+        let spec: JSONTree? = metadata["partition-specs"].elements.first {
+            $0["spec-id"].integer == file.partition.spec
+        }
+        return (spec?["fields"] ?? metadata["partition-spec"]).elements
+    }
+
     func snapshot(_ id: Int?) -> JSONTree? { snapshots.last { $0["snapshot-id"].integer == id } }
 
     /// The current snapshot, and those before it that are left.
-    var ancestors: [JSONTree] {
+    var ancestors: [JSONTree] { ancestors(of: metadata["current-snapshot-id"]) }
+
+    func ancestors(of id: JSONTree) -> [JSONTree] {
         var rest: [Int?: JSONTree] = Dictionary(snapshots.map { ($0["snapshot-id"].integer, $0) }) { $1 }
         var all: [JSONTree] = []
         while let next: JSONTree = rest.removeValue(
-            forKey: (all.last?["parent-snapshot-id"] ?? metadata["current-snapshot-id"]).integer)
+            forKey: (all.last?["parent-snapshot-id"] ?? id).integer)
         { all.append(next) }
         return all
     }
 
     func manifests(of snapshot: JSONTree?) async throws -> [IcebergManifest] {
         guard let snapshot else { return [] }
+        guard (1...3).contains(metadata["format-version"].integer ?? 0) else {
+            throw LakeError(
+                .lasting, "\(location) has the format \(metadata["format-version"].json), but only 1 to 3 are read")
+        }
         guard let path: String = snapshot["manifest-list"].string else {
+            // The first writers named the manifests here, without their partition specs.
+            if case .list(let paths) = snapshot["manifests"], metadata["partition-specs"].elements.count <= 1 {
+                return paths.map {
+                    IcebergManifest.unlisted($0.string ?? "", spec: metadata["default-spec-id"].integer ?? 0)
+                }
+            }
             throw LakeError(.lasting, "a snapshot of \(location) has no manifest list")
         }
         if lists[path] == nil {
@@ -106,11 +139,19 @@ final class IcebergTable {
                 .lasting, "\(file.path) is \(file.format), but only Parquet is read; let the table's writer convert it")
         }
         let name: String = try store.name(of: file.path)
-        var tail: [UInt8] = try await store.read(name, (0..<file.bytes).suffix(64 << 10))
-        let size: Int = ParquetFooter.size(endingWith: tail)
-        if size > tail.count, size < file.bytes { tail = try await store.read(name, (0..<file.bytes).suffix(size)) }
-        let footer: ParquetFooter = try LakeError.naming(file.path) {
-            try ParquetFooter(FilePiece(offset: file.bytes - tail.count, bytes: tail))
+        func read(size: Int) async throws -> ParquetFooter {
+            var tail: [UInt8] = try await store.read(name, (0..<size).suffix(64 << 10))
+            let needed: Int = ParquetFooter.size(endingWith: tail)
+            if needed > tail.count, needed < size { tail = try await store.read(name, (0..<size).suffix(needed)) }
+            return try LakeError.naming(file.path) {
+                try ParquetFooter(FilePiece(offset: size - tail.count, bytes: tail))
+            }
+        }
+        let footer: ParquetFooter
+        do { footer = try await read(size: file.bytes) } catch {
+            // Some manifests have a wrong size, and other engines do not mind.
+            guard let size: Int = try await store.list(name)[name], size != file.bytes else { throw error }
+            footer = try await read(size: size)
         }
         guard footer.outline.groups.map(\.rows).reduce(0, +) == file.rows else {
             throw LakeError(.lasting, "\(file.path) does not have the \(file.rows) rows that its manifest says")

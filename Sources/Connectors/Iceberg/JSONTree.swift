@@ -20,7 +20,7 @@ enum JSONTree: Sendable, Equatable {
         self = tree
     }
 
-    private init(json: JSONB) {
+    init(json: JSONB) {
         switch json.kind {
         case .null: self = .null
         case .boolean: self = .word("\(json.isTrue)")

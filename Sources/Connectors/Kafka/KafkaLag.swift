@@ -18,13 +18,14 @@ struct KafkaLag {
         guard looked.map({ .now - $0 >= Self.interval }) ?? true else { return nil }
         defer { looked = .now }
         let behind: [KafkaCursor] = cursors.filter { !$0.isCaughtUp }
-        guard !behind.isEmpty else { return SourceLag(records: 0, microseconds: 0) }
+        let held: Int64 = cursors.map(\.heldBack).reduce(0, +)
+        guard !behind.isEmpty else { return SourceLag(records: held, microseconds: held == 0 ? 0 : nil) }
         do throws(LogError) {
             let partitions: [TopicPartition] = behind.map { TopicPartition($0.topic, $0.partition) }
             let ends: [TopicPartition: Int64] = try await asker.offsets(partitions, at: .end)
             let counts: [Int64] = zip(behind, partitions).map { max(0, (ends[$1] ?? 0) - $0.position) }
             let oldest: Int64? = zip(behind, counts).compactMap { $1 > 0 ? times[$0.partition] : nil }.min()
-            let records: Int64 = counts.reduce(0, +)
+            let records: Int64 = counts.reduce(held, +)
             return SourceLag(
                 records: records, microseconds: records == 0 ? 0 : oldest.map { max(0, WallClock.microseconds - $0) })
         } catch {

@@ -136,7 +136,7 @@ struct KafkaSource: DividedSource {
             if let lag: SourceLag = await gauge.look(at: cursors, asker) { writer.report(lag) }
             var hasIdle: Bool = false
             // A partition that cannot be reached is not idle: it may have records of any age.
-            for cursor in cursors where idleTimeout != nil && cursor.isCaughtUp {
+            for cursor in cursors where idleTimeout != nil && cursor.isCaughtUp && cursor.heldBack == 0 {
                 guard let idleTimeout, let since = silentSince[cursor.partition], .now - since > idleTimeout else {
                     continue
                 }
@@ -184,7 +184,7 @@ struct KafkaSource: DividedSource {
                 throw LogError(
                     .offsetOutOfRange,
                     gaps.map(\.text).joined(separator: "; ")
-                        + ". Create the source anew, with on_gap = 'continue' if it shall go on next time")
+                        + ". To go on without them, say ALTER SOURCE … SET (on_gap = 'continue')")
             }
             let new = (seen..<max(state.partitions.count, seen)).map {
                 TopicPartition(schema.topic, $0)

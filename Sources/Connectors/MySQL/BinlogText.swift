@@ -76,7 +76,12 @@ enum BinlogText {
             guard let start = inet_ntop(isShort ? AF_INET : AF_INET6, bytes.baseAddress, out.baseAddress, 64) else {
                 return
             }
-            text += UnsafeRawBufferPointer(start: start, count: strlen(start))
+            var groups: [Substring] = String(cString: start).split(separator: ":", omittingEmptySubsequences: false)
+            // MariaDB also shortens a single group of zeros.
+            if !groups.contains(""), let place: Int = groups.firstIndex(of: "0") {
+                groups[place] = place == 0 || place == 7 ? ":" : ""
+            }
+            text += groups.joined(separator: ":").utf8
         }
     }
 }

@@ -58,14 +58,15 @@ extension [CatalogOperation] {
                     throw refusal("has the option \"\(name)\", which needs archive = true")
                 }
                 guard table.retention != nil else { continue }
-                var wasArchived: Bool? = state.archivingTable(of: table.topic)?.schema.isArchived
-                // A dropped table leaves its archive.
-                if wasArchived == nil, let index: ArchiveIndex = context.archived?.index {
+                let former: TableSchema? = state.archivingTable(of: table.topic)?.schema
+                var wasArchived: Bool = former?.isArchived ?? false
+                // A table leaves its files when it is dropped, or no longer archived.
+                if !wasArchived, former?.retention == nil, let index: ArchiveIndex = context.archived?.index {
                     wasArchived = try await context.once { () async throws(LogError) in
                         try await index.read()[table.topic] != nil
                     }
                 }
-                guard wasArchived == true else { continue }
+                guard wasArchived else { continue }
                 throw refusal(
                     "would lose all archived records that are older than its retention; say archive = true, or remove the option \"retention\", too"
                 )

@@ -17,8 +17,8 @@ internal import Logging
     private var topics: [String: TopicArchiver] = [:]
     private var wanted = ByCatalog<[String]>()
     /// That of the catalog when the index was last read.
-private var version: Int64?
-private var isBusy: Bool = false
+    private var version: Int64?
+    private var isBusy: Bool = false
     private var erasures: Int = 0
 
     nonisolated init(
@@ -34,45 +34,47 @@ private var isBusy: Bool = false
 
     static let job: String = "archive"
 
-/// The generation is over.
-func close() {
-tools = nil
-topics = [:]
-version = nil
-}
+    /// The generation is over.
+    func close() {
+        tools = nil
+        topics = [:]
+        version = nil
+    }
 
-func orders() async -> [JobOrder] {
-guard let log: ArchivedLog = context.archived, !context.configuration.holds.isDrill else { return [] }
-// Another node may have dropped a topic.
-if log.reader != nil, exchange(&version, with: control.state.catalogVersion) != version {
-do { try await log.index.read() } catch { version = nil }
-}
-let archived: [String] = wanted(control.state) { state in
-state.topics.keys.filter { state.archivingTable(of: $0)?.schema.isArchived == true }
-}
-return (log.index.state.all.values.map { $0.head.topic ?? $0.head.folder + "/" } + archived).map { name in
-JobOrder(Self.job, of: name, takesTurns: true, Chore { try await self.step(name, log) })
-}
-}
+    func orders() async -> [JobOrder] {
+        guard let log: ArchivedLog = context.archived, !context.configuration.holds.isDrill else { return [] }
+        // Another node may have dropped a topic.
+        if log.reader != nil, exchange(&version, with: control.state.catalogVersion) != version {
+            do { try await log.index.read() } catch { version = nil }
+        }
+        let archived: [String] = wanted(control.state) { state in
+            state.topics.keys.filter { state.archivingTable(of: $0)?.schema.isArchived == true }
+        }
+        return (log.index.state.all.values.map { $0.head.topic ?? $0.head.folder + "/" } + archived).map { name in
+            JobOrder(Self.job, of: name, takesTurns: true, Chore { try await self.step(name, log) })
+        }
+    }
 
-/// - Parameter name: a topic, or the folder of a dropped one with a slash.
-private func step(_ name: String, _ log: ArchivedLog) async throws -> Wake {
-// An erasure says itself when its records may go.
-guard erasures == 0, !control.state.catalog.releases.all.contains(where: { $0.erasure?.topic == name }) else { return .after(.seconds(1)) }
-let hasMore: Bool = try await alone(log) { tools in
-guard !name.hasSuffix("/") else {
-try await delete(String(name.dropLast()), tools)
-return false
-}
-return try await archiver(of: name, tools)?.advance(
-below: generation.progress.committed.frontier,
-makesSnapshots: context.configuration.snapshots?.interval != nil) == true
-}
-let interval: Int64 = control.state.archivingTable(of: name)?.schema.archiveInterval ?? .max
-return .after(.microseconds(hasMore ? 1 : min(max(interval / 10, 1_000_000), 10_000_000)))
-}
+    /// - Parameter name: a topic, or the folder of a dropped one with a slash.
+    private func step(_ name: String, _ log: ArchivedLog) async throws -> Wake {
+        // An erasure says itself when its records may go.
+        guard erasures == 0, !control.state.catalog.releases.all.contains(where: { $0.erasure?.topic == name }) else {
+            return .after(.seconds(1))
+        }
+        let hasMore: Bool = try await alone(log) { tools in
+            guard !name.hasSuffix("/") else {
+                try await delete(String(name.dropLast()), tools)
+                return false
+            }
+            return try await archiver(of: name, tools)?.advance(
+                below: generation.progress.committed.frontier,
+                makesSnapshots: context.configuration.snapshots?.interval != nil) == true
+        }
+        let interval: Int64 = control.state.archivingTable(of: name)?.schema.archiveInterval ?? .max
+        return .after(.microseconds(hasMore ? 1 : min(max(interval / 10, 1_000_000), 10_000_000)))
+    }
 
-/// Runs `body` as the index's only writer.
+    /// Runs `body` as the index's only writer.
     private func alone<Value>(_ log: ArchivedLog, _ body: @NodeActor (TopicArchiver.Tools) async throws -> Value)
         async throws -> Value
     {

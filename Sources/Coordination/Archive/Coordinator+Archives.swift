@@ -42,6 +42,19 @@ extension Coordinator {
         }
     }
 
+    /// Reads from each file whose records the log no longer has. Returns false if the node has no archive.
+    package func checkArchive() async throws -> Bool {
+        guard let log: ArchivedLog = context.archived, log.reader != nil else { return false }
+        for own in try await log.index.read().all.values {
+            guard let topic: String = own.head.topic else { continue }
+            for stretch in own.stretches.values.joined() {
+                _ = try await log.read(
+                    TopicPartition(topic, stretch.partition), from: stretch.offsets.lowerBound, bytesMax: 1)
+            }
+        }
+        return true
+    }
+
     /// Whether this node drives the epochs, and cannot keep the archive up to date.
     package var archiveFails: Bool { context.jobs.lines.contains { $0.kind == Archiver.job && $0.problem != nil } }
 }

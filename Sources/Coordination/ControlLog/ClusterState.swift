@@ -72,8 +72,6 @@ package struct ClusterState: Hashable, Sendable, Codable {
 
     package func life(named name: NodeName) -> Life? { lives.first { $0.node.name == name } }
 
-
-
     package func isCurrent(_ node: NodeID) -> Bool {
         guard let index = index(of: node.incarnation) else { return false }
         return lives[index].node == node

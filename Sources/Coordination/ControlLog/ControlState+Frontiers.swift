@@ -7,7 +7,6 @@ internal import Log
 ///
 /// Epochs forget a topic once no table reads it. It may then be deleted, and another one of its name begins at offset 0.
 extension ControlState {
-
     /// The topic with this ``Topic/frontierName``.
     func topic(inFrontiers name: String) -> Topic? {
         let own: Topic? = topics[name] ?? name.lastIndex(of: "@").flatMap { topics[String(name[..<$0])] }

@@ -437,6 +437,8 @@ package struct ControlState: Sendable {
             let other = topic.tables.first(where: { connectors.hasTask($0.schema) })
         {
             return "topic \"\(schema.topic)\" is written by the connector of \"\(other.schema.name)\""
+                + (catalog[other.schema.id]?.standby == nil
+                    ? "" : ", which a release keeps; run dataprism release finish or rollback first")
         }
         var starts: [Int: Int64] = [:]
         for partition in 0..<topic.partitionCount {

@@ -38,4 +38,3 @@ extension TableSchema {
             && (options["path"] != nil || ["avro", "protobuf"].contains(options["format"]))
     }
 }
-

@@ -147,7 +147,7 @@ package struct EpochLog: Sendable {
         let moved: [TopicPartition: Int64] =
             last.map { record.frontier.moved(since: $0.frontier) } ?? record.frontier.offsets
         let isWhole: Bool =
-             last == nil || cost + moved.count + Self.recordCost >= record.frontier.count
+            last == nil || cost + moved.count + Self.recordCost >= record.frontier.count
         let records: RecordSet = try Self.encode(record, isWhole ? record.frontier.offsets : moved, isWhole: isWhole)
         // The oldest ones are of no use without the whole record before them.
         let named: Double = min(Self.keptMax, Self.keptBytes * recent.epochs / max(recent.bytes, 1))

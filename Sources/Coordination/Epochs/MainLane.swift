@@ -145,7 +145,7 @@ struct MainLane: Sendable {
         isForced = false
         let moved: [TopicPartition: Int64] = clock.frontier.moved(since: committed.frontier)
         let touched: Set<String>? = exchange(&sources.touched, with: isSettled ? [] : nil)
-        let named: Set<String>? =  isSettled ? touched : nil
+        let named: Set<String>? = isSettled ? touched : nil
         let bounds: [TopicPartition: SourceBound] =
             named.map { sources.bounds(clock.frontier, of: moved.keys, and: $0, fold) }
             ?? sources.bounds(clock.frontier, fold)
@@ -154,7 +154,7 @@ struct MainLane: Sendable {
             epoch: clock.epoch, bounds: bounds, watermarks: watermarks, clock: time,
             forgetBefore: min(committed.epoch, pinned ?? .max, history.first?.epoch ?? .max))
         plan.isBrief = named == nil ? nil : true
-        if  isSettled {
+        if isSettled {
             let topics = Set(moved.keys.map(\.topic))
             plan.changed = Set(topics.flatMap { fold.topic(inFrontiers: $0)?.tables.map(\.node) ?? [] })
         }

@@ -80,14 +80,14 @@ extension CommitNotice {
     package func brief(after sent: CommitNotice) -> CommitNotice {
         var brief: CommitNotice = self
         let isSame: Bool = sent.activeVersion == activeVersion
-        
-            brief.changes = Changes(
-                epoch: sent.epoch, activeVersion: sent.activeVersion,
-                offsets: Frontier.text(of: frontier.moved(since: sent.frontier)),
-                gone: isSame ? [] : sent.activeSince.keys.filter { activeSince[$0] == nil })
-            brief.frontier = Frontier()
-            brief.activeSince = isSame ? [:] : activeSince.filter { sent.activeSince[$0.key] != $0.value }
-        
+
+        brief.changes = Changes(
+            epoch: sent.epoch, activeVersion: sent.activeVersion,
+            offsets: Frontier.text(of: frontier.moved(since: sent.frontier)),
+            gone: isSame ? [] : sent.activeSince.keys.filter { activeSince[$0] == nil })
+        brief.frontier = Frontier()
+        brief.activeSince = isSame ? [:] : activeSince.filter { sent.activeSince[$0.key] != $0.value }
+
         return brief
     }
 
@@ -98,7 +98,7 @@ extension CommitNotice {
         }
         var whole: CommitNotice = self
         whole.activeSince = known.activeSince
-whole.changes = nil
+        whole.changes = nil
         guard let changes else { return whole }
         guard known.epoch == changes.epoch, let moved = Frontier.offsets(in: changes.offsets) else { return nil }
         whole.frontier = known.frontier

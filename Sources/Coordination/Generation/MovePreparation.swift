@@ -78,7 +78,7 @@ internal import Logging
     /// Nodes come or are drained, and none has failed.
     private func isPlanned(_ next: Assignment) -> Bool {
         let cluster = state.cluster
-        guard generation.part?.generation == next.generation - 1,  
+        guard generation.part?.generation == next.generation - 1,
             let nodes = cluster.assignment?.nodes, nodes != next.nodes
         else { return false }
         return nodes.allSatisfy {
@@ -110,7 +110,7 @@ internal import Logging
                 state.snapshots.last?.epoch ?? .min > last || snapshots.unwritten?.epoch ?? .min > last
             }
         }
-        if isJoin,   !state.snapshots.isEmpty, !Task.isCancelled, isWorking(before: next) {
+        if isJoin, !state.snapshots.isEmpty, !Task.isCancelled, isWorking(before: next) {
             await preload(next, on: next.nodes.filter { !nodes.contains($0) }, until: deadline)
         }
         guard !Task.isCancelled else { return }

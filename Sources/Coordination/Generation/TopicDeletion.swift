@@ -256,13 +256,19 @@ internal import Logging
         _ = try await finish()
     }
 
-    /// Finishes what a statement has left, as after a crash. 
-var orders: [JobOrder] {
-control.state.catalog.deletedTopics.isEmpty ? [] : [JobOrder("topic deletion", after: .seconds(2), Chore {
-_ = try await self.finish()
-return .after(.seconds(2))
-})]
-}
+    /// Finishes what a statement has left, as after a crash.
+    var orders: [JobOrder] {
+        control.state.catalog.deletedTopics.isEmpty
+            ? []
+            : [
+                JobOrder(
+                    "topic deletion", after: .seconds(2),
+                    Chore {
+                        _ = try await self.finish()
+                        return .after(.seconds(2))
+                    })
+            ]
+    }
 }
 
 extension Coordinator {

@@ -119,5 +119,4 @@ extension Coordinator {
         try await control.readOn()
         do throws(LogError) { return try await unread.list() } catch { throw CoordinationError(error) }
     }
-
 }

@@ -32,7 +32,7 @@ struct ResumeTokens: Sendable {
 
     func token(of moment: Moment) -> String {
         let part: Moment = lineage.part(of: moment)
-        let offsets: String = offsets(of: part.frontier) ?? hash(of: part.frontier) 
+        let offsets: String = offsets(of: part.frontier) ?? hash(of: part.frontier)
         return signed("s2.\(part.epoch).\(part.clock.map { String($0) } ?? "").\(offsets)")
     }
 

@@ -218,7 +218,6 @@ extension Coordinator {
         return nil
     }
 
-
     private func rows(at place: Place, for feed: Feed) async throws(CoordinationError) -> [Delta] {
         let rows: [Delta]
         do throws(CoordinationError) {

@@ -39,7 +39,7 @@ extension Coordinator {
     /// The sinks that alter their tables when their columns change.
     package var sinksThatFollowColumns: Set<RelationID> {
         Set(
-            control.state.sinks.filter {  isOn("follow_columns", $0.connector, $0.options) }.map(
+            control.state.sinks.filter { isOn("follow_columns", $0.connector, $0.options) }.map(
                 \.relation))
     }
 

@@ -4,7 +4,6 @@ internal import Synchronization
 
 /// Wakes one task when something that it waits for may have happened. Make it before the first look, so that nothing is missed.
 package final class News: Sendable {
-
     fileprivate let bell: Doorbell
     private let desk: NewsDesk
     /// News of the log and the status can come very often. All within this time count as one.
@@ -76,10 +75,10 @@ final class NewsDesk: Sendable {
 
     let jobs: JobRunner
 
-init(_ jobs: JobRunner) { self.jobs = jobs }
+    init(_ jobs: JobRunner) { self.jobs = jobs }
 
-func announce(_ event: NodeEvent) {
-jobs.hear(event)
+    func announce(_ event: NodeEvent) {
+        jobs.hear(event)
         state.withLock { state in
             if event == .status || event == .catalog { state.statusVersion += 1 }
             for (kind, bell) in state.bells.values where event == .catalog || kind == event { bell.ring() }
@@ -101,7 +100,7 @@ extension Coordinator {
     /// News of this node.
     package nonisolated func news(of kind: NodeEvent) -> News { News(kind, context) }
 
-package nonisolated var jobs: JobRunner { context.jobs }
+    package nonisolated var jobs: JobRunner { context.jobs }
 
     /// News of the status of all nodes.
     package func statusNews() -> News {

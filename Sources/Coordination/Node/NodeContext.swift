@@ -21,9 +21,14 @@ struct NodeContext: Sendable {
         log: any EventLog, configuration: CoordinatorConfiguration, logger: Logger, cluster: ClusterSeat?
     ) {
         health = LogHealth(logger)
-news = NewsDesk(JobRunner { job in
-logger.warning("a job is held up", metadata: ["job": "\(job.kind)", "subject": "\(job.subject ?? "")", "reason": "\(job.problem ?? "")"])
-})
+        news = NewsDesk(
+            JobRunner { job in
+                logger.warning(
+                    "a job is held up",
+                    metadata: [
+                        "job": "\(job.kind)", "subject": "\(job.subject ?? "")", "reason": "\(job.problem ?? "")",
+                    ])
+            })
         stored = log as? any StoredLog
         let watched: WatchedLog = WatchedLog(log: log, health: health)
         let reader: ArchiveReader? = configuration.archive.map {
@@ -37,7 +42,7 @@ logger.warning("a job is held up", metadata: ["job": "\(job.kind)", "subject": "
     }
 
     var connectors: ConnectorRegistry { configuration.connectors }
-var jobs: JobRunner { news.jobs }
+    var jobs: JobRunner { news.jobs }
 
     var now: Instant { Instant(microseconds: MonotonicClock.nanoseconds / 1_000) }
 
@@ -134,7 +139,7 @@ extension LogError {
 }
 
 extension CoordinationError: JobError {
-package var isFinal: Bool { [.refused, .notWritable, .sourceFailed, .tooLarge].contains(code) }
+    package var isFinal: Bool { [.refused, .notWritable, .sourceFailed, .tooLarge].contains(code) }
 
     init(_ error: LogError) {
         let code: Code =

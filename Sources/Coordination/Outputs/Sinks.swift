@@ -126,7 +126,7 @@ internal import Logging
 
     func run(_ sink: SinkDefinition, since: Epoch, _ part: Part) async -> SinkRoster.Ending {
         defer { runs[sink.id] = nil }
-        
+
         // A sink that came while the generation began has no open log yet.
         guard let run = runs[sink.id], let log = logs.removeValue(forKey: sink.id) else { return .stopped }
         if let reason = hold(of: sink) { noteFailure(of: sink, reason) }
@@ -136,7 +136,7 @@ internal import Logging
         }
         let target: any SinkTarget
         do {
-            let nodes: SinkTasks? = sink.tasks > 1  ? SinkTasks(of: sink, in: part) : nil
+            let nodes: SinkTasks? = sink.tasks > 1 ? SinkTasks(of: sink, in: part) : nil
             target =
                 nodes == nil && sink.input == nil
                 ? try context.connectors.target(sink) : try SinkWriters(sink, context.connectors, nodes: nodes)

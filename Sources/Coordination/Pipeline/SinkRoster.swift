@@ -50,7 +50,7 @@ package struct SinkRoster: Sendable {
     }
 
     /// The logs of all sinks were opened with the generation. Returns the last batches that count.
-    mutating func open(_ opening: EpochDriver.Opening,   _ fold: ControlState) -> [RelationID:
+    mutating func open(_ opening: EpochDriver.Opening, _ fold: ControlState) -> [RelationID:
         SinkRecord]
     {
         read(fold)
@@ -193,7 +193,7 @@ package struct SinkRoster: Sendable {
     ///
     /// - Parameter coming: relations that the main lane does not have yet.
     func handover(to id: RelationID, coming: Set<RelationID>, _ lane: MainLane, _ fold: ControlState) -> SinkHandover? {
-        guard  let sink: Relation = fold.catalog[id],
+        guard let sink: Relation = fold.catalog[id],
             let history: SinkHistory = sink.history, let input: SinkInput = history.inputs.last,
             let last: GraphNode = input.nodes.last, last.owner != id, lane.has(last.owner),
             !unreadable.contains(last.owner), fold.suspension(of: id) == nil

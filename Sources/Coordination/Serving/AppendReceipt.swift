@@ -6,7 +6,7 @@ package struct AppendReceipt: Sendable, Equatable {
     /// The place of each record of the request, in order.
     package var locations: [Location]
     private let topic: String
-    /// The topic's ``ControlState/Topic/tag``. 
+    /// The topic's ``ControlState/Topic/tag``.
     package let tag: String?
     /// Whether an earlier request with the same idempotency key made the append.
     package var isRepeated: Bool

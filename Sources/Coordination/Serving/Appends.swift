@@ -119,7 +119,7 @@ package struct AppendRequest: Sendable {
                 "the records have \(records.bytes.count) bytes, more than \(context.configuration.appendBytesMax)")
         }
         let target = try await target(name, requests)
-        if let idempotency, let answer = try await storedAnswer(name, idempotency, tag: target.tag) { return answer }
+        if let idempotency, let answer = try await storedAnswer(name, idempotency, target) { return answer }
         guard records.count > 0 else { return AppendReceipt(topic: name, tag: target.tag, locations: []) }
         // This runs on the caller's executor, so that large requests do not hold up the coordinator.
         let placed = target.place(records)
@@ -134,7 +134,7 @@ package struct AppendRequest: Sendable {
         } catch {
             // If two appends use one key at the same time, the second one finds the first one's answer.
             if error.code == .idempotencyConflict, let idempotency,
-                let answer = try await storedAnswer(name, idempotency, tag: target.tag)
+                let answer = try await storedAnswer(name, idempotency, target)
             {
                 return answer
             }
@@ -225,7 +225,16 @@ package struct AppendRequest: Sendable {
         return topic
     }
 
-    private nonisolated func storedAnswer(_ topic: String, _ key: AppendKey, tag: String?)
+    /// Whether all tables begin behind these records, though no retention has deleted them.
+    private func areSkipped(_ locations: [AppendReceipt.Location], of name: String) -> Bool {
+        guard let topic: ControlState.Topic = control.state.topics[name],
+            let place: AppendReceipt.Location = locations.first
+        else { return false }
+        return place.offset >= topic.trimmed[place.partition] ?? 0
+            && topic.tables.allSatisfy { place.offset < $0.start[place.partition] ?? 0 }
+    }
+
+    private nonisolated func storedAnswer(_ topic: String, _ key: AppendKey, _ target: AppendTarget)
         async throws(CoordinationError)
         -> AppendReceipt?
     {
@@ -239,7 +248,12 @@ package struct AppendRequest: Sendable {
         guard let locations = AppendAnswer.decode(answer.answer) else {
             throw CoordinationError(.log, "the stored answer of idempotency key \"\(key.key)\" cannot be read")
         }
-        return AppendReceipt(topic: topic, tag: tag, locations: locations, isRepeated: true)
+        guard await !areSkipped(locations, of: topic) else {
+            throw CoordinationError(
+                .idempotencyConflict,
+                "idempotency key \"\(key.key)\" was used before the table was created; use another key")
+        }
+        return AppendReceipt(topic: topic, tag: target.tag, locations: locations, isRepeated: true)
     }
 }
 

@@ -7,7 +7,7 @@ internal import Reading
 extension Coordinator {
     /// Builds a slice of some views again, and puts it in the place of theirs. Returns once queries see that.
     package func replay(_ splice: Splice, after version: Int64) async throws(CoordinationError) -> SpliceReport {
-        return try await changes.replay(splice, after: version)
+        try await changes.replay(splice, after: version)
     }
 
     /// How far the partial replay of a view is. nil if there is none.

@@ -6,7 +6,6 @@ internal import Reading
 
 /// Queries of tables. One with a key is in shards, and one without is scanned in the log.
 extension Reads {
-
     /// Nothing computes the records of a virtual topic before they are needed.
     func checkIsRead(_ id: RelationID, _ frontier: Frontier) throws(CoordinationError) {
         guard let schema: TableSchema = control.state.catalog[id]?.schema,

@@ -108,7 +108,7 @@ internal import Synchronization
             return
         }
         var notice: CommitNotice = notice
-        if  notice.changes != nil {
+        if notice.changes != nil {
             guard let known: CommitNotice = self.notice, let whole: CommitNotice = notice.whole(after: known) else {
                 throw CoordinationError(.superseded, "the notice needs one that this node does not have")
             }

@@ -140,7 +140,6 @@ extension Coordinator {
         served.lasting(frontier, isOneAppend: isOneAppend)
     }
 
-
     /// The token of an answer. If `points` has more than one, this waits for an epoch that covers them all.
     package nonisolated func token(covering points: Frontier, timeout: Duration) async -> String {
         if let token: String = points.shortToken { return token }

@@ -44,28 +44,33 @@ internal import Logging
     /// Microseconds between two looks at a topic: a tenth of its retention, from a second to ten minutes.
     private static func interval(_ retention: Int64) -> Int64 { min(max(retention / 10, 1_000_000), 600_000_000) }
 
-
     nonisolated static let job: String = "retention"
 
-/// For the node that drives the epochs.
-var orders: [JobOrder] {
-limited(state) { state in
-state.orderedTopics.filter { $0.retention != nil }.map { topic in
-JobOrder(Self.job, of: topic.plan.name, key: Self.key(topic), takesTurns: true, Chore { [unowned self] in try await step(topic.plan.name) })
-}
-}
-}
+    /// For the node that drives the epochs.
+    var orders: [JobOrder] {
+        limited(state) { state in
+            state.orderedTopics.filter { $0.retention != nil }.map { topic in
+                JobOrder(
+                    Self.job, of: topic.plan.name, key: Self.key(topic), takesTurns: true,
+                    Chore { [unowned self] in try await step(topic.plan.name) })
+            }
+        }
+    }
 
-/// Another retention makes it a new job, which is due at once.
-private nonisolated static func key(_ topic: ControlState.Topic) -> String { "\(topic.plan.name) \(topic.retention ?? 0)" }
+    /// Another retention makes it a new job, which is due at once.
+    private nonisolated static func key(_ topic: ControlState.Topic) -> String {
+        "\(topic.plan.name) \(topic.retention ?? 0)"
+    }
 
-private func step(_ name: String) async throws(CoordinationError) -> Wake {
-guard let topic: ControlState.Topic = state.topics[name], let retention: Int64 = topic.retention else { return .on(.catalog) }
-try await expire(topic, before: WallClock.microseconds - retention)
-return .after(.microseconds(Self.interval(retention)))
-}
+    private func step(_ name: String) async throws(CoordinationError) -> Wake {
+        guard let topic: ControlState.Topic = state.topics[name], let retention: Int64 = topic.retention else {
+            return .on(.catalog)
+        }
+        try await expire(topic, before: WallClock.microseconds - retention)
+        return .after(.microseconds(Self.interval(retention)))
+    }
 
-/// Deletes the records that were appended before `time`, as far as all kept snapshots cover them.
+    /// Deletes the records that were appended before `time`, as far as all kept snapshots cover them.
     private func expire(_ topic: ControlState.Topic, before time: Int64) async throws(CoordinationError) {
         var below: [TopicPartition: Int64] = [:]
         try await context.once { () async throws(LogError) in

@@ -105,7 +105,7 @@ struct SnapshotClock: Sendable {
         if rewrites { nextRewrite = now + Self.rewriteInterval }
         files.insert(epoch, at: 0)
         var order = SnapshotOrder(isWhole: files.count == 1)
-        
+
         order.writesChanges = pass.fold.member(below: WireVersions.rowChanges) == nil
         order.cold = rewrites ? .rewritten : .shared
         if order.cold == .rewritten { coldSince = epoch }

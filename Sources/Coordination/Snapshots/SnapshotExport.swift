@@ -94,7 +94,7 @@ extension Snapshots {
         var times: [String: Int64] = [:]
         for (partition, end) in ends {
             let batches = try await context.once { () async throws(LogError) in
-                try await context.log.last(1, of: partition, below: end)
+                try await (context.archived?.recent ?? context.log).last(1, of: partition, below: end)
             }
             times[partition.description] = batches.last { $0.records.count > 0 }?.appendTime
         }

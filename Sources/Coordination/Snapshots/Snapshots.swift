@@ -99,7 +99,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
                         level: error.code == .refused ? .warning : .error, "a snapshot cannot be used",
                         metadata: ["epoch": "\(manifest.epoch)", "reason": "\(error.message)"])
                     // It is the same with all others.
-                    if store == nil  { break }
+                    if store == nil { break }
                 }
             }
         }

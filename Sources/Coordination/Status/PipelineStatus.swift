@@ -49,8 +49,8 @@ package struct PipelineStatus: Sendable, Hashable, Codable {
     package var logTrouble: LogTrouble?
     /// The topics that no table reads. nil from a node of an earlier build.
     package var unreadTopics: Unread?
-/// Those of the driver, a thousand at most.
-package var jobs: [JobLine]?
+    /// Those of the driver, a thousand at most.
+    package var jobs: [JobLine]?
 
     package struct Unread: Sendable, Hashable, Codable {
         package var count: Int

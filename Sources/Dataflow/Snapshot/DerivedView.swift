@@ -13,7 +13,6 @@ package struct DerivedView {
     /// Each group has a row, unless it has an error.
     fileprivate let keepsAll: Bool
 
-
     /// From now on, `table` gets what comes of all rows that the operator reads, by way of `thread`. Unless it
     /// `isInherited`, it also gets the rows that the operator shows now.
     fileprivate func fill(_ table: StateTable, isInherited: Bool, on thread: SecondThread) {

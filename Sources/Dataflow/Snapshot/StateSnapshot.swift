@@ -60,19 +60,19 @@ package final class StateSnapshot {
     /// changes. Without `largeRows`, it has no blocks that are
     /// ``StateBlock/Kind/changed``.
     package init(
-        _ tables: [StateTable], worker: Int,   cold: ColdState = .shared,
+        _ tables: [StateTable], worker: Int, cold: ColdState = .shared,
         largeRows: Int? = largeRows,
         put: @escaping (StateBlock) -> Void
     ) {
         self.put = put
         for table in tables {
-            let version: ColdVersion? =  table.cold?.save(rewrites: cold == .rewritten)
+            let version: ColdVersion? = table.cold?.save(rewrites: cold == .rewritten)
             guard table.place != .nowhere, table.place != .everywhere || worker == 0 else { continue }
             if let version, table.lookup == nil {
                 name(version, of: table)
                 continue
             }
-            if table.isDerived  || table.lookup != nil {
+            if table.isDerived || table.lookup != nil {
                 table.forgetSnapshots()
                 put(StateBlock(table: table.name, kind: .derived, rows: Delta(columns: [], count: 0)))
                 continue

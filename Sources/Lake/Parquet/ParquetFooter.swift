@@ -9,6 +9,10 @@ package final class ParquetFooter: @unchecked Sendable {
             package let name: String
             /// Negative if it has none.
             package let id: Int
+            /// As SQL names it.
+            package let type: String
+            /// A struct's members, a list's element, or a struct with a map's key and value.
+            package let fields: [Field]
         }
 
         package struct Group: Decodable, Sendable {
@@ -130,6 +134,12 @@ package final class ParquetFooter: @unchecked Sendable {
     package func forEachLines(
         of group: Int, names: [Int: String], _ pieces: [FilePiece], _ body: ([UInt8]) async throws -> Void
     ) async throws {
+        guard !names.isEmpty else {
+            for left in stride(from: outline.groups[group].rows, to: 0, by: -Delta.rowsMax) {
+                try await body(Array(repeatElement("{}\n".utf8, count: min(left, Delta.rowsMax)).joined()))
+            }
+            return
+        }
         let (places, reader): ([Int], Owned) = (names.keys.sorted(), Owned(library.rows.free_reader))
         let ranges: [Range<Int>] = places.map { outline.groups[group].chunks[$0] }
         var memory: ByteWriter = ByteWriter(capacity: ranges.reduce(0) { $0 + $1.count })

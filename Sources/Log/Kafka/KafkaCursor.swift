@@ -38,6 +38,14 @@ package final class KafkaCursor: @unchecked Sendable {
 
     deinit { stop() }
 
+    /// How many offsets lie behind another producer's open transaction, once all before it is read. It asks no broker.
+    package var heldBack: Int64 {
+        var low: Int64 = 0
+        var high: Int64 = 0
+        rd_kafka_get_watermark_offsets(consumer.client.pointer, topic, Int32(partition), &low, &high)
+        return isCaughtUp ? max(0, high - position) : 0
+    }
+
     func start() throws(LogError) {
         let client = consumer.client
         guard let handle = rd_kafka_topic_new(client.pointer, topic, nil),

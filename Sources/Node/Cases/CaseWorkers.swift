@@ -73,9 +73,7 @@ final class CaseWorkers {
 
     /// Reads all records, writes a snapshot, and goes on with new workers that have read it.
     func restart(through store: SnapshotStore) async throws {
-        var order = SnapshotOrder(isWhole: true)
-        (order.packs, order.derives, order.derivesTops) = (true, true, true)
-        try await run(snapshot: order)
+        try await run(snapshot: SnapshotOrder(isWhole: true))
         guard let former: ReplayWorkers = workers else { return }
         let files: [String] = try await former.pool.writeSnapshot(to: store, run: "0-case", epoch: former.epoch)
             .map(\.file)

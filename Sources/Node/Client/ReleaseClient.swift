@@ -10,13 +10,20 @@ internal import Session
 struct ReleaseClient: Sendable {
     let node: NodeClient
 
-    init(_ node: NodeClient) { self.node = node }
+    private let project: String?
+
+    init(_ node: NodeClient, project: String? = nil) {
+        self.node = node
+        self.project = project
+    }
 
     private static let path: String = "/admin/v1/releases"
     /// It has ``PipelineName/folder``. Nodes of earlier releases would refuse a parameter.
     static let folderHeader: String = "Dataprism-Folder"
     /// It has ``ProjectGrants/digest``.
     static let grantsHeader: String = "Dataprism-Grants"
+    /// It has ``Releaser/project``.
+    static let projectHeader: String = "Dataprism-Project"
 
     /// A blocked release is an answer, and no error. Returns the JSON too.
     func post<Value: Decodable>(
@@ -27,6 +34,7 @@ struct ReleaseClient: Sendable {
         }
         let headers: [String: String?] = [
             Self.folderHeader: text?.name.folder, Self.grantsHeader: (grants ?? text?.grants)?.digest,
+            Self.projectHeader: project.map(NodeClient.escaped),
         ]
         let answer: NodeClient.Answer = try await node.exchange(
             "POST", "\(Self.path)/\(step)?\(query.joined(separator: "&"))",

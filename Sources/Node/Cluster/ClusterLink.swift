@@ -214,11 +214,11 @@ final class ClusterLink: Sendable {
             }
         }
         routes.stream(NodeExchange.path) { [weak self] (stream, metadata) throws(CallError) in
-                guard let exchange = self?.state.with({ $0.exchange }) else {
-                    throw CallError(.stale, "this node takes part in no generation")
-                }
-                return try exchange.accept(stream, metadata: metadata)
-}
+            guard let exchange = self?.state.with({ $0.exchange }) else {
+                throw CallError(.stale, "this node takes part in no generation")
+            }
+            return try exchange.accept(stream, metadata: metadata)
+        }
         return routes
     }
 

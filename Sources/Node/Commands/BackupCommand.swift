@@ -175,9 +175,13 @@ struct BackupCommand: AsyncParsableCommand {
         @OptionGroup var choice: Choice
         @OptionGroup var flags: LogFlags
         @OptionGroup var trial: TestRestoreFlag
+        @Option(
+            help: ArgumentHelp("The nodes' --archive. A test then checks that its files are there.", valueName: "place")
+        ) var archive: String?
 
         func run() async throws {
-            let settings = try await flags.settings()
+            var settings = try await flags.settings()
+            if let archive { try settings.useArchive(archive, environment: ProcessInfo.processInfo.environment) }
             try await reporting {
                 let reader = try await choice.reader()
                 guard let directory = settings.log.directory, reader.backup.export == nil else {
@@ -204,9 +208,11 @@ struct BackupCommand: AsyncParsableCommand {
             let rows = Mutexed<[String: Int]?>(nil)
             try await NodeAssembly(settings, logger: Logger.node(json: false, level: .error)).run(serving: false) {
                 guard try await $0.becomesReady() else { return }
+                let isChecked: Bool = try await $0.coordinator.checkArchive()
                 for line in try await $0.coordinator.archiveLines() where line.moved > 0 {
                     complain(
                         "warning: the backup lacks the old records of \(line.topic). Keep a copy of the archive, and name it with --archive after a restore"
+                            + (isChecked ? "" : ". To test its files too, give --archive now")
                     )
                 }
                 let found = await $0.coordinator.status().views.mapValues { Int($0.rows) }

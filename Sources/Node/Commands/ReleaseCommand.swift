@@ -32,6 +32,12 @@ struct ReleaseCommand: AsyncParsableCommand {
             discussion: ([lines.count > 1 ? "Examples:" : "Example:"] + lines).joined(separator: "\n"))
     }
 
+    private static func connect(_ flags: ClientFlags, _ project: Project?) throws -> ReleaseClient {
+        let node: NodeClient = try flags.client(for: project)
+        if let name: String = flags.environment.name { complain("environment \(name) is at \(node.url)") }
+        return ReleaseClient(node, project: project?.name)
+    }
+
     struct File: ParsableArguments {
         @Argument(help: PipelineSource.help)
         var file: String?
@@ -47,7 +53,7 @@ struct ReleaseCommand: AsyncParsableCommand {
             guard name == nil || !source.isProject else {
                 throw ConfigurationFailure("name: a project has its name in \(Project.fileName)")
             }
-            let client: ReleaseClient = ReleaseClient(try flags.client(for: source.project))
+            let client: ReleaseClient = try connect(flags, source.project)
             var text: PipelineText = try PipelineText(source)
             if let name { text.name = PipelineName(name) }
             return Request(client: client, text: text)
@@ -72,7 +78,9 @@ struct ReleaseCommand: AsyncParsableCommand {
                 guard let release, release.grants != nil, release.keptUntil != nil else { throw failure }
                 let reason: String = "\(failure)\n  release \(release.number) takes rights away"
                 do {
-                    let _: ReleaseOutcome = try await client.post("rollback", ["release": "\(release.number)"]).value
+                    let _: ReleaseOutcome = try await client.post(
+                        "rollback", ["release": "\(release.number)", "force": "true"]
+                    ).value
                 } catch { throw CommandFailure("\(reason), and cannot be rolled back: \(error)") }
                 throw CommandFailure("\(reason), so it is rolled back")
             }
@@ -93,7 +101,7 @@ struct ReleaseCommand: AsyncParsableCommand {
     }
 
     struct Target: ParsableArguments {
-        @Argument(help: "The release's number (default: the newest one that can take this step).")
+        @Argument(help: "The release's number (default: the newest one of this project that can take this step).")
         var release: Int?
 
         @OptionGroup var flags: ClientFlags
@@ -101,7 +109,8 @@ struct ReleaseCommand: AsyncParsableCommand {
         func post<Value: Decodable>(
             _ step: String, _ options: [String: String?] = [:], grants: ProjectGrants? = nil
         ) async throws -> (value: Value, json: String) {
-            let client: ReleaseClient = ReleaseClient(try flags.client)
+            let client: ReleaseClient = try connect(
+                flags, release != nil ? nil : Project.folder(around: ".").map { try Project(folder: $0) })
             let all: [String: String?] = options.merging(["release": release.map { String($0) }]) { $1 }
             return try await client.showingProgress { try await client.post(step, all, grants: grants) }
         }
@@ -228,8 +237,12 @@ struct ReleaseCommand: AsyncParsableCommand {
         static let configuration: CommandConfiguration = describe(
             "rollback", "Moves them back, while the old version is kept.", "rollback")
         @OptionGroup var target: Target
+        @Flag(help: "Also bring back sinks that the release has dropped. They write all rows again.") var force: Bool =
+            false
 
-        func run() async throws { try show(try await target.post("rollback"), target.flags) }
+        func run() async throws {
+            try show(try await target.post("rollback", ["force": force ? "true" : nil]), target.flags)
+        }
     }
 
     struct Apply: AsyncParsableCommand {

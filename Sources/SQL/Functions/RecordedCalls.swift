@@ -95,7 +95,7 @@ extension Expression {
     static let checkKey: String = "row_check(boolean,text,text)"
 
     /// The places in it at which rows wait for an answer.
-    fileprivate var waits: [Expression] {
+    var waits: [Expression] {
         guard case .call(Self.checkKey, let operands, _) = self,
             operands[1].literalValue == .text(RecordedFunction.waiting.text)
         else { return children.flatMap(\.waits) }

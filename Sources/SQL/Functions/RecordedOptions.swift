@@ -21,6 +21,9 @@ extension RecordedFunction {
         ConnectorOption("body", .text, "The JSON to post. `{name}` stands for an argument, or for a batch of them."),
         ConnectorOption("records", .text, "The path to the array with the answers of a batch.", standard: ""),
         ConnectorOption("result", .text, "The path to the result in an answer.", standard: ""),
+        ConnectorOption(
+            "position", .text,
+            "The path to the place of an answer's argument in its batch, from 0. For an `embedding`, it is `index`."),
         ConnectorOption("timeout", .interval(orNone: false), "How long a call may take.", standard: "30 seconds"),
         ConnectorOption("version", .integer(1...1_000_000_000), "Raise it to ask everything anew.", standard: "1"),
     ]
@@ -59,7 +62,7 @@ extension RecordedFunction {
         try need(false, "code", "does not go with a connection")
         let names: [String] = name.inputs.compactMap(\.name)
         let isBatch: Bool = options["batch"].flatMap { Int($0) } ?? 1 > 1
-        try need(isBatch, "records", "needs a batch of more than 1")
+        for option in ["records", "position"] { try need(isBatch, option, "needs a batch of more than 1") }
         try need(!isBatch || options["url"]?.contains("{") != true, "url", "cannot name an argument in a batch")
         for option in ["url", "body"] {
             let unknown: Substring? = options[option]?.split(separator: "{", omittingEmptySubsequences: false)

@@ -18,6 +18,14 @@ package struct OperatorText {
         func clause(_ words: String, _ columns: [Int]) -> [String] {
             columns.isEmpty ? [] : ["\(words) \(Self.list(columns, all))"]
         }
+        func order(_ keys: [SortKey]) -> [String] {
+            let terms: [String] = keys.map { key in
+                let nulls: String =
+                    key.nullsFirst == key.descending ? "" : key.nullsFirst ? " NULLS FIRST" : " NULLS LAST"
+                return Self.list([key.column], all) + (key.descending ? " DESC" : "") + nulls
+            }
+            return keys.isEmpty ? [] : ["ORDER BY " + terms.joined(separator: ", ")]
+        }
         func equal(_ left: [Int], _ right: [Int]) -> [String] {
             zip(left, right).map { "\(Self.list([$0], all)) = \(Self.list([$1], inputs.last ?? []))" }
         }
@@ -33,14 +41,17 @@ package struct OperatorText {
             let on: [String] =
                 equal(join.leftKeys, join.rightKeys) + (join.condition.map { [ExpressionText.describe($0, all)] } ?? [])
             parts = on.isEmpty ? [] : ["ON \(on.joined(separator: " AND "))"]
-        case .asOf(let join): parts = ["ON \(equal(join.leftKeys, join.rightKeys).joined(separator: " AND "))"]
+        case .asOf(let join):
+            let times: String =
+                "\(Self.list([join.leftTime], all)) \(join.comparison.rawValue) \(Self.list([join.rightTime], inputs.last ?? []))"
+            parts = ["ON " + (equal(join.leftKeys, join.rightKeys) + [times]).joined(separator: " AND ")]
         case .aggregate(let aggregate):
             let calls: String = aggregate.calls.map { Self.text($0, all) }.joined(separator: ", ")
             parts = (calls.isEmpty ? [] : [calls]) + clause("GROUP BY", aggregate.groupBy)
         case .topN(let top):
-            parts = clause("PARTITION BY", top.partitionBy) + clause("ORDER BY", top.orderBy.map(\.column))
+            parts = clause("PARTITION BY", top.partitionBy) + order(top.orderBy)
         case .over(let over):
-            parts = clause("PARTITION BY", over.partitionBy) + clause("ORDER BY", over.orderBy.map(\.column))
+            parts = clause("PARTITION BY", over.partitionBy) + order(over.orderBy)
         case .exchange(let key, _), .upsert(let key, _): parts = [Self.list(key, all)]
         case .expand(let expand): parts = [expand.functions.map { Self.text($0, all) }.joined(separator: ", ")]
         default: parts = [node.kind.expressions.map { ExpressionText.describe($0, all) }.joined(separator: ", ")]

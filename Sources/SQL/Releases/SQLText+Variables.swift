@@ -29,6 +29,10 @@ extension SQLText {
             var doubled: [UInt8] = "'\"".utf8.filter { $0 == last }
             if token.isString, bytes[token.range.lowerBound] | 0x20 == UInt8(ascii: "e") { doubled += "\\".utf8 }
             filled += bytes[copied..<start]
+            // Two minus signs would begin a comment.
+            if !token.isString, doubled.isEmpty, filled.last == UInt8(ascii: "-"), value.hasPrefix("-") {
+                filled += " ".utf8
+            }
             filled += value.utf8.flatMap { doubled.contains($0) ? [$0, $0] : [$0] }
             copied = letters.endIndex + 1
         }

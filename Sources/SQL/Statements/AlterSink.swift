@@ -20,6 +20,12 @@ struct AlterSink: OwnStatement {
         guard case .sink(let target) = catalog.nodes.first(where: { $0.id == old.node })?.kind,
             let own = catalog.ordered.last(where: { old.dependencies.contains($0.id) })
         else { preconditionFailure("a sink has a node and an input") }
+        guard input != nil || target.connector != "iceberg" || !catalog.readsDeletedRecords(old) else {
+            throw Failure(
+                .objectNotInPrerequisiteState,
+                "RESYNC would replace all rows of the Iceberg table, but a retention has deleted records that sink \"\(old.name)\" has written",
+                at: name.location, hint: "Drop the sink, and create one with another table.")
+        }
         catalog.apply(.drop([old.id]))
         if let input, target.deadLetters != nil || RelationID(input.text).ownerOfDeadLetters != nil {
             throw .unsupported("SET FROM with dead letters", at: input.location, hint: "Create another sink.")

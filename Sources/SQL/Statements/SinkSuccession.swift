@@ -5,7 +5,8 @@ extension Deployment {
     /// The options that say where a sink's rows go and how they look. With other values, it has written nothing yet.
     private static let optionsOfTarget: [String] = [
         "connection", "path", "url", "brokers", "host", "port", "database", "table", "topic", "exchange", "queue",
-        "routing_key", "subject", "stream", "prefix", "key", "bucket", "format", "delivery",
+        "routing_key", "subject", "stream", "prefix", "key", "bucket", "format", "delivery", "folder", "catalog",
+        "warehouse",
     ]
 
     /// From the narrowest to the widest.

@@ -15,7 +15,12 @@ extension Tracer {
             if plan.catalog[table]?.recorded == nil { findings.searches[table, default: []].append(slice(terms)) }
             return
         case .view, .values, .watermark: return
-        case .join(let join): below = try findDrops(in: step, join, terms)
+        case .join(let join):
+            below = try findDrops(in: step, join, terms)
+            let left: Terms = terms.filter { $0.columns.allSatisfy(step.inputs[0].node.types.indices.contains) }
+            if isMissing, join.kind == .left, !left.isEmpty {
+                try findOtherValues(in: step, terms, kept: Set(left.map(\.root)))
+            }
         case .asOf(let join): below = try findDrops(in: step, join.onKeys, terms)
         default:
             let width: Int = step.inputs[0].node.types.count
@@ -179,7 +184,8 @@ extension Tracer {
         let keys: [[String]] = zip(join.keys, step.node.inputs).map { key, input in
             key.map { text.names(of: input)[$0] }
         }
-        let isUsing: Bool = keys[0] == keys[1] && !keys[0].isEmpty && join.condition == nil
+        let isUsing: Bool =
+            keys[0] == keys[1] && !keys[0].isEmpty && join.condition == nil && step.node.kind == .join(join)
         let on: String =
             isUsing ? " USING (\(keys[0].joined(separator: ", ")))" : text.sql(of: step.node.id).map { " \($0)" } ?? ""
         for side in join.kind == .inner ? [0, 1] : [0] where side != step.follower {

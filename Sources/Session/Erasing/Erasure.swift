@@ -31,7 +31,8 @@ struct Erasure: Sendable {
         let catalog: Catalog = await coordinator.catalog().0
         let lost: [Release] = catalog.releases(over: schema.topic).filter { catalog.obstacle(toRebuilding: $0) != nil }
         let old: [Relation] = lost.flatMap(\.ids).compactMap { catalog[$0] }.filter { $0.standby != nil }
-        return counts("would erase", found, rows, try await findUnread())
+        let unread: [String: OffsetSet] = try await findUnread()
+        return try await counts("would erase", found, rows, unread) + emptiedArchives("would empty", unread)
             + old.map { [.text("would drop the old version"), .null, .text($0.name)] }
     }
 
@@ -44,6 +45,19 @@ struct Erasure: Sendable {
             + unread.sorted { $0.key < $1.key }.map {
                 [.text("\(verb) records"), .bigint($0.value.count), .text("topic \"\($0.key)\", which no table reads")]
             }
+    }
+
+    /// Only a table can say which rows the other records of a file are.
+    private func emptiedArchives(_ verb: String, _ unread: [String: OffsetSet]) async throws -> [[Datum]] {
+        guard !unread.isEmpty else { return [] }
+        return try await coordinator.archiveLines().filter { unread[$0.topic] != nil }.map {
+            [
+                .text(verb), .null,
+                .text(
+                    "the Iceberg table of the archive of \"\($0.topic)\"; its other rows return when a table reads that topic again"
+                ),
+            ]
+        }
     }
 
     /// The records of dropped tables that have the condition's columns and texts.
@@ -75,7 +89,7 @@ struct Erasure: Sendable {
         defer { withExtendedLifetime(turn) {} }
         let (found, rows): (RecordSearch.Found, [Delta]) = try await find()
         let unread: [String: OffsetSet] = try await findUnread()
-        var answer: [[Datum]] = counts("erased", found, rows, unread)
+        var answer: [[Datum]] = try await counts("erased", found, rows, unread) + emptiedArchives("emptied", unread)
         var copies: [String] = try await unsearched(found)
         let catalog: Catalog = await coordinator.catalog().0
         // What an earlier erasure or a retention has removed from the log may still be elsewhere.
@@ -157,10 +171,13 @@ struct Erasure: Sendable {
         for topic in embedded ? [] : [schema.topic, schema.formerTopic].compactMap({ $0 }) {
             copies.append("topic \"\(topic)\" of the log in Kafka, until its retention; no table reads them")
         }
-        let sinks: [String] = catalog.sinks(over: schema.topic).map { catalog.name(of: $0.relation) }
-        for name in sinks {
+        let sinks: [SinkDefinition] = catalog.sinks(over: schema.topic)
+        for sink in sinks {
+            let name: String = catalog.name(of: sink.relation)
             copies.append(
-                "what sink \"\(name)\" has written, unless its target applies deletions; files and topics do not")
+                sink.connector == "iceberg"
+                    ? "the files that sink \"\(name)\" has written, until they are compacted and their snapshots have expired"
+                    : "what sink \"\(name)\" has written, unless its target applies deletions; files and topics do not")
             if !embedded { copies.append("the dead letters of sink \"\(name)\", in Kafka") }
         }
         if table.lostRows != nil {

@@ -318,10 +318,32 @@ extension TableSchema {
 extension Delta {
     /// The texts in its rows, in lower case. Shorter ones would be found everywhere.
     package var texts: [String] {
-        columns.filter { $0.type == .text }.flatMap { column in
-            (0..<count).compactMap { row -> String? in
-                if case .text(let text) = column.datum(at: row), text.utf8.count >= 3 { text.lowercased() } else { nil }
+        columns.filter { [.text, .jsonb, .json].contains($0.type.element ?? $0.type) }.flatMap { column in
+            (0..<count).flatMap { column.datum(at: $0).texts }
+        }.filter { $0.utf8.count >= 3 }.map { $0.lowercased() }
+    }
+}
+
+extension Datum {
+    fileprivate var texts: [String] {
+        func strings(in json: JSONB) -> [String] {
+            switch json.kind {
+            case .string: [String(decoding: json.text, as: UTF8.self)]
+            case .array, .object: (0..<json.count).flatMap { strings(in: json.value($0)) }
+            default: []
             }
+        }
+        switch self {
+        case .null: return []
+        case .text(let text): return [text]
+        case .array(let elements, _, _): return elements.flatMap(\.texts)
+        default:
+            let written: [UInt8] = Array(TextFormat.string(self).utf8)
+            do {
+                return try written.withUnsafeBufferPointer { try JSONBParser.parse($0) }.withUnsafeBufferPointer {
+                    strings(in: JSONB($0))
+                }
+            } catch { return [TextFormat.string(self)] }
         }
     }
 }

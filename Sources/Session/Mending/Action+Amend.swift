@@ -31,8 +31,7 @@ extension Action.Context {
         (new.time, new.user) = (WallClock.microseconds, given.user ?? rights?.user)
         // Up to the number that earlier releases allowed, all stay apart and can be undone.
         let earlier: [Amendment] = table.schema?.amendments ?? []
-        if earlier.count >= Amendment.countMax || earlier.contains(where: \.isMerged)
-        {
+        if earlier.count >= Amendment.countMax || earlier.contains(where: \.isMerged) {
             new.count = 1
         }
         let all: [Amendment] = table.schema?.amended(by: new).amendments ?? [new]

@@ -5,17 +5,19 @@ internal import SQL
 
 /// Runs the query of an alert.
 struct AlertWatch: Job {
-let sessions: Sessions
-let id: RelationID
+    let sessions: Sessions
+    let id: RelationID
 
-func step() async throws -> Wake {
-let began: ContinuousClock.Instant = .now
-let catalog: Catalog = await sessions.coordinator.currentCatalog()
-guard let table: Relation = catalog[id], table.standby == nil, let alert: Alert = table.alert, await sessions.coordinator.findsRows else { return .after(.milliseconds(500)) }
-try await AlertRun(table: table, alert: alert, catalog: catalog, sessions: sessions).run()
-// A costly query takes a fifth of the time at most.
-return .after(max(.microseconds(alert.interval), min((.now - began) * 4, .seconds(60))))
-}
+    func step() async throws -> Wake {
+        let began: ContinuousClock.Instant = .now
+        let catalog: Catalog = await sessions.coordinator.currentCatalog()
+        guard let table: Relation = catalog[id], table.standby == nil, let alert: Alert = table.alert,
+            await sessions.coordinator.findsRows
+        else { return .after(.milliseconds(500)) }
+        try await AlertRun(table: table, alert: alert, catalog: catalog, sessions: sessions).run()
+        // A costly query takes a fifth of the time at most.
+        return .after(max(.microseconds(alert.interval), min((.now - began) * 4, .seconds(60))))
+    }
 }
 
 extension SQLSession {

@@ -279,8 +279,8 @@ actor Asker {
             status.lastError = failure.message
             guard failure.kind == .passing, own.failures < recording.retries else {
                 // An old answer is better than none. The next round tries again.
-                if own.isRenewal, failure.kind == .passing { open[question] = nil }
-                return !own.isRenewal || failure.kind == .lasting
+                if own.isRenewal { open[question] = nil }
+                return !own.isRenewal
             }
             open[question]?.failures += 1
             open[question]?.due = .now + .milliseconds(min(60_000, 500 << own.failures))
@@ -293,7 +293,7 @@ actor Asker {
         var pauses: Bool = asked != nil
         for question in batch {
             guard var own: Open = open[question] else { continue }
-            own.outages += asked == nil ? 1 : 0
+            own.outages += 1
             let isSuspect: Bool = own.outages > Self.outagesMax
             own.goesAlone = own.goesAlone || isSuspect
             own.due = .now + .seconds(isSuspect ? min(own.outages, 30) : 0)
@@ -347,13 +347,15 @@ actor Asker {
 
 extension Sessions {
     /// Makes the calls of a recorded function, until it is cancelled.
-func ask(_ prefix: String) async -> Wake {
-let catalog: Catalog = await coordinator.catalog().0
-if let table: Relation = catalog.relations(with: .recorded).first(where: { $0.questionPrefix == prefix }), let recording = Recording(table, catalog, coordinator) {
-await Asker(recording, self).run()
-}
-return .on(.catalog)
-}
+    func ask(_ prefix: String) async -> Wake {
+        let catalog: Catalog = await coordinator.catalog().0
+        if let table: Relation = catalog.relations(with: .recorded).first(where: { $0.questionPrefix == prefix }),
+            let recording = Recording(table, catalog, coordinator)
+        {
+            await Asker(recording, self).run()
+        }
+        return .on(.catalog)
+    }
 
     /// How many rows wait for answers, once an epoch covers all answers so far.
     package func waitingRows() async throws -> Int {

@@ -1,3 +1,4 @@
+internal import Reading
 internal import Actors
 internal import Coordination
 internal import Dataflow
@@ -18,6 +19,9 @@ struct Question: Hashable, Sendable {
             ).hash(at: 0)
         }
     }
+
+    /// One of so many numbers, the same on all nodes.
+    func slot(among count: Int) -> Int { Int(key.reduce(0) { $0 &* 31 &+ $1 } % UInt64(count)) }
 
     static func == (first: Question, second: Question) -> Bool { first.key == second.key }
 
@@ -112,6 +116,11 @@ struct Recording: Sendable {
             Delta(columns: columns(of: rows), count: rows.count), of: schema,
             written: deleting ? schema.primaryKey : Array(table.columns.indices), deletes: deleting)
         do throws(CoordinationError) {
+            // The log would take it, but the table would not.
+            if let size: Int = records.lengths.map({ Int($0.value) }).max(), size > SourceDecoder.recordBytesMax {
+                throw CoordinationError(
+                    .tooLarge, "it has \(size) bytes with its arguments; the limit is \(SourceDecoder.recordBytesMax)")
+            }
             _ = try await coordinator.append(topic: schema.topic, records: records)
         } catch {
             guard error.code == .tooLarge else { throw error }

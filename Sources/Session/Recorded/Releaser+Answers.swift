@@ -75,8 +75,7 @@ extension Releaser {
         let callers: [Relation] = catalog.relations(with: .recorded).flatMap { catalog.callers(of: $0.id) }
         var notes: [String] = []
         for view in catalog.relations(among: new.intersection(callers.map(\.id))) {
-            let dead: String =
-                "\(SQLText.typed(view.schemaName)).\(SQLText.identifier(view.localName + RelationID.deadSuffix))"
+            let dead: String = view.deadRows
             let session: SQLSession = platform.sessions.open(SessionSettings(), for: platform.caller.client)
             let count: Datum
             do {

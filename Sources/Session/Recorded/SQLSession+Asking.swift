@@ -34,7 +34,8 @@ extension SQLSession {
         }
     }
 
-    /// The table's lock lets one query call at a time, in the whole cluster. What a view asks already is left to the driver.
+    /// There are `concurrency` locks in the whole cluster, or one with a rate limit. Equal questions need the same one.
+    ///  What a view asks already is left to the driver.
     private func answer(_ question: Question, _ message: String, _ own: Recording, _ catalog: Catalog) async throws {
         let (coordinator, sessions): (Coordinator, Sessions) = (platform.coordinator, platform.sessions)
         for caller in catalog.callers(of: own.table.id) where await !coordinator.isSuspended(caller.id) {
@@ -45,10 +46,11 @@ extension SQLSession {
                 try await Task.sleep(for: .milliseconds(100))
             }
         }
+        let lock: String = "\(own.schema.topic) \(question.slot(among: own.spacing > .zero ? 1 : own.concurrency))"
         let turn: TableTurn = coordinator.makeTurn()
         defer { withExtendedLifetime(turn) {} }
         guard
-            case .taken = try await turn.take(own.schema.topic, waits: true, until: min(deadline, .now + .seconds(600)))
+            case .taken = try await turn.take(lock, waits: true, until: min(deadline, .now + .seconds(600)))
         else {
             throw SessionError.late
         }

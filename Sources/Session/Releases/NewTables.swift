@@ -21,7 +21,6 @@ struct NewTables: Job {
 
     init(_ sessions: Sessions) { self.sessions = sessions }
 
-
     mutating func step() async -> Wake {
         let coordinator: Coordinator = sessions.coordinator
         var (before, seen): ([RelationID: Look], Set<String>) = (exchange(&looks, with: [:]), [])
@@ -46,7 +45,7 @@ struct NewTables: Job {
             }
         }
         await coordinator.show(newTables: looks.values.flatMap(\.problems))
-return .on(.log, after: .seconds(1))
+        return .on(.log, after: .seconds(1))
     }
 
     /// It acts as the owner of the family's oldest source, and in that one's schema. Returns what has failed.

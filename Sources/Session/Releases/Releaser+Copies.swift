@@ -121,14 +121,14 @@ extension Releaser {
 
 /// Follows the columns that the tables of sources get.
 struct NewColumns: Job {
-let sessions: Sessions
-var tried: (version: Int64, tables: Set<RelationID>) = (0, [])
+    let sessions: Sessions
+    var tried: (version: Int64, tables: Set<RelationID>) = (0, [])
 
-mutating func step() async throws -> Wake {
-if await sessions.coordinator.findsRows { try await Releaser(sessions, for: .node).addNewColumns(&tried) }
-// Sources note new columns among their positions.
-return .on(.log, after: .seconds(1))
-}
+    mutating func step() async throws -> Wake {
+        if await sessions.coordinator.findsRows { try await Releaser(sessions, for: .node).addNewColumns(&tried) }
+        // Sources note new columns among their positions.
+        return .on(.log, after: .seconds(1))
+    }
 }
 
 extension Platform {

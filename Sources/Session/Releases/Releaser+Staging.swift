@@ -81,8 +81,8 @@ extension Releaser {
             switch other.state {
             case .switched: return false
             case .rolledBack: return isRival && !new.onlyRebuilds
-            case .blocked: return  !new.onlyRebuilds && (isRival || isOwn && new.file == other.file)
-            default: return replacing && (isRival || isOwn )
+            case .blocked: return !new.onlyRebuilds && (isRival || isOwn && new.file == other.file)
+            default: return replacing && (isRival || isOwn)
             }
         }
     }

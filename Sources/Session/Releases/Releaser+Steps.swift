@@ -96,7 +96,11 @@ extension Releaser {
         _ number: Int?, lack: String, where fits: (Release) -> Bool
     ) async throws(SessionError) -> (Release, Catalog) {
         let catalog: Catalog = await platform.catalog().0
-        let all: [Release] = catalog.releases.all.filter { number == nil || $0.number == number }
+        var all: [Release] = catalog.releases.all.filter { number == nil || $0.number == number }
+        if number == nil, let project {
+            let own: [Release] = all.filter { $0.source == PipelineName(project: project, folder: nil).name }
+            all = own.isEmpty ? all.filter { !PipelineName($0.source).isProject } : own
+        }
         guard let release: Release = try await meant(among: all, where: fits) else {
             guard let last: Release = all.last(where: { $0.keep > 0 }) ?? all.last,
                 try await list().contains(where: { $0.number == last.number })
@@ -160,7 +164,9 @@ extension Releaser {
         let catalog: Catalog = await platform.catalog().0
         let release: Release = catalog.releases[meant.number] ?? meant
         let comparison: ReleaseComparison = ReleaseComparison(release, catalog, platform)
-        let diff: ReleaseDiff = try await comparison.run(samples: samples, onlyRuled: onlyRuled)
+        var diff: ReleaseDiff = try await comparison.run(samples: samples, onlyRuled: onlyRuled)
+        diff.rules += try await refusedRows(of: release)
+        diff.isBlocked = diff.rules.contains { !$0.holds }
         try await mark(release.number, blocked: diff.rules.first { !$0.holds }.map { "\($0.rule): \($0.finding)" })
         return diff
     }
@@ -180,9 +186,12 @@ extension Releaser {
             )
         }
         try await wait(for: release.number, withCopies: !force)
+        if !force, release.state == .rolledBack {
+            try Self.checkSinks(returning: release.members.filter { $0.old == nil }.compactMap(\.new))
+        }
+        let passes: Bool = force ? true : release.rules.isEmpty ? try await refusedRows(of: release).isEmpty : false
         let diff: ReleaseDiff? =
-            force || release.rules.isEmpty
-            ? nil : try await diff(release.number, samples: ReleaseDiff.standardSamples, onlyRuled: true)
+            passes ? nil : try await diff(release.number, samples: ReleaseDiff.standardSamples, onlyRuled: true)
         if let broken: ReleaseDiff.Verdict = diff?.rules.first(where: { !$0.holds }) {
             var outcome: ReleaseOutcome = try await outcome(release.number)
             (outcome.result, outcome.diff) = (Release.State.blocked.rawValue, diff)
@@ -199,10 +208,11 @@ extension Releaser {
         return outcome
     }
 
-    package func rollBack(_ number: Int?) async throws(SessionError) -> ReleaseOutcome {
+    package func rollBack(_ number: Int?, force: Bool) async throws(SessionError) -> ReleaseOutcome {
         let (release, catalog): (Release, Catalog) = try await kept(number, lack: "there is nothing to roll back") {
             $0.state == .switched
         }
+        if !force { try Self.checkSinks(returning: release.members.filter { $0.new == nil }.compactMap(\.old)) }
         let losses: RollbackLosses = await RollbackLosses(before: release, catalog, platform)
         _ = try await exchange(release.number, toNew: false)
         return try await outcome(release.number, notes: await sinkNotes(of: release) + losses.notes())

@@ -8,6 +8,8 @@ internal import SQL
 /// ``ReleaseWorkflow`` says what follows by itself.
 package struct Releaser: Sendable {
     let platform: Platform
+    /// The one in whose folder the client is. Steps without a number mean its releases.
+    package var project: String?
     var coordinator: Coordinator { platform.coordinator }
 
     /// For how many microseconds the other version of a file's release runs on, unless the user says otherwise.

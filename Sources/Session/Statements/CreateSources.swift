@@ -38,7 +38,7 @@ struct CreateSources: OwnStatement {
             try await context.sessions.run(
                 new.map { try family.source(for: $0, in: family.schema) }, as: context.caller.client)
             let limit: String =
-                 family.options["cursor"] == nil ? "" : ". Later tables get no source by themselves"
+                family.options["cursor"] == nil ? "" : ". Later tables get no source by themselves"
             return StatementResult(
                 .session("CREATE SOURCES"), notice: "\(new.count) of \(listed.count) tables are new" + limit)
         }

@@ -59,7 +59,7 @@ struct Family: Sendable, Codable {
     /// A source that polls has no task that would see new tables.
     func source(for table: ListedTable, in schema: String) throws -> String {
         let list: String = try list(
-            options.merging(["table": table.spellings[0]]) { $1 }, follows:  options["cursor"] == nil)
+            options.merging(["table": table.spellings[0]]) { $1 }, follows: options["cursor"] == nil)
         return "CREATE SOURCE \(SQLText.identifier(schema)).\(SQLText.identifier(table.name)) WITH (\(list))"
     }
 

@@ -246,13 +246,15 @@ struct SwitchRelease: OwnStatement {
 }
 
 struct RollbackRelease: OwnStatement {
-    static let form: String = "ROLLBACK RELEASE [number]"
+    static let form: String = "ROLLBACK RELEASE [number] [WITH (force = true)]"
     private let call: ReleaseCall
 
-    init(_ parser: inout StatementParser) throws(Failure) { call = try ReleaseCall(&parser, takesText: false) }
+    init(_ parser: inout StatementParser) throws(Failure) {
+        call = try ReleaseCall(&parser, takesText: false, ["force"])
+    }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
-        call.step("ROLLBACK RELEASE") { try await $0.rollBack(call.number) }
+        call.step("ROLLBACK RELEASE") { try await $0.rollBack(call.number, force: call.options.force) }
     }
 }
 

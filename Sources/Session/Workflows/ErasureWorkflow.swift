@@ -61,24 +61,22 @@ package struct ErasureWorkflow: Workflow {
     }
 
     let sessions: Sessions
-let number: Int
-var attempt = Attempt()
+    let number: Int
+    var attempt = Attempt()
 
     /// So long, in microseconds, the client is not told what holds it up. Readers of snapshots are mostly soon done.
     private static let patience: Int64 = 14_000_000
 
-
-
     mutating func advance(_ release: Release, _ catalog: Catalog, _ version: Int64) async throws(SessionError) -> Wake {
-guard let erasure: Release.Erasure = release.erasure,
+        guard let erasure: Release.Erasure = release.erasure,
             let step: Step = Self.step(of: release, in: catalog, attempt)
-else { return .on(.catalog) }
+        else { return .on(.catalog) }
         var next: Release = release
         do {
             let eraser: Eraser = Eraser(release, erasure, catalog, version, sessions)
             try await eraser.take(step, &attempt)
             guard step == .overwrite else { return .now }
-next.note = attempt.reasons.isEmpty ? nil : attempt.reasons.joined(separator: "; ")
+            next.note = attempt.reasons.isEmpty ? nil : attempt.reasons.joined(separator: "; ")
         } catch {
             let failure: SessionError = SessionError(any: error)
             if failure.origin == .node(.conflict) || Task.isCancelled { return .on(.catalog, within: .seconds(1)) }
@@ -90,12 +88,14 @@ next.note = attempt.reasons.isEmpty ? nil : attempt.reasons.joined(separator: ";
             next.erasure = nil
             next.switched = Release.Act(user: release.staged.user, time: WallClock.microseconds)
         } else if WallClock.microseconds - release.staged.time < Self.patience {
-return .after(.seconds(1))
-}
+            return .after(.seconds(1))
+        }
         // If this fails, the erasure runs again.
-        do { if next != release { try await sessions.coordinator.store { [next] _ in next } } } catch { throw SessionError(any: error) }
-if let note: String = next.note { throw Releaser.refusal(note) }
-return .on(.catalog)
+        do { if next != release { try await sessions.coordinator.store { [next] _ in next } } } catch {
+            throw SessionError(any: error)
+        }
+        if let note: String = next.note { throw Releaser.refusal(note) }
+        return .on(.catalog)
     }
 }
 

@@ -90,11 +90,11 @@ package struct ReleaseWorkflow: Workflow {
     }
 
     let sessions: Sessions
-let number: Int
-private var releaser: Releaser { Releaser(sessions, for: .node) }
+    let number: Int
+    private var releaser: Releaser { Releaser(sessions, for: .node) }
 
     func advance(_ release: Release, _ catalog: Catalog, _ version: Int64) async throws(SessionError) -> Wake {
-guard release.isKept else { return .on(.catalog) }
+        guard release.isKept else { return .on(.catalog) }
         do throws(SessionError) {
             switch Self.step(of: release, in: catalog, try await facts(of: release, catalog)) {
             case nil: return wake(for: release, catalog)
@@ -110,14 +110,18 @@ guard release.isKept else { return .on(.catalog) }
                 release.number, ifOpen: release.isOpen, note: reason + error.message, failure: error.failure)
         }
         return .now
-}
+    }
 
-private func wake(for release: Release, _ catalog: Catalog) -> Wake {
-        if release.isRunning, !releaser.callers(in: release, catalog).isEmpty { return .on(.catalog, within: .milliseconds(500)) }
+    private func wake(for release: Release, _ catalog: Catalog) -> Wake {
+        if release.isRunning, !releaser.callers(in: release, catalog).isEmpty {
+            return .on(.catalog, within: .milliseconds(500))
+        }
         // A source's position says when its copy is complete.
         let awaitsCopy: Bool = release.isRunning && !releaser.copiedTables(of: release, catalog).isEmpty
         let rest: Int64 = (release.keptUntil ?? 0) - WallClock.microseconds
-        return awaitsCopy ? .on(.log, after: .milliseconds(25)) : .on(.catalog, within: rest > 0 ? .microseconds(rest) : Wake.silenceMax)
+        return awaitsCopy
+            ? .on(.log, after: .milliseconds(25))
+            : .on(.catalog, within: rest > 0 ? .microseconds(rest) : Wake.silenceMax)
     }
 
     /// - Throws: if a new version will get no rows. Only the driver knows all builds that have failed.

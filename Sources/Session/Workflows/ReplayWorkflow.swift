@@ -7,10 +7,8 @@ struct ReplayWorkflow: Workflow {
     private static let patience: Duration = .seconds(5)
 
     let sessions: Sessions
-let number: Int
-var idleSince: ContinuousClock.Instant = .now
-
-
+    let number: Int
+    var idleSince: ContinuousClock.Instant = .now
 
     /// The record that is due. nil if there is none.
     static func step(of release: Release, idle: Duration) -> Release? {
@@ -22,7 +20,9 @@ var idleSince: ContinuousClock.Instant = .now
     }
 
     mutating func advance(_ release: Release, _: Catalog, _ version: Int64) async throws(SessionError) -> Wake {
-        if let view: RelationID = release.members.first?.new?.id, await sessions.coordinator.replayProgress(of: view) != nil {
+        if let view: RelationID = release.members.first?.new?.id,
+            await sessions.coordinator.replayProgress(of: view) != nil
+        {
             idleSince = .now
         }
         guard let ended: Release = Self.step(of: release, idle: .now - idleSince) else { return .after(.seconds(1)) }

@@ -51,7 +51,6 @@ struct RowRules {
         return Delta(columns: columns, count: source.count)
     }
 
-
     func check(_ rows: Delta) throws(SessionError) {
         let name: String = target.relation.localName
         for (column, declared) in zip(rows.columns, target.schema.columns) {

@@ -168,7 +168,7 @@ extension SQLSession {
         // With `newest_by`, only a deletion makes room for a row that is older.
         let removesFirst: Bool = !deletes && (rules.rewrite.movesKey || write.target.keepsNewest)
         var moved: [(rows: Delta, formerKeys: [RunningWrite.RecordKey?])] = []
-        let takesBasis: Bool =  !removesFirst && !deletes
+        let takesBasis: Bool = !removesFirst && !deletes
         while let batch: Delta = try await source.pull() {
             let slots: [Int32] = keys.slots(of: batch)
             let old: Delta = batch.kept { row in

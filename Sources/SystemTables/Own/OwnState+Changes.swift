@@ -24,11 +24,15 @@ extension OwnState {
     ) { each($0) { $0.standby == nil ? $0.schema?.amendments?.filter { $0.kind != .undo } ?? [] : [] } }
 
     static let jobs: SystemTable = table(
-"jobs", of: JobLine.self, needs: .right(.monitor),
-[.text("kind") { $0.kind }, .text("subject") { $0.subject }, .text("state") { $0.state }, .span("duration") { $0.time / 1_000 * 1_000 }, .count("steps") { $0.steps }, .text("problem") { $0.problem }]
-) { await $0.coordinator.status(isBrief: true).jobs ?? [] }
+        "jobs", of: JobLine.self, needs: .right(.monitor),
+        [
+            .text("kind") { $0.kind }, .text("subject") { $0.subject }, .text("state") { $0.state },
+            .span("duration") { $0.time / 1_000 * 1_000 }, .count("steps") { $0.steps },
+            .text("problem") { $0.problem },
+        ]
+    ) { await $0.coordinator.status(isBrief: true).jobs ?? [] }
 
-static let verifications: SystemTable = table(
+    static let verifications: SystemTable = table(
         "verifications", of: Of<Verification>.self,
         Of.names + [
             .text("result") { $0.part.result.rawValue }, .time("time") { $0.part.time },

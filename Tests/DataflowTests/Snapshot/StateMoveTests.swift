@@ -287,12 +287,12 @@ import Testing
         cluster.run([OperatorID(source): numbers.map { ([.bigint($0 % 10), .text("row \($0)")], weight) }])
     }
 
-    /// By keys, each snapshot would have all rows. 
+    /// By keys, each snapshot would have all rows.
     @Test(arguments: [OperatorKind.Join.Kind.inner, .left]) func aGrowingJoinWritesOnlyItsNewRows(
         _ kind: OperatorKind.Join.Kind
     ) throws {
         let cluster = try Self.join(kind)
-        func write( while change: () -> Void = {}) -> [Int] {
+        func write(while change: () -> Void = {}) -> [Int] {
             var blocks: [StateBlock] = []
             let snapshot = StateSnapshot([cluster.workers[0].stateTables[0]], worker: 0) {
                 blocks.append($0)

@@ -1,10 +1,10 @@
-"""Every node shows the driver's jobs, and what holds them up."""
+"""Every node shows the driver's jobs."""
 
 from support import until
 
 
 def test_jobs_come_go_and_move_with_the_driver(cluster):
-    a, b, c = cluster.start(3, "--snapshots", "none")
+    a, b, c = cluster.start(3)
 
     def jobs():
         return {(row["kind"], row["subject"]): row for row in c.sql("TABLE dataprism.jobs")}
@@ -15,6 +15,6 @@ def test_jobs_come_go_and_move_with_the_driver(cluster):
         if lost:
             lost.kill()
             cluster.settle()
-        until("the reason", lambda: "--snapshots" in str(jobs().get(("retention", "t"))) and ("alert", "many") in jobs())
+        until("both jobs", lambda: {("retention", "t"), ("alert", "many")} <= jobs().keys())
     b.sql("DROP ALERT many; DROP TABLE t")
     until("their end", lambda: not any(subject for _, subject in jobs()))

@@ -222,3 +222,14 @@ def test_it_stops_where_the_rights_end(bare: Bare) -> None:
     assert after("CREATE TABLE cards (card text) WITH (topic = 'orders', partitions = 1)").drops == {}
     admin.sql("ALTER USER ada SET (memory = '1kB')")
     assert "name a key in WHERE" in str(ada.request("POST", "/sql", b"TRACE revenue")[2])
+
+
+def test_reasons_quote_the_sql_as_it_was_written(bare: Bare) -> None:
+    bare.start().sql("CREATE TABLE o (id int, c int, at int); CREATE TABLE r (id int, c int, since int); INSERT INTO o VALUES (1, 3, 1), (2, 4, 9); INSERT INTO r VALUES (7, 3, 5)")
+    for number, (query, condition, reason) in enumerate([
+        ("SELECT id FROM o ORDER BY at DESC NULLS LAST LIMIT 1", "id = 1", "ORDER BY at DESC NULLS LAST"),
+        ("SELECT o.id FROM o ASOF JOIN r ON r.c = o.c AND at >= since", "id = 1", "at >= since"),
+        ("SELECT o.id, since FROM o LEFT JOIN r USING (c)", "id = 2 AND since = 6", "since is NULL"),
+    ]):
+        bare.sql(f"CREATE MATERIALIZED VIEW v{number} AS {query}")
+        assert reason in str(Trace(bare, f"v{number} WHERE {condition}").lines)

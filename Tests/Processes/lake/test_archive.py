@@ -15,7 +15,7 @@ import pytest
 from lakes import KEY, SECRET, bag, clickhouse_rows, duckdb_rows, opened, pyiceberg_rows, s3_settings
 from moto.moto_server.werkzeug_app import create_backend_app
 from node import Node, Refused, binary, free_port
-from support import Bare, Cluster, succeed, until
+from support import Bare, Cluster, run, succeed, until
 from werkzeug.serving import make_server
 from zstd_frames import unpacked
 
@@ -386,3 +386,18 @@ def test_another_node_goes_on(log: str, cluster: Cluster, folder: Path, request:
         assert bag(node.sql(f"TABLE copy{turn}")) == bag(people(range(100 * turn + 100)))
     nodes[0].sql("ERASE FROM people WHERE id = 0 CONFIRM")
     others_see(nodes[1], people(range(1, 200)))
+
+
+def test_retentions_erasures_and_test_restores_know_of_the_archive(bare: Bare, folder: Path) -> None:
+    start(bare, folder).sql(PEOPLE)
+    add(bare, range(3))
+    move(bare)
+    succeed(binary(), "backup", "create", str(folder / "backups"), "--data", str(bare.data))
+    for place, code in [("archive", 0), ("nowhere", 1)]:
+        ended, said = run(binary(), "backup", "restore", str(folder / "backups"), "--data", str(folder / f"trial{code}"), "--test", "--archive", str(folder / place))
+        assert (ended, "has lost records" in said) == (code, bool(code)), said
+    bare.sql("ALTER TABLE people RESET (archive, retention)")
+    with pytest.raises(Refused, match="would lose all archived records"):
+        bare.sql("ALTER TABLE people SET (retention = '1 day')")
+    bare.sql("DROP TABLE people; CREATE TABLE others (name text)")
+    assert "would empty" in str(bare.sql("ERASE FROM others WHERE name = 'person number 1'"))

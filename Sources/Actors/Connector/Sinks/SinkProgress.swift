@@ -67,6 +67,8 @@ package struct SinkProgress: Sendable {
         package var writer: Int64
         /// See ``SinkTarget/knowsArrival``.
         package var knowsArrival: Bool
+        /// See ``SinkTarget/hasSchema``.
+        package var hasSchema: Bool = false
         /// The shortest time between two batches.
         package var interval: Duration
         /// A batch that begins before this epoch may span two inputs, whose equal rows lie on different workers.
@@ -160,7 +162,7 @@ package struct SinkProgress: Sendable {
 
     private mutating func advance(_ outcome: Outcome, now: Int64) {
         switch (step, outcome) {
-        case (.publish(let batch), .failed(let error)) where error.refusal != nil :
+        case (.publish(let batch), .failed(let error)) where error.refusal != nil:
             return narrow(batch, error)
         case (.examine(let batch), .examined(hasChanged: true)): return pass(batch, .nextBatch)
         case (.examine(let batch), .examined): return wait(at: batch, nil)
@@ -229,14 +231,15 @@ package struct SinkProgress: Sendable {
         batch.isNetted = count < gross
         (batch.inheritsRows, hasLeftRows) = (hasLeftRows, false)
         position = end
-        guard count == 0 else {
+        let hasNewInput: Bool = batch.from.map { $0.input != end.input } ?? false
+        guard count == 0, !hasNewInput || !settings.hasSchema else {
             (pendingCount, taken) = (count, now)
             return .prepare(batch)
         }
         complete = now
         // Workers forget rows that cancel each other one after the other, so a snapshot may have only some of them. And
         // once the log names the new input, the former one is no longer needed.
-        guard batch.isNetted || batch.from.map({ $0.input != end.input }) == true else { return .look }
+        guard batch.isNetted || hasNewInput else { return .look }
         batch.note = SinkRecord.arrived
         return .record(batch)
     }

@@ -80,6 +80,7 @@ package actor SinkTask {
             writer: log.number, knowsArrival: target.knowsArrival, interval: interval, netsBefore: netsBefore,
             backoff: backoff)
         settings.arrivedUpTo = arrivedUpTo
+        settings.hasSchema = target.hasSchema
         progress = SinkProgress(sink, last: log.last, settings: settings, now: MonotonicClock.nanoseconds)
     }
 

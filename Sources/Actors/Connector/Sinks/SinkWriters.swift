@@ -12,6 +12,7 @@ package actor SinkWriters: SinkTarget {
     /// nil if batches are not divided.
     private let nodes: (any SinkNodes)?
     package nonisolated let knowsArrival: Bool
+    package nonisolated let hasSchema: Bool
     private var tasks: [Int: Writer] = [:]
     /// The rows of each task, while the batch that ends with this epoch lies on the nodes.
     private var afar: (epoch: Epoch, counts: [Int: Int64])?
@@ -30,7 +31,9 @@ package actor SinkWriters: SinkTarget {
 
     package init(_ sink: SinkDefinition, _ connectors: ConnectorRegistry, nodes: (any SinkNodes)?) throws(OptionError) {
         (self.sink, self.connectors, self.nodes) = (sink, connectors, nodes)
-        knowsArrival = try connectors.target(sink).knowsArrival
+        let target: any SinkTarget = try connectors.target(sink)
+        knowsArrival = target.knowsArrival
+        hasSchema = target.hasSchema
     }
 
     // MARK: Rows that stay on their nodes

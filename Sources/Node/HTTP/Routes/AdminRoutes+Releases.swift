@@ -52,8 +52,8 @@ extension AdminRoutes {
         step("switch", "Asks the gate, and lets the new version serve.", ["release", "force"]) {
             try verdict(try await $0.switchOver($1.number, force: $1.options.force, grants: $1.options.grants))
         },
-        step("rollback", "Lets the old version serve again.", ["release"]) {
-            try Response(encoding: try await $0.rollBack($1.number))
+        step("rollback", "Lets the old version serve again.", ["release", "force"]) {
+            try Response(encoding: try await $0.rollBack($1.number, force: $1.options.force))
         },
         step("discard", "Drops the staged version.", ["release"]) {
             try Response(encoding: try await $0.discard($1.number))
@@ -74,7 +74,9 @@ extension AdminRoutes {
         "release": ("integer", "Its number. By default, it is the newest one that can take this step."),
         "keep": ("string", "How long the other version runs on after a switch or a rollback; 1 hour by default."),
         "replace": ("boolean", "Discard your staged releases, and those of the same relations."),
-        "force": ("boolean", "Switch even if a rule is broken, or if history is missing."),
+        "force": (
+            "boolean", "Go on even if a rule is broken, history is missing, or a sink would write its rows again."
+        ),
         "gate": ("boolean", "With false, the rules do not count, and it switches even if the client goes away."),
         "wait": ("boolean", "With false, answer while it is still being built."),
         "measure": ("boolean", "With false, read no records and estimate nothing."),
@@ -111,8 +113,11 @@ extension AdminRoutes {
             }
             call.options.folder = digest(ReleaseClient.folderHeader)
             call.options.grants = digest(ReleaseClient.grantsHeader)
-            let releaser: Releaser = Releaser(routes.sessions, for: context.client)
-            return try await context.whileConnected { [call] in try await run(releaser, call) }
+            var releaser = Releaser(routes.sessions, for: context.client)
+            releaser.project = HTTPField.Name(ReleaseClient.projectHeader).flatMap {
+                request.headers[$0]?.removingPercentEncoding
+            }
+            return try await context.whileConnected { [releaser, call] in try await run(releaser, call) }
         }
     }
 

@@ -26,6 +26,7 @@ RETRIED_STATUSES = (408, 429, 500, 502, 503, 504, 507)
 SQLSTATES = {
     "not_found": "42P01", "unauthenticated": "28000", "too_large": "54000", "overloaded": "53300", "not_ready": "57P03",
     "timeout": "57014", "disk_full": "53100", "source_failed": "58030", "internal": "XX000", "conflict": "55000",
+    "outcome_unknown": "08007",
 }
 
 

@@ -172,7 +172,33 @@ def dump_interval(span: timedelta) -> bytes:
     return struct.pack("iiq", 0, sign * size.days, sign * (size.seconds * 10**6 + size.microseconds) * 1000)
 
 
+class LongFloat(float):
+    """A number of a document with more digits than a float has. It keeps them, unless the code computes with it."""
+
+    text: str
+    # Until there is one, documents take the fast way out.
+    exists = False
+
+    def __new__(cls, text: str) -> "LongFloat":  # noqa: PYI034
+        number = super().__new__(cls, text)
+        number.text = text
+        cls.exists = True
+        return number
+
+
+def parse_float(text: str) -> float:
+    number = float(text)
+    return number if len(text) < 16 or Decimal(repr(number)) == Decimal(text) else LongFloat(text)
+
+
 def dump_json(value: Any) -> str:
+    if LongFloat.exists:
+        if isinstance(value, LongFloat):
+            return value.text
+        if isinstance(value, list | tuple):
+            return f"[{', '.join(map(dump_json, value))}]"
+        if isinstance(value, dict):
+            return "{" + ", ".join(json.dumps({key: 0})[1:-2] + dump_json(member) for key, member in value.items()) + "}"
     return json.dumps(value, allow_nan=False)
 
 
@@ -193,7 +219,7 @@ LAYOUTS: dict[str, Layout] = {layout.name: layout for layout in [
     Blobs("bytea"),
     Texts("text"),
     Texts("numeric", Decimal, lambda value: str(Decimal(str(value)))),
-    Texts("jsonb", json.loads, dump_json),
+    Texts("jsonb", json.JSONDecoder(parse_float=parse_float).decode, dump_json),
 ]}
 
 TYPES: dict[Any, str] = {

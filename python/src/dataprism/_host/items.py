@@ -2,6 +2,7 @@
 
 import inspect
 from collections.abc import Callable
+from functools import cache
 from itertools import pairwise, repeat, starmap
 from typing import Any
 
@@ -14,6 +15,13 @@ from .wire import Array, Failure, Request
 INTEGER: Layout = LAYOUTS["integer"]
 BIGINT: Layout = LAYOUTS["bigint"]
 BYTEA: Layout = LAYOUTS["bytea"]
+
+
+@cache
+def event_loop() -> Any:
+    """One for all functions, because they may share a client."""
+    import asyncio
+    return asyncio.new_event_loop()
 
 
 class Call:
@@ -72,8 +80,7 @@ class Function(Item):
         if inspect.iscoroutinefunction(self.code):
             if declared.kind != "recorded" or self.on_arrays:
                 raise DeclarationError("only a function of single values with @recorded can be async")
-            import asyncio
-            self.loop = asyncio.new_event_loop()
+            self.loop = event_loop()
 
     def run(self, call: Call) -> list[Array]:
         if self.on_arrays:

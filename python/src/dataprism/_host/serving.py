@@ -4,6 +4,7 @@ import copy
 import faulthandler
 import importlib
 import inspect
+import linecache
 import os
 import re
 import signal
@@ -30,9 +31,11 @@ MODULE: str = "__plugin__"
 
 
 def digest(code: Callable[..., Any]) -> int:
-    """Tells that a function was edited. It does not cover what that calls."""
+    """Tells that a function was edited, or a module of the folder that its file imports."""
+    paths = [getattr(module, "__file__", "") for name, module in sorted(sys.modules.items()) if name != MODULE]
+    helpers = "".join(line for path in paths if path in plugin.paths for line in linecache.getlines(path))
     try:
-        return zlib.crc32(inspect.getsource(code).encode())
+        return zlib.crc32((inspect.getsource(code) + helpers).encode())
     except (OSError, TypeError):
         return 0
 

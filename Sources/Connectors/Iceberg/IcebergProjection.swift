@@ -1,0 +1,163 @@
+internal import Dataflow
+internal import Lake
+
+/// Where one file has the fields of its table. This is what Iceberg's specification calls column projection.
+struct IcebergProjection {
+    private typealias Stored = ParquetFooter.Outline.Field
+
+    /// What the wanted columns are called in rows, by their places in the file.
+    private(set) var names: [Int: String] = [:]
+    /// The values of the fields that the file lacks, unless they are NULL.
+    private(set) var constants: [String: JSONTree] = [:]
+    /// For the fields whose type has changed since the file was written.
+    private var conversions: [String: (JSONTree) -> JSONTree] = [:]
+    /// The constants as members of a row.
+    private var ending: [UInt8] = []
+
+    /// - Parameter fields: those of the table's schema, by the names that they get in rows.
+    init(_ fields: [String: JSONTree], in file: IcebergFile, _ footer: ParquetFooter, of table: IcebergTable) throws {
+        let mapping: JSONTree = try table.nameMapping
+        for (name, field) in fields {
+            let found: (place: Int, mapping: JSONTree)? = Self.find(field, among: footer.outline.fields, mapping)
+            let hasID: Bool = found.map { footer.outline.fields[$0.place].id >= 0 } ?? false
+            if !hasID, let value: JSONTree = try Self.partitionValue(of: field, in: file, table) {
+                constants[name] = value
+            } else if let found {
+                names[found.place] = name
+                conversions[name] = Self.conversion(
+                    from: footer.outline.fields[found.place], to: field["type"], found.mapping)
+            } else {
+                constants[name] = Self.value(field["initial-default"], of: field["type"])
+            }
+        }
+        constants = constants.filter { $0.value != .null }
+        if !constants.isEmpty {
+            ending = Array(((names.isEmpty ? "" : ",") + JSONTree.object(constants).json.dropFirst()).utf8)
+        }
+    }
+
+    /// Passes on the table's row for a line with the columns in ``names``.
+    func withRow<Value>(_ line: UnsafeRawBufferPointer, _ body: (UnsafeRawBufferPointer) throws -> Value) throws
+        -> Value
+    {
+        guard !conversions.isEmpty else {
+            return try ending.isEmpty ? body(line) : (Array(line.dropLast()) + ending).withUnsafeBytes(body)
+        }
+        var row: [String: JSONTree] = try JSONTree(parsing: Array(line)).members.merging(constants) { $1 }
+        for (name, convert) in conversions { row[name] = row[name].map(convert) }
+        return try Array(JSONTree.object(row).json.utf8).withUnsafeBytes(body)
+    }
+
+    /// The name of a type in this one whose values cannot be read.
+    static func unsupported(in type: JSONTree) -> String? {
+        if let name: String = type.string {
+            return name == "unknown" || LakeField.column("", type: name) != nil ? nil : name
+        }
+        let parts: [JSONTree] =
+            type["fields"].elements.map { $0["type"] } + [type["element"], type["key"], type["value"]]
+        return parts.filter { $0 != .null }.compactMap(unsupported).first
+    }
+
+    /// Files that were not written for Iceberg have no ids. The table's name mapping gives them, or else their names count.
+    private static func find(_ field: JSONTree, among stored: [Stored], _ mapping: JSONTree) -> (
+        place: Int, mapping: JSONTree
+    )? {
+        let entry: JSONTree = mapping.elements.first { $0["field-id"] == field["id"] } ?? .null
+        let names: [JSONTree] = mapping == .null ? [field["name"]] : entry["names"].elements
+        let place: Int? =
+            stored.firstIndex { $0.id == field["id"].integer }
+            ?? stored.firstIndex { $0.id < 0 && names.contains(.text($0.name)) }
+        return place.map { ($0, entry["fields"]) }
+    }
+
+    /// nil if the values stay as they are.
+    private static func conversion(from stored: Stored, to type: JSONTree, _ mapping: JSONTree) -> (
+        (JSONTree) -> JSONTree
+    )? {
+        func inner(_ part: String, _ own: Stored?) -> ((JSONTree) -> JSONTree)? {
+            let entry: JSONTree = mapping.elements.first { $0["field-id"] == type[part + "-id"] } ?? .null
+            return own.flatMap { conversion(from: $0, to: type[part], entry["fields"]) }
+        }
+        switch type["type"].string ?? type.string {
+        case "uuid" where stored.type == "bytea": return uuid
+        case "double" where stored.type == "real":
+            return { value in Float(value.json).map { .word("\(Double($0))") } ?? value }
+        case "list":
+            guard let convert = inner("element", stored.fields.first) else { return nil }
+            return { $0 == .null ? $0 : .list($0.elements.map(convert)) }
+        case "map":
+            guard let convert = inner("value", stored.fields.first?.fields.last) else { return nil }
+            return { $0 == .null ? $0 : .object($0.members.mapValues(convert)) }
+        case "struct":
+            var isSame: Bool = stored.fields.count == type["fields"].elements.count
+            var members: [String: (JSONTree) -> JSONTree] = [:]
+            for field in type["fields"].elements {
+                let found: (place: Int, mapping: JSONTree)? = find(field, among: stored.fields, mapping)
+                let former: String? = found.map { stored.fields[$0.place].name }
+                let convert: ((JSONTree) -> JSONTree)? = found.flatMap {
+                    conversion(from: stored.fields[$0.place], to: field["type"], $0.mapping)
+                }
+                let standard: JSONTree = value(field["initial-default"], of: field["type"])
+                isSame = isSame && convert == nil && former == field["name"].string
+                members[field["name"].string ?? ""] = { row in former.map { convert?(row[$0]) ?? row[$0] } ?? standard }
+            }
+            guard !isSame else { return nil }
+            return { row in row == .null ? row : .object(members.mapValues { $0(row) }) }
+        default: return nil
+        }
+    }
+
+    /// A default as rows spell it.
+    private static func value(_ given: JSONTree, of type: JSONTree) -> JSONTree {
+        guard given != .null else { return given }
+        switch (type["type"].string ?? type.string)?.prefix(while: \.isLetter) {
+        case "binary", "fixed": return .text("\\x" + (given.string ?? "").lowercased())
+        case "decimal": return given.string.map(JSONTree.word) ?? given
+        case "list": return .list(given.elements.map { value($0, of: type["element"]) })
+        case "map":
+            let keys: [String] = given["keys"].elements.map { value($0, of: type["key"]) }.map { $0.string ?? $0.json }
+            return .object(Dictionary(zip(keys, given["values"].elements.map { value($0, of: type["value"]) })) { $1 })
+        case "struct":
+            let members: [(String, JSONTree)] = type["fields"].elements.map {
+                ($0["name"].string ?? "", value(given.members[$0["id"].json] ?? $0["initial-default"], of: $0["type"]))
+            }
+            return .object(Dictionary(members) { $1 })
+        default: return given
+        }
+    }
+
+    /// nil unless the file is partitioned by the field itself.
+    private static func partitionValue(of field: JSONTree, in file: IcebergFile, _ table: IcebergTable) throws
+        -> JSONTree?
+    {
+        let spec: [JSONTree] = table.partitionFields(of: file)
+        guard
+            let name: String = spec.first(where: { $0["transform"] == "identity" && $0["source-id"] == field["id"] })?[
+                "name"
+            ].string
+        else { return nil }
+        let values: [String: JSONTree] = file.partition.values.withUnsafeBufferPointer {
+            $0.isEmpty ? [:] : JSONTree(json: JSONB($0)).members
+        }
+        // Avro's names have only letters, digits and underscores.
+        let escaped: String = name.unicodeScalars.map {
+            $0.properties.isAlphabetic || ("0"..."9").contains($0) || $0 == "_"
+                ? String($0) : "_x" + String($0.value, radix: 16, uppercase: true)
+        }.joined()
+        guard
+            let value: JSONTree = values[name] ?? values[escaped] ?? values["_" + escaped]
+                ?? (spec.count == 1 ? values.values.first : nil)
+        else {
+            throw LakeError(
+                .lasting,
+                "the manifest of \(file.path) lacks its partition \"\(name)\"; let the table's writer compact it")
+        }
+        return field["type"] == "uuid" ? uuid(value) : value
+    }
+
+    /// Some writers store one as plain bytes.
+    private static func uuid(_ value: JSONTree) -> JSONTree {
+        guard let text: String = value.string, text.hasPrefix("\\x") else { return value }
+        return .text(text.dropFirst(2).enumerated().map { [8, 12, 16, 20].contains($0) ? "-\($1)" : "\($1)" }.joined())
+    }
+}

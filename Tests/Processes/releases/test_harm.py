@@ -1,0 +1,60 @@
+"""A release does no harm that it has not named, and none to other projects."""
+
+import json
+from pathlib import Path
+
+from postgres_client import connect
+from shell import Shell
+from support import Bare
+
+
+def project(folder: Path, name: str, node: Bare, text: str, settings: str = "") -> Shell:
+    return Shell(folder / name, node).write({"project.yaml": f"name: {name}\n{settings}", "a.sql": text})
+
+
+def test_rows_that_would_be_refused_block_a_release(bare: Bare, folder: Path) -> None:
+    shop = project(folder, "shop", bare.start(), "CREATE TABLE orders (id int)")
+    shop.ask("release", "apply")
+    bare.sql("TABLE orders", after=bare.append("orders", [{"id": 1}, {"id": 2, "channel": "web"}, {"id": "refused before"}])["token"])
+    shop.write({"a.sql": "CREATE TABLE orders (id int, channel text NOT NULL)"})
+    for step in ("preview", "apply"):
+        assert "would refuse 1 of them" in shop.ask("release", step, code=3)
+    shop.write({"a.sql": "CREATE TABLE orders (id int, channel text)"}).ask("release", "apply")
+    assert len(bare.sql("TABLE orders")) == 2
+    shop.write({"a.sql": "CREATE TABLE orders (id int, channel text NOT NULL)"}).ask("release", "apply", "--force")
+    assert bare.sql("TABLE orders") == [{"id": 2, "channel": "web"}]
+
+
+def test_seeds_and_variables_lose_nothing(bare: Bare, folder: Path) -> None:
+    shop = project(folder, "shop", bare.start(), "CREATE VIEW v AS SELECT seats-${less} AS n, 'a-${less}' AS text\nFROM plans",
+                   "seeds: {plans: {seats: int}}\nenvironments: {west: {variables: {less: -5}}}")
+    assert '"many"' in shop.write({"seeds/plans.csv": "plan,seats\nfree,1\nfirm,many\n"}).ask("release", "apply", "--env", "west", code=3)
+    assert f"environment west is at {bare.url}" in shop.write({"seeds/plans.csv": "plan,seats\nfree,1\n"}).ask("release", "apply", "--env", "west")
+    assert bare.sql("TABLE v") == [{"n": 6, "text": "a--5"}]
+
+
+def test_a_rollback_stays_in_its_project_and_restarts_no_sink_unasked(bare: Bare, folder: Path) -> None:
+    table = "CREATE TABLE invoices (n int);"
+    billing = project(folder, "billing", bare.start(), f"{table} CREATE SINK copy FROM invoices WITH (connector = 'file', path = '{folder}/out')")
+    billing.ask("release", "apply")
+    billing.write({"a.sql": table}).ask("release", "apply")
+    project(folder, "web", bare, "CREATE TABLE clicks (n int)").ask("release", "apply")
+    assert "nothing to roll back" in project(folder, "third", bare, "").ask("release", "rollback", code=1)
+    assert 'sink "copy" was dropped' in billing.ask("release", "rollback", code=1)
+    assert "release 2 is rolled back" in billing.ask("release", "rollback", "--force")
+    assert bare.sql("TABLE clicks") == []
+
+
+def test_a_key_of_a_dropped_table_accepts_no_push(bare: Bare) -> None:
+    def push() -> tuple[int, dict]:
+        status, _, body = bare.request("POST", "/topics/t/records", b'{"id": 1}', headers={"Idempotency-Key": "monday"})
+        return status, json.loads(body)
+
+    with connect(bare.start()) as db:
+        db.execute("CREATE TABLE t (id int)")
+        assert push()[0] == 200
+        db.execute("ALTER TABLE t ADD COLUMN name text")
+        assert push()[1]["repeated"]
+        db.execute("DROP TABLE t")
+        db.execute("CREATE TABLE t (id int)")
+    assert push()[0] == 409
