@@ -57,6 +57,8 @@ def run(members, library, files):
         """Starts nodes again that have ended, as systemd would."""
         for member in members:
             if member.process.poll() is not None:
+                if member.process.returncode >= 0:
+                    sys.exit(f"traps: a node has ended with code {member.process.returncode}:\n{member.tail()}")
                 traps.append(signal.Signals(-member.process.returncode).name)
                 start(member)
         return test()

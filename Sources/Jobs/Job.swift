@@ -2,8 +2,15 @@
 ///
 /// What a job keeps in itself is lost in a crash. So each step finds out from the log what is due, and may be repeated.
 package protocol Job: Sendable {
+    /// The longest pause after a failed step.
+    var pauseMax: Duration { get }
+
     /// Does what is due. A job has no timer: it says when to go on, and the runner repeats a step that throws.
     @concurrent mutating func step() async throws -> Wake
+}
+
+extension Job {
+    package var pauseMax: Duration { .seconds(10) }
 }
 
 /// When a job takes its next step.
@@ -86,14 +93,14 @@ package struct Chore: Job {
 /// A job as operators see it.
 package struct JobLine: Hashable, Sendable, Codable {
     package let kind: String
-    package let subject: String?
+    package var subject: String?
     /// `running`, `waiting`, or `held up` after an error that is final or has lasted.
     package let state: String
     /// For how many microseconds it has been in that state.
     package let time: Int64
     package let steps: Int
     /// Why its last step has failed.
-    package let problem: String?
+    package var problem: String?
 
     static let heldUp: String = "held up"
 

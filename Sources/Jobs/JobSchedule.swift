@@ -108,14 +108,14 @@ package struct JobSchedule: Sendable {
         }
     }
 
-    /// The one policy for retries: a twentieth of the time for which it has failed, from a second to ten minutes.
+    /// The one policy for retries: an eighth of the time for which it has failed, from a second to ``Job/pauseMax``.
     private static func note(_ error: any Error, in entry: inout Entry, now: Duration) -> Bool {
         let isFinal: Bool = (error as? any JobError)?.isFinal != false
         var trouble: Trouble = entry.trouble ?? Trouble(since: now)
         defer { entry.trouble = trouble }
         trouble.count += 1
         trouble.message = (error as? any JobError)?.message ?? "\(error)"
-        let pause: Duration = min(max((now - trouble.since) / 20, .seconds(1)), .seconds(600))
+        let pause: Duration = min(max((now - trouble.since) / 8, .seconds(1)), entry.order.job.pauseMax)
         // Mostly, another change has come first.
         entry.wake = !isFinal && trouble.count <= 3 ? .on(.catalog, within: pause) : .after(pause)
         guard isFinal || now - trouble.since >= patience else { return false }

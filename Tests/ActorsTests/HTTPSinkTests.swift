@@ -109,13 +109,10 @@ private final class Listener: Poster {
         #expect(listener.bodies == [body] && (note == nil || batch.record.note == note))
     }
 
-    /// Nodes of an older build must be able to repeat a batch with its keys.
-    @Test(arguments: [false, true]) func twoInstallationsShareKeysOnlyDuringAnUpgrade(hasOlderNodes: Bool) async throws
-    {
-        var sink = SinkDefinition(
+    @Test func twoInstallationsShareNoKeys() async throws {
+        let sink = SinkDefinition(
             name: "out", id: 7, connector: "http", options: ["url": "http://localhost:1"],
             columns: [ColumnSchema(name: "k", type: .bigint)], key: [], isAppendOnly: true)
-        sink.hasOlderNodes = hasOlderNodes
         let listener = Listener()
         for _ in 0..<2 {
             let target = try ConnectorRegistry.standard(poster: listener).target(sink)
@@ -124,7 +121,7 @@ private final class Listener: Poster {
             try await target.publish(batch)
         }
         let keys = Set(listener.headers.map { $0[1] })
-        #expect(hasOlderNodes ? keys == ["Idempotency-Key=out-7-1-0"] : keys.count == 2)
+        #expect(keys.count == 2)
     }
 
     @Test func nothingIsPostedWhileTheServerWantsItsRest() async throws {

@@ -29,7 +29,7 @@ struct JobScheduleTests {
         _ = schedule.follow([JobOrder("k", of: "a", Chore { throw CoordinationError(.logBusy, "no") })], now: .zero)
         var steps: [String] = []
         for second in 0..<3_600 { steps += await run(at: Double(second)) }
-        #expect((100..<130).contains(steps.count) && steps.indices.filter { steps[$0] == "a!" } == [10])
+        #expect((360..<390).contains(steps.count) && steps.indices.filter { steps[$0] == "a!" } == [10])
         #expect(
             schedule.lines(now: .seconds(3_600)).map(\.state) == ["held up"] && schedule.problem(of: "k", "a") == "no")
     }

@@ -71,8 +71,7 @@ private final class ServiceAnswerer: Answerer {
             throw CallFailure(
                 .outage, shown, wait: APIClient.wait(after: answer) ?? (answer.status == 429 ? .seconds(1) : nil))
         case 408, 409, 425, 500...:
-            let wait: Duration? = APIClient.wait(after: answer)
-            throw CallFailure(wait == nil ? .passing : .outage, shown, wait: wait)
+            throw CallFailure(.passing, shown, wait: APIClient.wait(after: answer))
         default: throw CallFailure(.lasting, shown)
         }
     }
@@ -163,7 +162,7 @@ private final class ServiceAnswerer: Answerer {
         let places: [Int?] = answers.map { path.find(in: $0).flatMap(JSONPath.text(of:)).flatMap { Int($0) } }
         guard given != nil || Set(places).count > 1 else { return answers }
         let placed: [Int?: UnsafeRawBufferPointer] = Dictionary(zip(places, answers)) { $1 }
-        return answers.indices.compactMap { placed[$0] }
+        return answers.indices.compactMap { placed[placed[0] == nil ? $0 + 1 : $0] }
     }
 
     private static func value(_ written: UnsafeRawBufferPointer, as type: DataType) throws(RowError) -> Datum {

@@ -196,7 +196,7 @@ final class IcebergDifference {
     private func forEachGroup(of file: IcebergFile, _ ids: [Int], _ body: ([RowHash], Int) -> Void) async throws {
         let footer: ParquetFooter = try await table.footer(of: file)
         let fields: [(place: Int?, value: String)] = try ids.map { id in
-            let own = try IcebergProjection(["": table.field(id)], in: file, footer, of: table)
+            let own = try IcebergProjection(["": table.field(id)], in: file, footer, of: table, prefersFile: true)
             // Values are compared as texts, and other types have several spellings.
             guard
                 own.constants.isEmpty || ["boolean", "int", "long", "date", "string"].contains(table.field(id)["type"])

@@ -1,3 +1,4 @@
+internal import Reading
 internal import Dataflow
 internal import Lake
 
@@ -9,22 +10,26 @@ struct IcebergProjection {
     private(set) var names: [Int: String] = [:]
     /// The values of the fields that the file lacks, unless they are NULL.
     private(set) var constants: [String: JSONTree] = [:]
-    /// For the fields whose type has changed since the file was written.
-    private var conversions: [String: (JSONTree) -> JSONTree] = [:]
+    /// For the fields whose type has changed since the file was written, by their places.
+    private var conversions: [Int: (JSONTree) -> JSONTree] = [:]
     /// The constants as members of a row.
     private var ending: [UInt8] = []
 
     /// - Parameter fields: those of the table's schema, by the names that they get in rows.
-    init(_ fields: [String: JSONTree], in file: IcebergFile, _ footer: ParquetFooter, of table: IcebergTable) throws {
+    /// - Parameter prefersFile: whether a column without an id comes before the partition's value.
+    init(
+        _ fields: [String: JSONTree], in file: IcebergFile, _ footer: ParquetFooter, of table: IcebergTable,
+        prefersFile: Bool = false
+    ) throws {
         let mapping: JSONTree = try table.nameMapping
         for (name, field) in fields {
             let found: (place: Int, mapping: JSONTree)? = Self.find(field, among: footer.outline.fields, mapping)
-            let hasID: Bool = found.map { footer.outline.fields[$0.place].id >= 0 } ?? false
-            if !hasID, let value: JSONTree = try Self.partitionValue(of: field, in: file, table) {
+            let isStored: Bool = found.map { prefersFile || footer.outline.fields[$0.place].id >= 0 } ?? false
+            if !isStored, let value: JSONTree = try Self.partitionValue(of: field, in: file, table) {
                 constants[name] = value
             } else if let found {
                 names[found.place] = name
-                conversions[name] = Self.conversion(
+                conversions[found.place] = Self.conversion(
                     from: footer.outline.fields[found.place], to: field["type"], found.mapping)
             } else {
                 constants[name] = Self.value(field["initial-default"], of: field["type"])
@@ -40,12 +45,34 @@ struct IcebergProjection {
     func withRow<Value>(_ line: UnsafeRawBufferPointer, _ body: (UnsafeRawBufferPointer) throws -> Value) throws
         -> Value
     {
-        guard !conversions.isEmpty else {
-            return try ending.isEmpty ? body(line) : (Array(line.dropLast()) + ending).withUnsafeBytes(body)
+        guard !conversions.isEmpty || !ending.isEmpty else { return try body(line) }
+        let places: [Int] = conversions.isEmpty ? [] : names.keys.sorted()
+        let row: [UInt8] =
+            conversions.isEmpty
+            ? Array(line)
+            : Self.rewriting(line) { number, member in
+                let value: [UInt8] = Array(member.value)
+                // The table refuses a value that is no jsonb.
+                return conversions[places[number]].flatMap { convert in
+                    JSONB.reading(value) { Array(convert(JSONTree(json: $0)).json.utf8) }
+                } ?? value
+            }
+        return try (ending.isEmpty ? row : row.dropLast() + ending).withUnsafeBytes(body)
+    }
+
+    /// The row with other values. Those that are nil are left out.
+    static func rewriting(_ row: UnsafeRawBufferPointer, _ value: (Int, JSONFields.Field) -> [UInt8]?) -> [UInt8] {
+        var members = JSONFields()
+        guard members.read(row) else { return Array(row) }
+        var bytes: [UInt8] = Array("{".utf8)
+        for (number, member) in members.fields.enumerated() {
+            guard let new: [UInt8] = value(number, member) else { continue }
+            bytes += (bytes.count > 1 ? ",\"" : "\"").utf8
+            bytes += member.name
+            bytes += "\":".utf8
+            bytes += new
         }
-        var row: [String: JSONTree] = try JSONTree(parsing: Array(line)).members.merging(constants) { $1 }
-        for (name, convert) in conversions { row[name] = row[name].map(convert) }
-        return try Array(JSONTree.object(row).json.utf8).withUnsafeBytes(body)
+        return bytes + "}".utf8
     }
 
     /// The name of a type in this one whose values cannot be read.

@@ -104,7 +104,7 @@ actor IcebergSink: SinkTarget {
             }
             throw LakeError(
                 .lasting,
-                "the Iceberg table \"\(access.name)\" has the columns (\(columns.joined(separator: ", "))). Give the sink a view with just these, or name another table"
+                "the Iceberg table \"\(access.name)\" has the columns (\(columns.joined(separator: ", "))). Give the sink a view with just these, in this order, or name another table. Elements of lists must be optional"
             )
         }
         let marks: [String: JSONTree] = [

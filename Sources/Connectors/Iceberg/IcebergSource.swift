@@ -171,14 +171,14 @@ struct IcebergSource: SplitSource {
     /// A column that the source does not have must not make a row too large.
     private func withinLimit(
         _ row: UnsafeRawBufferPointer, _ task: SourceTask, _ body: (UnsafeRawBufferPointer) -> Void
-    ) throws {
+    ) {
         guard row.count > SourceDecoder.recordBytesMax else { return body(row) }
-        let all: [String: JSONTree] = try JSONTree(parsing: Array(row)).members
-        let own: [String: JSONTree] = all.filter { name, _ in fed.schema.columns.contains { $0.name == name } }
-        if own.count < all.count {
+        let names: [[UInt8]] = fed.schema.columns.map { Array($0.name.asJSON.utf8.dropFirst().dropLast()) }
+        let own: [UInt8] = IcebergProjection.rewriting(row) { names.contains(Array($1.name)) ? Array($1.value) : nil }
+        if own.count < row.count {
             task.note("large rows are copied only with the source's columns; one that is added later is NULL in them")
         }
-        Array(JSONTree.object(own).json.utf8).withUnsafeBytes(body)
+        own.withUnsafeBytes(body)
     }
 
     /// Passes on records, and the position behind them.
@@ -213,7 +213,7 @@ struct IcebergSource: SplitSource {
                             defer { row += 1 }
                             guard row >= start, (firstListed(from: row) == row) == part.stays else { continue }
                             try projection.withRow(line) { whole in
-                                try withinLimit(whole, task) {
+                                withinLimit(whole, task) {
                                     lengths.append(
                                         .init(
                                             reading: part.isRemoved ? nil : $0, key: part.isRemoved ? $0 : nil,

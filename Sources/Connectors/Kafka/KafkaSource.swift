@@ -184,7 +184,7 @@ struct KafkaSource: DividedSource {
                 throw LogError(
                     .offsetOutOfRange,
                     gaps.map(\.text).joined(separator: "; ")
-                        + ". To go on without them, say ALTER SOURCE … SET (on_gap = 'continue')")
+                        + ". To go on without them, say ALTER TABLE … SET (on_gap = 'continue')")
             }
             let new = (seen..<max(state.partitions.count, seen)).map {
                 TopicPartition(schema.topic, $0)

@@ -251,7 +251,7 @@ package struct AppendRequest: Sendable {
         guard await !areSkipped(locations, of: topic) else {
             throw CoordinationError(
                 .idempotencyConflict,
-                "idempotency key \"\(key.key)\" was used before the table was created; use another key")
+                "idempotency key \"\(key.key)\" was used before the table was created or truncated; use another key")
         }
         return AppendReceipt(topic: topic, tag: target.tag, locations: locations, isRepeated: true)
     }

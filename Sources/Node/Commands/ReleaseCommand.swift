@@ -109,8 +109,13 @@ struct ReleaseCommand: AsyncParsableCommand {
         func post<Value: Decodable>(
             _ step: String, _ options: [String: String?] = [:], grants: ProjectGrants? = nil
         ) async throws -> (value: Value, json: String) {
-            let client: ReleaseClient = try connect(
-                flags, release != nil ? nil : Project.folder(around: ".").map { try Project(folder: $0) })
+            let project: Project?
+            do {
+                project = release != nil ? nil : try Project.folder(around: ".").map { try Project(folder: $0) }
+            } catch {
+                throw ConfigurationFailure("\(error)\n  hint: With the release's number, this step needs no project.")
+            }
+            let client: ReleaseClient = try connect(flags, project)
             let all: [String: String?] = options.merging(["release": release.map { String($0) }]) { $1 }
             return try await client.showingProgress { try await client.post(step, all, grants: grants) }
         }

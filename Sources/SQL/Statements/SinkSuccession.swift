@@ -5,8 +5,7 @@ extension Deployment {
     /// The options that say where a sink's rows go and how they look. With other values, it has written nothing yet.
     private static let optionsOfTarget: [String] = [
         "connection", "path", "url", "brokers", "host", "port", "database", "table", "topic", "exchange", "queue",
-        "routing_key", "subject", "stream", "prefix", "key", "bucket", "format", "delivery", "folder", "catalog",
-        "warehouse",
+        "routing_key", "subject", "stream", "prefix", "key", "bucket", "format", "delivery",
     ]
 
     /// From the narrowest to the widest.
@@ -21,7 +20,11 @@ extension Deployment {
         guard case .sink(let former)? = before.nodes.first(where: { $0.id == old.node })?.kind,
             case .sink(let own)? = graph.nodes.last?.kind, own.connector != "blackhole"
         else { return }
+        func folder(of options: [String: String]) -> [Substring]? {
+            options["folder"]?.split(separator: "/").filter { $0 != "." }
+        }
         guard own.connector == former.connector, own.deadLetters == former.deadLetters,
+            own.options["catalog"] != nil || folder(of: own.options) == folder(of: former.options),
             Self.optionsOfTarget.allSatisfy({ own.options[$0] == former.options[$0] })
         else {
             notice = "sink \"\(old.name)\" has another target: it writes all rows there, and leaves the former as it is"

@@ -21,6 +21,7 @@ actor Asker {
         var goesAlone: Bool = false
         /// Whether it has an answer that is too old.
         var isRenewal: Bool = false
+
         var due: ContinuousClock.Instant = .now
     }
 
@@ -274,17 +275,26 @@ actor Asker {
             }
             outcomes = [.failure(error)]
         }
-        return zip(batch, outcomes).filter { question, outcome in
-            guard case .failure(let failure) = outcome, let own: Open = open[question] else { return true }
+        var former: [Question: Recording.Outcome] = [:]
+        for case (let question, .failure(let failure)) in zip(batch, outcomes)
+        where failure.kind == .lasting && open[question]?.isRenewal == true {
+            do { former[question] = try await recording.answer(to: question, sessions) } catch { continue }
+        }
+        return zip(batch, outcomes).compactMap { question, outcome in
+            guard case .failure(let failure) = outcome, let own: Open = open[question] else {
+                return (question, outcome)
+            }
             status.lastError = failure.message
             guard failure.kind == .passing, own.failures < recording.retries else {
-                // An old answer is better than none. The next round tries again.
-                if own.isRenewal { open[question] = nil }
-                return !own.isRenewal
+                guard own.isRenewal else { return (question, outcome) }
+                // An old answer is better than none. After a refusal it serves for another `max_age`, and else until the next round.
+                if let kept: Recording.Outcome = former[question] { return (question, kept) }
+                open[question] = nil
+                return nil
             }
             open[question]?.failures += 1
-            open[question]?.due = .now + .milliseconds(min(60_000, 500 << own.failures))
-            return false
+            open[question]?.due = .now + max(failure.wait ?? .zero, .milliseconds(min(60_000, 500 << own.failures)))
+            return nil
         }
     }
 
@@ -295,7 +305,7 @@ actor Asker {
             guard var own: Open = open[question] else { continue }
             own.outages += 1
             let isSuspect: Bool = own.outages > Self.outagesMax
-            own.goesAlone = own.goesAlone || isSuspect
+            own.goesAlone = own.goesAlone || isSuspect && asked == nil
             own.due = .now + .seconds(isSuspect ? min(own.outages, 30) : 0)
             pauses = pauses || !isSuspect
             open[question] = own.isRenewal ? nil : own

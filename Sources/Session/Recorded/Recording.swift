@@ -137,13 +137,17 @@ struct Recording: Sendable {
 
     /// Whether the table has an answer, at the epoch that queries see.
     func hasAnswer(to question: Question, _ sessions: Sessions) async throws(SessionError) -> Bool {
+        try await answer(to: question, sessions) != nil
+    }
+
+    func answer(to question: Question, _ sessions: Sessions) async throws(SessionError) -> Outcome? {
         let tests: [String] = zip(table.columns, question.arguments).map {
             "\(SQLText.typed($0.name)) = \(SQLText.literal(TextFormat.string($1))) AND "
         }
         let name: String = SQLText.typed(await coordinator.catalogForQueries()[table.id] ?? table)
-        return try await !sessions.open().rows(
-            of: "SELECT 1 FROM \(name) WHERE \(tests.joined()) version = \(function.version)"
-        ).isEmpty
+        return try await sessions.open().rows(
+            of: "SELECT result, error FROM \(name) WHERE \(tests.joined()) version = \(function.version)"
+        ).first.map { $0[1].isNull ? .success($0[0]) : .failure(CallFailure(.lasting, TextFormat.string($0[1]))) }
     }
 
     /// The arguments that views and sinks have now, for any version. A replay finds them.

@@ -99,7 +99,7 @@ extension Releaser {
         var all: [Release] = catalog.releases.all.filter { number == nil || $0.number == number }
         if number == nil, let project {
             let own: [Release] = all.filter { $0.source == PipelineName(project: project, folder: nil).name }
-            all = own.isEmpty ? all.filter { !PipelineName($0.source).isProject } : own
+            all = own.isEmpty ? all.filter { $0.isOpen && !PipelineName($0.source).isProject } : own
         }
         guard let release: Release = try await meant(among: all, where: fits) else {
             guard let last: Release = all.last(where: { $0.keep > 0 }) ?? all.last,

@@ -14,7 +14,7 @@ struct SetDeadLetters: OwnStatement {
     }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
-        let table: Relation = try binder.relation(name, "table") { $0.kind.statementName == "TABLE" }
+        let table: Relation = try binder.relation(name, "table") { $0.schema != nil }
         var operations: [CatalogOperation] = []
         if let notice: String = StorageParameters.notice(options), options.allSatisfy(StorageParameters.has) {
             return .nothing(notice: notice)

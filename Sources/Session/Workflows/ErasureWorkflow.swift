@@ -63,6 +63,8 @@ package struct ErasureWorkflow: Workflow {
     let sessions: Sessions
     let number: Int
     var attempt = Attempt()
+    /// Each attempt makes snapshots.
+    package var pauseMax: Duration { .seconds(600) }
 
     /// So long, in microseconds, the client is not told what holds it up. Readers of snapshots are mostly soon done.
     private static let patience: Int64 = 14_000_000

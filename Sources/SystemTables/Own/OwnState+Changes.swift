@@ -30,7 +30,15 @@ extension OwnState {
             .span("duration") { $0.time / 1_000 * 1_000 }, .count("steps") { $0.steps },
             .text("problem") { $0.problem },
         ]
-    ) { await $0.coordinator.status(isBrief: true).jobs ?? [] }
+    ) { context in
+        var jobs: [JobLine] = await context.coordinator.status(isBrief: true).jobs ?? []
+        // They name relations and their errors, as only /status does.
+        for place in jobs.indices where !context.allows(.right(.operate)) {
+            jobs[place].subject? = "(hidden)"
+            jobs[place].problem? = "(hidden)"
+        }
+        return jobs
+    }
 
     static let verifications: SystemTable = table(
         "verifications", of: Of<Verification>.self,

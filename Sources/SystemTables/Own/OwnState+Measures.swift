@@ -11,7 +11,7 @@ extension OwnState {
     private static let freshness: SystemTable = table(
         "freshness", of: Of<(flow: Measures.Flow?, isBroken: Bool?)>.self,
         Of.names + [
-            .text("kind") { $0.relation.kind.word },
+            .text("kind") { storage(of: $0.relation) },
             .span("freshness") { $0.part.flow?.freshness }, .span("promise") { $0.relation.freshness },
             .flag("broken") { $0.part.isBroken }, .span("latency") { $0.part.flow?.latency },
         ]
@@ -20,10 +20,15 @@ extension OwnState {
         return each(context) { $0.hasFreshness ? [(measures.flows[$0.id], measures.isBroken($0))] : [] }
     }
 
+    /// Alerts and recorded functions count as tables here, and expectations as materialized views.
+    private static func storage(of relation: Relation) -> String {
+        relation.schema != nil ? "table" : relation.isQueryable ? "materialized view" : relation.kind.word
+    }
+
     private static let rates: SystemTable = table(
         "rates", of: Of<Measures.Flow>.self,
         Of.names + [
-            .text("kind") { $0.relation.kind.word },
+            .text("kind") { storage(of: $0.relation) },
             .real("rows_in") { rounded($0.part.rowsIn) }, .real("rows_out") { rounded($0.part.rowsOut) },
             .real("bytes_in") { rounded($0.part.bytesIn) }, .real("refused") { rounded($0.part.refused) },
             .number("lag") { $0.part.lag }, .real("busy") { rounded($0.part.busy) },

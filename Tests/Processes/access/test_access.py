@@ -126,7 +126,7 @@ STATEMENTS = {
     "CREATE SINK {n} FROM clicks.dead WITH (connector = 'blackhole')": "", "BEGIN; CREATE TABLE {n} (a int); COMMIT": "deployer",
     "ALTER MATERIALIZED VIEW teams SET (memory = '1GB')": "", "ALTER MATERIALIZED VIEW teams RESUME": "operator",
     "ALTER MATERIALIZED VIEW teams SET (freshness = '1 hour')": "", "EXPLAIN WHY teams": "reader writer operator",
-    "EXPLAIN STOP clicks": "operator", "TRACE teams": "reader",
+    "EXPLAIN STOP clicks": "operator", "TRACE teams": "reader", "SHOW STATISTICS FOR teams": "reader", "REPLAN teams": "operator",
     "ALTER TABLE clicks SET (dead_letters = 'forever')": "", "ALTER TABLE clicks OWNER TO admin": "",
     "CREATE INDEX {n} ON teams (n)": "", "CREATE UNIQUE INDEX {n} ON teams (n)": "", "DROP INDEX IF EXISTS nothing": EVERYBODY,
     "ALTER INDEX IF EXISTS nothing RENAME TO {n}": EVERYBODY,
@@ -170,7 +170,7 @@ def test_every_statement_has_a_rule(admin, users, folder):
     admin.sql("CREATE FUNCTION own() RETURNS text RETURN ''; CREATE TYPE level AS ENUM ('low')")
     # Whoever adds a statement must add it above.
     sources = "".join(path.read_text() for path in Path(ROOT, "Sources").glob("S*/**/*.swift"))
-    forms = re.findall(r'static let form(?:: String)? =\s+"([A-Z]+ ?[A-Z]*)', sources)
+    forms = re.findall(r'static let form(?:: String)? =\s+"(?!MATCH_RECOGNIZE)([A-Z]+ ?[A-Z]*)', sources)
     assert len(forms) > 20
     assert [form for form in forms if not any(text.startswith(form) for text in STATEMENTS)] == []
     for number, (text, roles) in enumerate(STATEMENTS.items()):

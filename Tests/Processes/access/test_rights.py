@@ -119,7 +119,7 @@ def test_a_switch_and_a_rollback_need_the_rights_of_their_moment(admin, dev, fol
     guest.sql("CREATE VIEW copy AS SELECT 1")
     guest.refusal("FINISH RELEASE")
     guest.sql("DROP VIEW copy")
-    needs_each("ROLLBACK RELEASE")
+    needs_each("ROLLBACK RELEASE WITH (force = true)")
 
 
 def test_the_steps_and_the_other_version_go_with_the_ownership(admin, dev):

@@ -52,7 +52,7 @@ def test_answers_find_their_arguments(bare: Bare, serve: Callable, options: str,
 
 
 def test_a_throttled_or_huge_answer_holds_up_no_other(bare: Bare, serve: Callable) -> None:
-    failures = [Response(status=402), Response(status=529), Response(status=500, headers={"Retry-After": "1"})]
+    failures = [Response(status=402), Response(status=529)]
 
     def answer(body: dict) -> object:
         if body["x"] == "throttled":

@@ -3,9 +3,11 @@
 import json
 from pathlib import Path
 
+import pytest
 from postgres_client import connect
 from shell import Shell
 from support import Bare
+from test_releases import step
 
 
 def project(folder: Path, name: str, node: Bare, text: str, settings: str = "") -> Shell:
@@ -17,12 +19,25 @@ def test_rows_that_would_be_refused_block_a_release(bare: Bare, folder: Path) ->
     shop.ask("release", "apply")
     bare.sql("TABLE orders", after=bare.append("orders", [{"id": 1}, {"id": 2, "channel": "web"}, {"id": "refused before"}])["token"])
     shop.write({"a.sql": "CREATE TABLE orders (id int, channel text NOT NULL)"})
-    for step in ("preview", "apply"):
-        assert "would refuse 1 of them" in shop.ask("release", step, code=3)
+    for name in ("preview", "apply"):
+        assert "would lose 1 of them" in shop.ask("release", name, code=3)
     shop.write({"a.sql": "CREATE TABLE orders (id int, channel text)"}).ask("release", "apply")
     assert len(bare.sql("TABLE orders")) == 2
     shop.write({"a.sql": "CREATE TABLE orders (id int, channel text NOT NULL)"}).ask("release", "apply", "--force")
     assert bare.sql("TABLE orders") == [{"id": 2, "channel": "web"}]
+
+
+@pytest.mark.parametrize(("old", "new", "rows", "status"), [
+    ("a int", "a int PRIMARY KEY, c text NOT NULL", [{"a": 1}], 409),
+    ("a int", "a text, c text NOT NULL", [{"a": 1}, {"a": "x", "c": ""}], 409),
+    ("a int PRIMARY KEY, v bigint", "a int PRIMARY KEY, v int", [{"a": 1, "v": 1}, {"a": 1, "v": 2**40}], 409),
+    ("a int PRIMARY KEY, v int", "a int PRIMARY KEY, v bigint", [{"a": 1, "v": 1}, {"a": 1, "v": 2**40}], 200),
+    ("a int PRIMARY KEY, v int", "a int PRIMARY KEY, v int NOT NULL", [{"a": 1}, {"a": 1, "v": 2}], 200),
+])
+def test_only_lost_rows_count(bare: Bare, old: str, new: str, rows: list[dict], status: int) -> None:
+    bare.start().sql(f"CREATE TABLE t ({old}) WITH (partitions = 1)")
+    bare.sql("TABLE t", after=bare.append("t", rows)["token"])
+    step(bare, "apply", f"CREATE TABLE t ({new}) WITH (partitions = 1)", status)
 
 
 def test_seeds_and_variables_lose_nothing(bare: Bare, folder: Path) -> None:
@@ -58,3 +73,11 @@ def test_a_key_of_a_dropped_table_accepts_no_push(bare: Bare) -> None:
         db.execute("DROP TABLE t")
         db.execute("CREATE TABLE t (id int)")
     assert push()[0] == 409
+
+
+def test_an_expectation_excludes_rows_in_its_own_transaction(bare: Bare) -> None:
+    bare.start().sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1), (-1)")
+    with connect(bare) as db, db.transaction():
+        db.execute("CREATE EXPECTATION positive ON t CHECK (id > 0) ON VIOLATION EXCLUDE")
+        db.execute("CREATE VIEW v AS TABLE t")
+        assert db.execute("TABLE v").fetchall() == [(1,)]

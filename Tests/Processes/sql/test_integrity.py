@@ -384,5 +384,5 @@ def test_a_plain_view_recurses_without_a_bound(db: psycopg.Connection) -> None:
     db.execute("ALTER TABLE people ADD name text")
     assert db.execute("TABLE pairs").fetchall() == [(9,)]
     for reader in ("MATERIALIZED VIEW kept AS TABLE pairs", "SINK away FROM team WITH (connector = 'blackhole')"):
-        with pytest.raises(errors.FeatureNotSupported, match="without a bound"):
-            db.execute(f"CREATE {reader}")
+        db.execute(f"CREATE {reader}")
+    assert db.execute("TABLE kept").fetchall() == [(9,)]

@@ -6,7 +6,10 @@ extension QueryBinder {
     func excluding(
         from plan: Plan, _ columns: [Scope.Column], of relation: Relation, in view: Relation?
     ) throws(Failure) -> Plan {
-        var rules: [Relation] = (view?.exclusions ?? []).compactMap { catalog[$0] }.filter {
+        var rules: [Relation] = (view?.exclusions ?? []).compactMap {
+            // Its own transaction shows an expectation as a plain view.
+            catalog.relations(among: [$0]).first ?? catalog[$0]
+        }.filter {
             $0.expectation?.targets == [relation.id]
         }
         if view == nil, mode == .maintained, !seesAllRows {
