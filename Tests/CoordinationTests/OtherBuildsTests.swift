@@ -23,7 +23,8 @@ import Testing
 
     static func join(_ name: String, wire: Int) throws -> ControlRecord {
         let description = NodeDescription(
-            cluster: Endpoint(host: "127.0.0.1", port: 1), workers: 1, wire: WireVersions(lowest: 1, highest: wire))
+            cluster: Endpoint(host: "127.0.0.1", port: 1), workers: 1,
+            wire: WireVersions(lowest: min(wire, WireVersions.current.lowest), highest: wire))
         return .cluster(
             .join(
                 ClusterRecord.Join(

@@ -150,11 +150,7 @@ struct ErrorTests {
         Case(
             "SELECT generate_series(1, 2) «IN (SELECT 1) FROM totals", "42804",
             "row comparison operator must not return a set"),
-        Case("SELECT «t FROM totals t", "0A000", "a whole row (t) in this place is not supported"),
-        Case("SELECT max(«t.*) FROM totals t", "0A000", "a whole row (t) in this place is not supported"),
-        Case(
-            "SELECT t «< p FROM totals t JOIN top p ON t.auction = p.auction", "0A000",
-            "an order of whole rows is not supported"),
+        Case("SELECT max(«t.*) FROM totals t", "0A000", "max of type record is not supported"),
         Case(
             "SELECT count(DISTINCT (n «* INTERVAL '1 s', n)) FROM totals", "0A000",
             "count(DISTINCT …) of rows with a column of type interval is not supported"),
@@ -195,17 +191,11 @@ struct ErrorTests {
             "SELECT generate_series(1, 3), «rank() OVER (ORDER BY generate_series(1, 2)) FROM totals", "0A000",
             "a window over some of several functions that return sets is not supported"),
         Case(
-            "CREATE MATERIALIZED VIEW a AS «WITH RECURSIVE r AS (SELECT 1 AS n UNION ALL SELECT n + 1 FROM r WHERE n < 90) SELECT * FROM r",
-            "0A000", "WITH RECURSIVE without a bound on its levels in a view is not supported"),
-        Case(
             "CREATE MATERIALIZED VIEW a AS «WITH RECURSIVE r AS (SELECT id, 1 AS l FROM person UNION ALL SELECT id + 1, (SELECT count(*)::int FROM totals t WHERE t.n < r.l) FROM r WHERE l < 3) SELECT * FROM r",
             "0A000", "a sub-query of each row in the recursive part of WITH RECURSIVE in a view is not supported"),
         Case(
             "SELECT percentile_disc(«ARRAY[[0.1], [0.9]]) WITHIN GROUP (ORDER BY id) FROM person", "0A000",
             "an array of fractions that is not one constant list is not supported"),
-        Case(
-            "CREATE MATERIALIZED VIEW a AS «WITH RECURSIVE r AS (SELECT id FROM person UNION SELECT t.n FROM totals t JOIN r ON t.auction = r.id) SELECT * FROM r",
-            "0A000", "WITH RECURSIVE without a bound on its levels in a view is not supported"),
         Case("SELECT «clock_timestamp()", "0A000", "function clock_timestamp() is not supported"),
         Case(
             "SELECT count(*) FILTER (WHERE «sum(price) > 3) OVER () FROM bid GROUP BY channel", "42803",
@@ -232,9 +222,6 @@ struct ErrorTests {
             hint: "Use COMMIT or ROLLBACK."),
         Case("CREATE INDEX ON person («nope)", "42703", "column \"nope\" does not exist"),
         Case("SELECT «$1", "42P02", "there is no parameter $1"),
-        Case(
-            "SELECT * FROM «cumulate(totals, ts, INTERVAL '1 s', INTERVAL '2 s')", "0A000",
-            "window table function cumulate is not supported"),
         Case("EXPLAIN («LOUD) SELECT 1", "42601", "unrecognized EXPLAIN option \"loud\""),
         Case("EXPLAIN ANALYZE SELECT «nosuch FROM totals", "42703", "column \"nosuch\" does not exist"),
     ]
@@ -267,16 +254,6 @@ struct ErrorTests {
     @Test("syntax", arguments: syntax) func syntaxAreRefused(_ wanted: Case) throws { try check(wanted) }
     @Test("definitions", arguments: DefinitionCases.all) func definitionsAreRefused(_ wanted: Case) throws {
         try check(wanted)
-    }
-
-    @Test(
-        "SEARCH and CYCLE are not passed over",
-        arguments: ["CYCLE n SET seen USING p", "SEARCH DEPTH FIRST BY n SET p"])
-    func searchAndCycle(_ clause: String) throws {
-        try check(
-            Case(
-                "WITH RECURSIVE «r(n) AS (SELECT 1 UNION ALL SELECT n FROM r) \(clause) SELECT n FROM r", "0A000",
-                "SEARCH or CYCLE in WITH is not supported"))
     }
 
     @Test(

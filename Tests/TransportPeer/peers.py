@@ -58,7 +58,7 @@ def connect(peer):
 
 def hello(name="stranger", cluster="c-peer", purpose=2):
     text = lambda value: struct.pack("<H", len(value)) + value.encode()
-    return (b"DPH1" + text(cluster) + text(name) + struct.pack("<q", 1) + struct.pack("<HH", 1, 1)
+    return (b"DPH1" + text(cluster) + text(name) + struct.pack("<q", 1) + struct.pack("<HH", 1, 100)
             + bytes([purpose, 0]) + struct.pack("<H", 32) + random.randbytes(32))
 
 

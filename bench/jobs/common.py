@@ -39,7 +39,7 @@ class Goal:
         if self.must is None:
             return [self.name, f"{self.ratio:.2f}", "-", "-", ""]
         is_met = self.ratio <= self.must if self.is_cost else self.ratio >= self.must
-        return [self.name, f"{self.ratio:.2f}", f"{'≤' if self.is_cost else '≥'} {self.must:g}", f"{self.aim:g}",
+        return [self.name, f"{self.ratio:.2f}", f"{'≤' if self.is_cost else '≥'} {self.must:g}", f"{self.aim:g}" if self.aim else "-",
                 "met" if is_met else "MISSED"]
 
 

@@ -155,7 +155,12 @@ final class ClusterLink: Sendable {
         var backoff = Backoff(first: .milliseconds(100), most: .seconds(2))
         var isWaiting = false
         while !settings.join.isEmpty {
-            let failures = try await knock(transport)
+            let failures: [String]
+            do { failures = try await knock(transport) } catch is CommandFailure {
+                // A node that dies during the handshake looks like one that refuses.
+                try await Task.sleep(for: .milliseconds(200))
+                failures = try await knock(transport)
+            }
             if failures.count < settings.join.count || isKnown {
                 for failure in failures {
                     logger.warning("a node to join cannot be reached", metadata: ["error": "\(failure)"])

@@ -60,6 +60,10 @@ enum DeepStack {
                     ThreadRescue.run {
                         job.run(body, budget)
                     } onTrap: {
+                        // The new thread would inherit that the handler blocks its signal.
+                        var traps = sigset_t()
+                        for number in [SIGILL, SIGTRAP] { sigaddset(&traps, number) }
+                        pthread_sigmask(SIG_UNBLOCK, &traps, nil)
                         pool.replaceThread()
                         job.fail()
                     }

@@ -57,6 +57,10 @@ struct RuleOracleTests {
             postgres: "1200"
         ),
         Rule(number: 13, sql: "'a '::varchar = 'a'::char(3)", ours: "f", postgres: "t"),
+        Rule(
+            number: 14,
+            sql: "(SELECT count(*) FROM (SELECT r FROM (VALUES (ROW(1.0, 1)), (ROW(1.00, 1))) v (r) GROUP BY r) g)",
+            ours: "2", postgres: "1"),
         Rule(number: 13, sql: "pg_typeof('a'::varchar)", ours: "text", postgres: "character varying"),
         Rule(number: 12, sql: "length(repeat('a', 2000000))", ours: "54000", postgres: "2000000"),
         Rule(number: 12, sql: "(SELECT count(*) FROM generate_series(1, 1000001))", ours: "54000", postgres: "1000001"),

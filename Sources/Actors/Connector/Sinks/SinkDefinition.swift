@@ -18,12 +18,13 @@ package struct SinkDefinition: Sendable, Equatable, Codable {
     package var input: Int64?
     /// See ``SinkHistory/forgetsUpTo``.
     package var forgetsUpTo: Int64?
+    /// Nodes of wire version 10 need this field in a call.
+    private var hasOlderNodes: Bool = false
     /// The columns that it had with former inputs, the oldest first.
     package var shapes: [SinkShape] = []
     /// How many nodes write at most.
     package var tasks: Int = 1
-    /// Nodes of wire version 10 need this field in a call.
-    private var hasOlderNodes: Bool = false
+
     /// For the target of one of several tasks: its number, from 0. The target gets only that task's share of each batch,
     /// and must tell it from the others. All changes of one key in a batch are in one share.
     package var task: Int?
