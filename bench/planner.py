@@ -56,8 +56,11 @@ def cost(views: list[str]) -> tuple[float, float]:
 
 def orders() -> None:
     dice = random.Random(2)
-    costs = [cost([f"SELECT regions.note, count(*) FROM {', '.join(dice.sample(list(SIZES), 6))} WHERE {' AND '.join(dice.sample(LINKS, 6))} GROUP BY 1"])
-             for _ in range(20)]
+    costs = []
+    for _ in range(20):
+        tables = ", ".join(dice.sample(list(SIZES), 6))
+        costs.append(cost([f"SELECT regions.note, count(*) FROM {tables} WHERE {' AND '.join(dice.sample(LINKS, 6))} GROUP BY 1"]))
+        print(f"  {tables}: {costs[-1][0]:.1f} MB, {costs[-1][1]:.2f} CPU s", flush=True)
     for unit, values in zip(("MB", "CPU s"), zip(*costs)):
         print(f"orders: {min(values):.2f} to {max(values):.2f} {unit}: {max(values) / min(values):.2f}")
 
