@@ -21,7 +21,7 @@ final class Lowering {
     /// What is proved of the rows of a view's operators.
     private(set) var claims: [OperatorID: RowClaims] = [:]
     /// The view's option.
-    var recursionLimit: Int = 0
+    var recursionLimit: Int = ViewOptions.standardRecursionLimit
     /// The nodes of the step of each recursion, in order. Only EXPLAIN needs them.
     var steps: [OperatorID: [OperatorID]] = [:]
     private var nextID: Int

@@ -8,7 +8,8 @@ struct ViewOptions {
     /// For how many microseconds a closed window stays.
     private var keep: (length: Int64, location: Int)?
     private let emitsOnClose: Int?
-    private(set) var recursionLimit: Int = 1_000_000
+    private(set) var recursionLimit: Int = standardRecursionLimit
+    static let standardRecursionLimit: Int = 1_000_000
 
     init(_ create: CreateViewSyntax) throws(Failure) {
         (emitsOnClose, isBackground) = (create.emitsOnClose, !create.waitsForRows)
