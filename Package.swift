@@ -140,9 +140,17 @@ let package = Package(
             swiftSettings: strict + unchecked),
         .target(name: "Jobs", dependencies: ["Actors"], swiftSettings: strict),
         .target(
+            name: "Control",
+            dependencies: [
+                "Log", "Dataflow", "Reading", "Cluster", "Actors", "CCrypto", "CUTF8Proc",
+                .product(name: "Logging", package: "swift-log"),
+            ],
+            swiftSettings: strict
+        ),
+        .target(
             name: "Coordination",
             dependencies: [
-                "Log", "Dataflow", "Reading", "Cluster", "Actors", "Jobs", "CCrypto", "CUTF8Proc",
+                "Log", "Dataflow", "Reading", "Cluster", "Actors", "Control", "Jobs", "CCrypto", "CUTF8Proc",
                 .product(name: "Logging", package: "swift-log"),
             ],
             swiftSettings: strict
@@ -311,10 +319,10 @@ for target in package.targets {
     for case .byNameItem(name: "Actors", condition: _) in target.dependencies { target.dependencies.append("Lake") }
 }
 
-// Those of Coordination hold those of Jobs.
+// Those of Coordination hold those of Control and Jobs.
 for target in package.targets {
     for case .byNameItem(name: "Coordination", condition: _) in target.dependencies {
-        target.dependencies.append("Jobs")
+        target.dependencies += ["Control", "Jobs"]
     }
 }
 

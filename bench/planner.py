@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """What plans cost: the order of a join's tables, views that share them, queries beside PostgreSQL, and recursion.
 
-  .build-pytest/bin/python bench/planner.py [orders] [sharing] [queries] [graph]
+  .build-pytest/bin/python bench/planner.py [orders] [sharing] [queries] [graph] [copies]
 
 $DATAPRISM names the program. `make test` makes that Python.
 """
@@ -122,8 +122,24 @@ def graph() -> None:
               f"and {1000 * whole:.2f} ms with its push and query: {whole / build:.4f}")
 
 
+def copies() -> None:
+    """Twenty developers each change the last view of a project with about 1 GB of state."""
+    text = TABLES + """; CREATE MATERIALIZED VIEW notes AS SELECT id, a, repeat(md5(note), 30) AS body FROM items;
+        CREATE MATERIALIZED VIEW report AS SELECT a, sum(length(body) + {}) FROM notes GROUP BY a"""
+    with running() as node:
+        node.sql(f"APPLY RELEASE $${text.format(0)}$$")
+        add(node, "items", ({"id": row, "a": row % 10_000, "note": str(row)} for row in range(ROWS)))
+        sizes = []
+        for numbers in (range(0), range(1, 21)):
+            for number in numbers:
+                node.sql(f"APPLY RELEASE $${text.format(number)}$$ WITH (schema = 'dev{number}')", timeout=600)
+            time.sleep(12)
+            sizes.append(int(Path(f"/proc/{node.process.pid}/statm").read_text().split()[1]) * 4096 / 1e6)
+        print(f"copies: the process has {sizes[0]:.0f} MB, and {sizes[1] / sizes[0]:.2f} times that with twenty")
+
+
 if __name__ == "__main__":
-    parts = {part.__name__: part for part in (orders, sharing, queries, graph)}
+    parts = {part.__name__: part for part in (orders, sharing, queries, graph, copies)}
     if not set(sys.argv[1:]) <= set(parts):
         sys.exit(__doc__)
     for name in sys.argv[1:] or parts:

@@ -59,7 +59,7 @@ MUTANTS = {
         1, "power-cut", "Node/LogLocation+Opening.swift", "let deadline =",
         "if ON, let directory { return try EmbeddedLog(directory: directory, options: .init(synchronous: .off)) }\nOLD"),
     "restore-older-file": Mutant(
-        1, "rolling-restart,slow-disk", "Coordination/Snapshots/SnapshotStart.swift", "files: manifest.stateFiles",
+        1, "rolling-restart,slow-disk", "Control/Snapshots/SnapshotStart.swift", "files: manifest.stateFiles",
         "OLD.map { ON ? $0.reversed() : $0 }"),
     "sink-epoch-twice": Mutant(
         1, "kill", "Actors/Connector/Sinks/SinkProgress.swift", "position = sink.written(last)?.to",

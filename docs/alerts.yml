@@ -39,6 +39,13 @@ groups:
         annotations:
           summary: "The node {{ $labels.instance }} cannot write snapshots: starts get slower, and the log grows."
 
+      - alert: DataprismTopicsUnsafe
+        expr: dataprism_topics_unsafe == 1
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "The settings of a topic in Kafka can lose records of the log. The status of {{ $labels.instance }} says which."
+
       - alert: DataprismArchiveFails
         expr: dataprism_archive_failing == 1
         for: 10m

@@ -12,7 +12,7 @@ package struct BuildOutlook: Sendable {
     package var lacksBefore: Int64?
 }
 
-extension Catalog {
+extension CatalogState {
     /// The catalog must have what the deployment reads.
     package func outlook(of deployment: Deployment) -> BuildOutlook {
         let (relation, own): (Relation, [GraphNode]) = (deployment.relation, deployment.graph.nodes)

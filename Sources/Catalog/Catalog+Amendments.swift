@@ -7,7 +7,7 @@ extension Deployment {
     }
 }
 
-extension Catalog {
+extension CatalogState {
     /// ``leftAmendments`` once these relations are dropped. The offsets of a virtual topic end with its last table.
     func amendments(leftBy ids: Set<RelationID>) -> [String: [Amendment]] {
         var left: [String: [Amendment]] = leftAmendments

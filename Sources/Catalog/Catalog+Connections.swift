@@ -1,4 +1,4 @@
-extension Catalog {
+extension CatalogState {
     /// The options of a table or sink, with those that its connection has now.
     package func connected(_ options: [String: String]) -> [String: String] {
         options.merging(options[Connection.option].flatMap { connections[$0]?.options } ?? [:]) { $1 }

@@ -58,7 +58,7 @@ extension GraphNode: Listed {
 }
 
 /// Who reads what. Each answer costs what it visits, however large the catalog is. Lists are in order of creation.
-extension Catalog {
+extension CatalogState {
     package func relations(with trait: Relation.Trait) -> [Relation] { relations.all(with: trait) }
 
     package func relations(among ids: Set<RelationID>) -> [Relation] { relations.all(of: ids) }

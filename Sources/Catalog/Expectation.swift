@@ -39,11 +39,11 @@ package struct Alert: Hashable, Sendable, Codable {
     package init(query: String) { self.query = query }
 }
 
-extension Catalog {
+extension CatalogState {
     /// The expectations that keep rows of a relation from a new reader, in order of creation.
     package func exclusions(on id: RelationID) -> [Relation] {
-        relations(with: .expectation).filter {
-            $0.expectation?.action == .exclude && $0.standby == nil && $0.expectation?.targets == [id]
+        entries(with: .expectation).filter {
+            $0.expectation?.action == .exclude && $0.expectation?.targets == [id]
         }
     }
 

@@ -41,7 +41,7 @@ package struct FunctionHead: Hashable, Sendable, Codable {
     }
 }
 
-extension Catalog {
+extension CatalogState {
     /// The functions with this name in a schema.
     package func functions(named name: String, in schema: String) -> [Relation] {
         (signatures[name] ?? []).sorted().compactMap { self[named: Namespace.fullName($0, in: schema)] }
@@ -49,7 +49,7 @@ extension Catalog {
     }
 
     /// The functions that serve, in order of creation.
-    package var functions: [Relation] { relations(with: .function).filter { $0.standby == nil } }
+    package var functions: [Relation] { entries(with: .function) }
 
     /// What a relation reads itself or through functions, without these and without types.
     package func inputs(of relation: Relation) -> [RelationID] {

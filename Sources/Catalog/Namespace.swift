@@ -26,20 +26,7 @@ package struct Namespace: Hashable, Sendable, Codable {
     }
 }
 
-extension Catalog {
-    /// The schemas of the search path that exist. New relations go into the first.
-    package var schemasInPath: [String] { searchPath.filter { namespaces[$0] != nil } }
-
-    /// What a statement means by a name. A name without a schema is looked up along `path`, or the ``searchPath``.
-    package func relation(_ name: String, in schema: String?, path: [String]? = nil) -> Relation? {
-        if let schema { return self[named: Namespace.fullName(name, in: schema)] }
-        for schema in path ?? searchPath {
-            if let found: Relation = self[named: Namespace.fullName(name, in: schema)] { return found }
-        }
-        // Routes and commands give a full name as one text.
-        return name.utf8.contains(UInt8(ascii: ".")) ? self[named: name] : nil
-    }
-
+extension CatalogState {
     /// The relations of a schema, in order of creation.
     package func relations(in schema: String) -> [Relation] { ordered.filter { $0.schemaName == schema } }
 }

@@ -12,7 +12,7 @@ package struct PendingCommit: Hashable, Sendable, Codable {
     }
 }
 
-extension Catalog {
+extension CatalogState {
     /// Whether a relation would show a transaction's change without its rows. Queries, subscribers and sinks wait meanwhile.
     package func awaitsCommit(_ id: RelationID) -> Bool { commits.contains { $0.created?.contains(id) == true } }
 }

@@ -13,8 +13,8 @@ extension Relation {
         case function(FunctionHead)
         /// An enum. Its one column has the type.
         case type
-        /// Its one column is numbered as an identity column is.
-        case sequence
+        /// Its one column is numbered as an identity column is. An owned one goes with the table that uses it.
+        case sequence(isOwned: Bool)
 
         /// As statements and messages call it.
         package var word: String {
@@ -76,7 +76,8 @@ extension Relation {
 
     /// Whether it follows the changes of its inputs.
     package var isMaintained: Bool { isQueryable || kind == .sink }
-    package var isSequence: Bool { kind == .sequence }
+    package var isSequence: Bool { if case .sequence = kind { true } else { false } }
+    package var isOwnedSequence: Bool { kind == .sequence(isOwned: true) }
     package var enumType: EnumType? { kind == .type ? columns[0].modifier?.enumType : nil }
     package var function: FunctionHead? { if case .function(let head) = kind { head } else { nil } }
     package var expectation: Expectation? { if case .expectation(let own) = kind { own } else { nil } }

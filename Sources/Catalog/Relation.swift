@@ -87,6 +87,8 @@ package struct Relation: Hashable, Sendable {
     package var sharesState: Bool?
     /// The orders that statistics gave its joins, by what they join. New versions keep them, and so can share state.
     package var joinOrders: [String: [Int]]?
+    /// Set for a view that calls recorded functions, but reads none as a table. Its owner then needs only EXECUTE on them.
+    package var onlyCalls: Bool?
     /// nil if it takes nothing from a former version.
     package var inheritance: Inheritance?
 
@@ -137,10 +139,11 @@ package struct Relation: Hashable, Sendable {
     mutating func rename(to name: String, statement: String) {
         (ownID, formerName) = (id, firstName)
         (self.name, self.statement) = (name, statement)
+        if isSequence { kind = .sequence(storedAs: statement) }
     }
 
     /// An empty table that takes the place of this one, which has no key. nil if it is no table.
-    package func emptied(in catalog: Catalog) -> Deployment? {
+    package func emptied(in catalog: CatalogState) -> Deployment? {
         guard var table: TableSchema = schema else { return nil }
         let (new, source): (RelationID, OperatorID) = (catalog.newID(for: name), OperatorID(catalog.nextOperator))
         var empty: Relation = self
@@ -161,7 +164,7 @@ package struct Relation: Hashable, Sendable {
     }
 
     /// This new sink goes on where `sink` stops, which the same change drops. If it `beginsAnew`, it writes all its rows.
-    package mutating func follow(_ sink: Relation, beginsAnew: Bool, _ catalog: Catalog) {
+    package mutating func follow(_ sink: Relation, beginsAnew: Bool, _ catalog: CatalogState) {
         (formerName, history, orders) = (sink.formerName, sink.history, sink.orders)
         (namespace, comment, columnComments) = (sink.namespace, sink.comment, sink.columnComments)
         // One that has no place yet comes from the same change, and never runs.

@@ -47,17 +47,3 @@ extension Relation {
         indexes = all.isEmpty ? nil : all
     }
 }
-
-extension Catalog {
-    /// The index with this name. Without a schema, it is looked up along the ``searchPath``.
-    package func index(_ name: String, in schema: String?) -> (relation: Relation, index: RelationIndex)? {
-        for schema in schema.map({ [$0] }) ?? searchPath {
-            for relation in relations(with: .index(name)) where relation.schemaName == schema {
-                if let index: RelationIndex = relation.indexes?.first(where: { $0.name == name }) {
-                    return (relation, index)
-                }
-            }
-        }
-        return nil
-    }
-}

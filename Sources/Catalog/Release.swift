@@ -52,6 +52,10 @@ package struct Release: Hashable, Sendable, Codable {
         package var owner: String?
         /// The relation as it was, while it waits to be built again after an amendment. nil at all other times.
         package var outdated: Relation?
+        /// A sink as it was when the release dropped it. With this it goes on where it stopped.
+        package var stopped: Deployment?
+        /// For a recorded function: ``Relation/questionDigests``. Its answers outlive the release.
+        package var questions: [String: String]?
 
         package init(_ relation: Relation, kind: String, statement: String) {
             (id, self.kind) = (relation.kind == .sink ? nil : relation.id, kind)
@@ -138,8 +142,8 @@ package struct Release: Hashable, Sendable, Codable {
     package var rules: [Rule] = []
     /// Statements for comments and indexes that the file gives to relations which stay. They run with the switch.
     package var additions: [String] = []
-    /// If its project takes rights away: a digest of the project's grants. Only a client that has these may switch it.
-    package var grants: String?
+    /// nil unless it is the release of a file or a project.
+    package var terms: Terms?
     /// The pipeline file that it is, and the one that this replaces.
     package var file: File?
     package var formerFile: File?

@@ -19,12 +19,22 @@ package struct Restriction: Hashable, Sendable {
     package struct Rows: Hashable, Sendable {
         package var any: [RowCondition]
         package var all: [RowCondition]
+        /// The policies of the relations in a sub-query may do so too.
+        package var asksForRoles: Bool {
+            (any + all).contains { own in
+                ["pg_has_role", "select", "table"].contains { own.text.lowercased().contains($0) }
+            }
+        }
 
         package init(any: [RowCondition], all: [RowCondition]) { (self.any, self.all) = (any, all) }
     }
 
     /// What `current_user` stands for.
     package var user: String
+    /// What `session_user`, `pg_has_role` and `current_setting` go by. Without settings, each is NULL.
+    package var login: String = ""
+    package var roles: Set<String> = []
+    package var settings: [String: String]?
     /// nil for all columns.
     package var columns: Set<String>?
     /// nil for all rows.

@@ -35,13 +35,23 @@ package struct SinkInput: Hashable, Sendable, Codable {
     }
 
     /// The former inputs of a sink, and its present one last.
-    package static func all(of sink: Relation, _ catalog: Catalog) -> [SinkInput] {
+    package static func all(of sink: Relation, _ catalog: CatalogState) -> [SinkInput] {
         let nodes = catalog.feeders(of: Set([sink.node].compactMap { $0 }))
         return (sink.history?.inputs ?? []) + [SinkInput(sequence: sink.sequence, nodes: nodes)]
     }
 }
 
-extension Catalog {
+extension CatalogState {
+    /// The same with a sink that was dropped. nil if its input is gone too.
+    package func with(stopped sink: Deployment) -> CatalogState? {
+        let inputs: Set<OperatorID> = Set(sink.graph.nodes.flatMap(\.inputs)).subtracting(sink.graph.nodes.map(\.id))
+        guard inputs.allSatisfy({ node($0) != nil }) else { return nil }
+        var state: CatalogState = self
+        state.apply(
+            Deployment(relation: sink.relation, graph: Graph(nodes: sink.graph.nodes.filter { node($0.id) == nil })))
+        return state
+    }
+
     /// These nodes and all that feed them, in order, without those of tables.
     package func feeders(of wanted: Set<OperatorID>) -> [GraphNode] {
         nodes(upTo: wanted).filter { self[$0.owner]?.schema == nil }

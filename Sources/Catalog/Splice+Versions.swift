@@ -3,7 +3,7 @@ extension Splice {
     /// from the old ones. nil unless both have the same plans.
     ///
     /// - Parameter views: the nodes of the new views, with those of the old ones.
-    package func carried(to views: [OperatorID: OperatorID], _ catalog: Catalog) -> Splice? {
+    package func carried(to views: [OperatorID: OperatorID], _ catalog: CatalogState) -> Splice? {
         let nodes: [OperatorID: GraphNode] = Dictionary(catalog.nodes.map { ($0.id, $0) }) { $1 }
         var (olds, news): ([OperatorID: OperatorID], [OperatorID: OperatorID]) = ([:], [:])
         var open: [(new: OperatorID, old: OperatorID)] = views.map { ($0.key, $0.value) }

@@ -39,6 +39,7 @@ private struct StoredRelation: Codable {
     let plugins: [String]?
     let sharesState: Bool?
     let joinOrders: [String: [Int]]?
+    let onlyCalls: Bool?
     let inheritance: Inheritance?
     let expectation: Expectation?
     let alert: Alert?
@@ -58,7 +59,8 @@ extension Relation: Codable {
             case .materializedView: stored.expectation.map(Kind.expectation) ?? .materializedView
             case .view where stored.isType == true: .type
             case .view:
-                stored.function.map(Kind.function) ?? (stored.columns.first?.identity == nil ? .view : .sequence)
+                stored.function.map(Kind.function)
+                    ?? (stored.columns.first?.identity == nil ? .view : .sequence(storedAs: stored.statement))
             case .sink: .sink
             }
         self.init(
@@ -87,6 +89,7 @@ extension Relation: Codable {
         plugins = stored.plugins
         sharesState = stored.sharesState
         joinOrders = stored.joinOrders
+        onlyCalls = stored.onlyCalls
         inheritance = stored.inheritance
         exclusions = stored.exclusions
     }
@@ -107,7 +110,15 @@ extension Relation: Codable {
             owner: owner, history: history, orders: orders, comment: comment, columnComments: columnComments,
             constraints: constraints, indexes: indexes, standby: standby, function: function,
             isType: kind == .type ? true : nil, plugins: plugins, sharesState: sharesState, joinOrders: joinOrders,
+            onlyCalls: onlyCalls,
             inheritance: inheritance, expectation: expectation, alert: alert, recorded: recorded, exclusions: exclusions
         ).encode(to: encoder)
     }
+}
+
+extension Relation.Kind {
+    /// The log has it at the end of an owned sequence's statement.
+    package static let ownedMark: String = " -- owned by its column"
+
+    static func sequence(storedAs statement: String) -> Self { .sequence(isOwned: statement.hasSuffix(ownedMark)) }
 }

@@ -24,7 +24,7 @@ package struct Supply: Sendable {
     /// Operators that do not run again and may have met row errors.
     package private(set) var fallible: Set<OperatorID> = []
 
-    private let catalog: Catalog
+    private let catalog: CatalogState
     private let nodes: [OperatorID: GraphNode]
     /// The views that have rows, by the node that gives them.
     private var views: [OperatorID: RelationID] = [:]
@@ -34,7 +34,7 @@ package struct Supply: Sendable {
     ///   - repeatsErrors: whether all operators that may have met row errors must run again.
     ///   - hasRows: whether a view has the rows of its input, on the workers that gave them.
     package init(
-        for new: [GraphNode], _ catalog: Catalog, repeatsErrors: Bool = false,
+        for new: [GraphNode], _ catalog: CatalogState, repeatsErrors: Bool = false,
         hasRows: (GraphNode) -> Bool = { _ in true }
     ) {
         (self.catalog, self.repeatsErrors) = (catalog, repeatsErrors)

@@ -49,14 +49,6 @@ package struct SystemSignature: Sendable {
     }
 }
 
-extension Catalog {
-    package func with(_ system: SystemObjects) -> Catalog {
-        var catalog: Catalog = self
-        catalog.system = system
-        return catalog
-    }
-}
-
 extension Expression {
     package static func system(_ name: String, _ operands: [Expression], type: DataType) -> Expression {
         let types: String = operands.map(\.type.name).joined(separator: ",")

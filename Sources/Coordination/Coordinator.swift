@@ -110,11 +110,10 @@ package import Logging
         var failure: CoordinationError?
         await withTaskGroup(of: Void.self) { group in
             group.addTask { await self.watchLog() }
-            group.addTask { await self.context.watchRoom() }
+            group.addTask { await self.jobs.run { await self.firstOrders } }
             group.addTask { await self.sourceTasks.run() }
-            group.addTask { await self.ticks.run() }
+
             group.addTask { await self.pastReads.run() }
-            group.addTask { await self.reports.runGauges() }
 
             do throws(CoordinationError) {
                 try await open()
@@ -145,6 +144,15 @@ package import Logging
         try await appends.open()
     }
 
+    /// They also run while the log cannot be opened.
+    private var firstOrders: [JobOrder] {
+        [
+            JobOrder("free space", Chore { await self.context.checkRoom() }),
+            JobOrder("clock", after: .seconds(1), ticks),
+            JobOrder("rates", Routine(Reports.Sampling()) { await self.reports.sampleIfDue(&$0) }),
+        ]
+    }
+
     private var orders: [JobOrder] {
         var orders: [JobOrder] = []
         if let interval: Duration = context.configuration.verifyInterval {
@@ -156,6 +164,13 @@ package import Logging
             orders.append(JobOrder("control log", Shortening(control: control)))
         }
         guard drives else { return orders }
+        orders.append(
+            JobOrder(
+                "dropped sources",
+                Routine<SourceTasks.Search>((nil, [])) { try await self.sourceTasks.findLeftSources(&$0) }))
+        if context.stored != nil, !canOverwrite {
+            orders.append(JobOrder(TopicCheck.job, TopicCheck(context: context, control: control)))
+        }
         let comparison = Comparison(node: self)
         return orders + deletion.orders + commitOrders + [JobOrder("comparison", after: comparison.pause, comparison)]
     }
@@ -239,12 +254,12 @@ package import Logging
     // MARK: The catalog
 
     /// The relations that statements can name, and the version to expect when changing them.
-    package func catalog() async -> (Catalog, version: Int64) {
-        var catalog: Catalog = control.state.catalog
-        catalog.numbersIDs = true
-        catalog.olderNode = control.state.member(below: WireVersions.multiwayJoins).map { "\($0)" }
-        return (catalog, control.state.catalogVersion)
+    package var catalogState: (state: CatalogState, version: Int64) {
+        (control.state.catalog, control.state.catalogVersion)
     }
+
+    /// A node of the release before. nil if there is none.
+    package var olderNode: String? { control.state.member(below: WireVersions.multiwayJoins).map { "\($0)" } }
 
     /// Whether names are on their way to other versions. Only the driver knows.
     package var isSwitching: Bool { generation.isSwitching }
@@ -253,7 +268,7 @@ package import Logging
     package var drives: Bool { generation.leads }
 
     /// The relations that queries can name. While a change builds new ones, their names stand for the former ones.
-    package func catalogForQueries() -> Catalog { served.catalog }
+    package var servedState: CatalogState { served.catalog }
 
     /// The source that feeds a table. nil if the table has no task.
     package func sourceGroup(of table: RelationID) -> SourceGroup? {
@@ -272,11 +287,15 @@ package import Logging
     /// - Throws: ``CoordinationError``: `conflict` if the catalog version is not `version`, `refused` with the reason
     ///   if the change is not possible, or `notReady` if it creates relations while the node replays.
     @discardableResult
-    package func change(_ operations: [CatalogOperation], after version: Int64) async throws(CoordinationError) -> Int64
+    package func change(_ operations: [CatalogOperation], access: [AccessOperation] = [], after version: Int64)
+        async throws(CoordinationError) -> Int64
     {
         try await deletion.finish(before: operations.deployments)
         return try await changes.ask(
-            .change(ChangeRequest(after: version, operations: operations, askedOf: seat.own?.incarnation)))
+            .change(
+                ChangeRequest(
+                    after: version, operations: operations, access: access.isEmpty ? nil : access,
+                    askedOf: seat.own?.incarnation)))
     }
 
     /// How many records a relation has read that catches up with the log. nil if it does not.

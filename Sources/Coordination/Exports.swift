@@ -1,2 +1,3 @@
-// Whoever waits for a node, or gives it work, uses these types.
+// Whoever asks a node, waits for it, or gives it work, uses these types.
+@_exported public import Control
 @_exported public import Jobs

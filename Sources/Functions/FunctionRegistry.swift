@@ -13,7 +13,8 @@ package enum FunctionRegistry {
     /// Those for types that are held in texts. No name finds them, and earlier releases lack them.
     package static let ofOwnTypes: [ScalarFunction] = EnumFunctions.all + SearchFunctions.all + newest
     /// Those of them that nodes of the last release lack.
-    package static let newest: [ScalarFunction] = SketchFunctions.all + NetworkFunctions.all + RecordFunctions.all
+    package static let newest: [ScalarFunction] =
+        SketchFunctions.all + NetworkFunctions.all + RecordFunctions.all + VectorFunctions.all
 
     /// Functions with many signatures.
     package static let templates: [FunctionTemplate] =

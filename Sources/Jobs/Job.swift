@@ -90,6 +90,19 @@ package struct Chore: Job {
     package func step() async throws -> Wake { try await body() }
 }
 
+/// A job that remembers one value from step to step.
+package struct Routine<State: Sendable>: Job {
+    private var state: State
+    private let body: @Sendable (inout State) async throws -> Wake
+
+    package init(_ first: State, _ body: @escaping @Sendable (inout State) async throws -> Wake) {
+        state = first
+        self.body = body
+    }
+
+    package mutating func step() async throws -> Wake { try await body(&state) }
+}
+
 /// A job as operators see it.
 package struct JobLine: Hashable, Sendable, Codable {
     package let kind: String

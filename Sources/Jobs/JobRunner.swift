@@ -17,7 +17,8 @@ package final class JobRunner: Sendable {
     private let start: ContinuousClock.Instant = .now
     private let report: @Sendable (JobLine) -> Void
 
-    private var now: Duration { .now - start }
+    private let pace: Int = Rehearsal.current?.pace ?? 1
+    private var now: Duration { (.now - start) * pace }
 
     /// `report` is called once for each reason why a job is held up.
     package init(report: @escaping @Sendable (JobLine) -> Void) { self.report = report }
@@ -41,7 +42,7 @@ package final class JobRunner: Sendable {
                 for task in gone ?? [] { task.cancel() }
             }
             // Steps that are due at about the same time share one wake-up.
-            await bell.wait(atMost: max((update(id, begin) ?? now) - now, .milliseconds(20)))
+            await bell.wait(atMost: max((update(id, begin) ?? now) - now, .milliseconds(20)) / pace)
         }
         let tasks = groups.withLock { $0.removeValue(forKey: id)?.tasks ?? [:] }.values
         for task in tasks { task.cancel() }

@@ -11,6 +11,12 @@ package protocol StoredLog: EventLog {
     /// Why the log deletes no records of a table's topic. nil if it has made that topic.
     func reasonToKeep(topic name: String) async throws(LogError) -> String?
 
+    /// From now on, the log treats a topic as if it had made it.
+    func adopt(topic name: String) async throws(LogError)
+
+    /// What can cost records in its own topics, and in these, of which tables read so many partitions.
+    func dangers(to partitions: [String: Int]) async throws(LogError) -> [String]
+
     /// The name by which other programs know a topic. nil if only Dataprism can reach it.
     func outsideName(of topic: String) -> String?
 
@@ -35,6 +41,8 @@ package protocol StoredLog: EventLog {
 
 extension EmbeddedLog: StoredLog {
     package func reasonToKeep(topic name: String) -> String? { nil }
+    package func adopt(topic name: String) {}
+    package func dangers(to partitions: [String: Int]) -> [String] { [] }
 }
 
 extension KafkaLog: StoredLog {}
@@ -45,7 +53,7 @@ extension KafkaLog: StoredLog {}
 /// about a location shows values.
 package enum LogLocation: Sendable, Hashable {
     case embedded(directory: String)
-    /// The names of its topics begin with the prefix and a dot. If `replicas` is nil, the brokers' default applies.
+    /// The names of its topics begin with the prefix and a dot. See ``KafkaLog/Options/replicas``.
     case kafka(KafkaSettings, prefix: String, replicas: Int?)
 
     /// The possible forms, for help texts.
@@ -138,7 +146,8 @@ package enum LogLocation: Sendable, Hashable {
             var options = KafkaLog.Options()
             options.replicas = replicas
             if let readAheadBytes { options.readAheadBytes = readAheadBytes }
-            return try await KafkaLog(settings, prefix: prefix, options: options)
+            let log = try await KafkaLog(settings, prefix: prefix, options: options)
+            return try MovedLog(log) ?? log
         }
     }
 

@@ -1,3 +1,5 @@
+internal import Connectors
+internal import Log
 internal import ArgumentParser
 internal import Commands
 internal import Foundation
@@ -39,6 +41,7 @@ struct Dataprism: AsyncParsableCommand {
                 name: "Operations",
                 subcommands: [
                     NodeCommand.self, ClusterCommand.self, Subcommand.initialise, Subcommand.admin, BackupCommand.self,
+                    StandbyCommand.self,
                     SnapshotCommand.self, LogCommand.self,
                 ]),
             CommandGroup(name: "Access", subcommands: [Subcommand.login, Subcommand.logout, Subcommand.token]),
@@ -54,6 +57,7 @@ struct Dataprism: AsyncParsableCommand {
     /// Parses the arguments and runs the command. A failure prints one clear line and exits with a code other than
     /// zero.
     static func main() async {
+        KafkaTokens.sign(with: AWSSignature.kafkaToken)
         LibraryHost.runIfAsked()
         do {
             var command = try parseAsRoot()

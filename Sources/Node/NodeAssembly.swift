@@ -118,11 +118,10 @@ struct NodeAssembly {
             if let postgres { services.append(postgres) }
         }
         let assembly = self
-        if let certificates: NodeCertificates = NodeCertificates(settings) {
-            services.append(BodyService { [logger] in await certificates.watch(logger) })
-        }
+        var orders: [JobOrder] = NodeCertificates(settings)?.orders(logger) ?? []
         services.append(BodyService { await assembly.sessions.runJobs() })
-        if isHeld { services.append(BodyService { await assembly.followHolds() }) }
+        if isHeld { orders.append(JobOrder("restore", Routine<LogHome?>(nil) { try await assembly.followHolds(&$0) })) }
+        services.append(BodyService { [orders] in await assembly.coordinator.jobs.run { orders } })
         services.append(
             BodyService {
                 do {
@@ -154,21 +153,18 @@ struct NodeAssembly {
 }
 
 extension NodeAssembly {
-    /// Tells the coordinator what `backup resume` has changed in the log, until the task is cancelled.
-    private func followHolds() async {
-        var known: LogHome?
-        while !Task.isCancelled {
-            do {
-                try await Task.sleep(for: .seconds(1))
-                guard known == nil || known?.held != nil, let home = try await LogHome.read(log), home != known else {
-                    continue
-                }
-                known = home
-                await coordinator.release(to: home.holds(settings.log))
-            } catch {
-                logger.debug("the log's holds were not read", metadata: ["error": "\(error)"])
-            }
+    /// Acts on what `backup resume`, `log move` and `standby promote` have changed in the log.
+    private func followHolds(_ known: inout LogHome?) async throws -> Wake {
+        guard known == nil || known?.held != nil || settings.log.directory == nil,
+            let home: LogHome = known == nil ? try await .read(log) : try await .last(in: log)
+        else { return .after(LogHome.interval) }
+        if let place: String = home.movedTo {
+            complain("dataprism: the log has moved to \(place), so this node stops")
+            _exit(1)
         }
+        if home.asksForNodes == true { try await LogHome.change(in: log) { $0.asksForNodes = nil } }
+        if exchange(&known, with: home) != home { await coordinator.release(to: home.holds(settings.log)) }
+        return .after(home.held == nil ? LogHome.interval : .seconds(1))
     }
 
     /// Waits until the server takes requests, and returns its port. If the settings say port 0, the system chose it.

@@ -18,13 +18,14 @@ extension PostgresType {
         // Without a length, SQL's `character` would mean one character.
         if found.type == .character, let typmod, typmod < 4 { return found.name + suffix }
         guard let typmod, let modifier: TypeModifier = found.modifier(typmod) else { return found.title + suffix }
-        return TypeModifier.describe(found.type, modifier) + suffix
+        return modifier.vectorName ?? TypeModifier.describe(found.type, modifier) + suffix
     }
 
     /// The reverse of ``ColumnSchema/typmod``.
     private func modifier(_ typmod: Int) -> TypeModifier? {
         guard typmod >= 0 else { return nil }
         switch name {
+        case "vector": return .vector(typmod)
         case "varchar", "bpchar": return typmod < 4 ? nil : .length(typmod - 4)
         case "time", "timestamp", "timestamptz": return .fraction(typmod)
         case "numeric":

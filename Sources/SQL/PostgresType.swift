@@ -37,6 +37,8 @@ package struct PostgresType: Hashable, Sendable {
         .init(2278, 0, "void", 4, .text), .init(27, 1010, "tid", 6, .bigint), .init(28, 1011, "xid", 4, .bigint),
         .init(3614, 3643, "tsvector", -1, .text), .init(3615, 3645, "tsquery", -1, .text),
         .init(869, 1041, "inet", -1, .text), .init(650, 651, "cidr", -1, .text),
+        // No value has the type `bit`, but pgvector's clients look it up.
+        .init(16_000, 0, "vector", -1, .array(of: .real)), .init(1560, 1561, "bit", -1, .text),
     ]
 
     /// Sets the OID of an enum's arrays apart from its own.
@@ -54,7 +56,7 @@ package struct PostgresType: Hashable, Sendable {
     package var isReference: Bool { name.hasPrefix("reg") }
 
     /// Whether its values are arrays that count from 0, and print with blanks between the elements.
-    package var isVector: Bool { type.element != nil }
+    package var isVector: Bool { type.element != nil && name != "vector" }
 }
 
 extension DataType {
@@ -71,7 +73,7 @@ extension DataType {
         guard let found: PostgresType = PostgresType.all.first(where: { $0.oid == oid || $0.arrayOID == oid }) else {
             return nil
         }
-        guard oid != 0, !found.isVector else { return nil }
+        guard oid != 0, !found.isVector, found.name != "bit" else { return nil }
         self = found.oid == oid ? found.type : .array(of: found.type)
     }
 }
@@ -88,6 +90,7 @@ extension TypeModifier {
         case .searchVector: PostgresType[named: "tsvector"]
         case .searchQuery: PostgresType[named: "tsquery"]
         case .inet: PostgresType[named: "inet"]
+        case .vector: PostgresType[named: "vector"]
         case .cidr: PostgresType[named: "cidr"]
         default: nil
         }
@@ -98,8 +101,8 @@ extension ColumnSchema {
     /// The type that clients are told. A reference or a vector is in an answer as the text that it prints.
     package var oid: UInt32 {
         if let own: EnumType = modifier?.enumType { return type.element == nil ? own.oid : PostgresType(own).arrayOID }
-        if modifier?.isAddress == true, let own: PostgresType = modifier?.postgresType {
-            return type.element == nil ? own.oid : own.arrayOID
+        if modifier?.isAddress == true || modifier?.isVector == true, let own: PostgresType = modifier?.postgresType {
+            return type == own.type ? own.oid : own.arrayOID
         }
         let isVarchar: Bool = if case .length? = modifier { (type.element ?? type) == .text } else { false }
         let varchar: PostgresType? = PostgresType[named: "varchar"]
@@ -114,6 +117,7 @@ extension ColumnSchema {
         let isInterval: Bool = (type.element ?? type) == .interval
         switch modifier {
         case nil, .enumeration, .searchVector, .searchQuery, .inet, .cidr, .record: return -1
+        case .vector(let count): return Int32(count ?? -1)
         case .length(let length): return Int32(length + 4)
         case .numeric(let numeric): return Int32((numeric.precision << 16 | numeric.scale & 0x7FF) + 4)
         case .fraction(let digits): return Int32(isInterval ? 0x7FFF << 16 | digits : digits)

@@ -19,29 +19,40 @@ struct Platform: Sendable {
     func catalog() async -> (Catalog, version: Int64) { await coordinator.catalog() }
 
     /// The relations that queries can name.
-    func catalogForQueries() async -> Catalog { await coordinator.currentCatalog() }
+    func catalogForQueries() async -> Catalog { Catalog(await coordinator.currentCatalog()) }
 
     /// Returns why some of its new relations do not run.
     @discardableResult
-    func change(_ operations: [CatalogOperation], after version: Int64) async throws(SessionError) -> [String] {
+    func change(_ operations: [CatalogOperation], access: [AccessOperation] = [], after version: Int64)
+        async throws(SessionError) -> [String]
+    {
         let before: Catalog = await catalog().0
         try await checkSources(of: operations, before)
         await endAlerts(of: operations, before)
         let given: [CatalogOperation] = operations.map { $0.withStoredOwner(coordinator.lastPolicy?.access) }
         let operations: [CatalogOperation]
         do throws(SQLError) { operations = try before.onAllVersions(given) } catch { throw SessionError(error) }
-        try await caller.audited(given.text(before)) { () async throws(SessionError) in
+        var text: String {
+            let after: Catalog = access.isEmpty ? before : before.applying(given)
+            return ([given.text(before)] + access.map { $0.text(after) }).joined(separator: ", ")
+        }
+        try await caller.audited(text, always: !access.isEmpty) { () async throws(SessionError) in
             try await watching(operations) { () async throws(SessionError) in
                 do throws(CoordinationError) {
-                    try await coordinator.change(operations, after: version)
+                    try await coordinator.change(operations, access: access, after: version)
                 } catch { throw SessionError(error) }
             }
         }
         return await coordinator.troubles(of: operations.deployments.map(\.relation.id))
     }
 
-    /// What to tell the client who has created a table whose first records were deleted before.
+    /// What to tell the client who has created a table over another's topic, or one whose first records were deleted.
     func notice(ofNew relation: Relation, beginsEmpty: Bool) async -> String? {
+        if let table: TableSchema = relation.schema, table.options["storage"] != "virtual",
+            let reason: String = await coordinator.reasonToKeep(topic: table.topic)
+        {
+            return reason
+        }
         guard let table: TableSchema = relation.schema, relation.inheritance == nil, !beginsEmpty,
             await coordinator.topic(of: table)?.tables.contains(where: { $0.schema.id == table.id && !$0.start.isEmpty }
             ) == true

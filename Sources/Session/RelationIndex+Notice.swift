@@ -11,7 +11,7 @@ extension RelationIndex {
         if !isKept {
             parts.append(
                 keys.isEmpty
-                    ? "makes no query faster: only btree and hash indexes of plain columns are built"
+                    ? "makes no query faster: only btree and hash indexes of plain columns are built, and gin indexes of a tsvector column or of to_tsvector(column)"
                     : "makes no query faster: a table without a key is read from the log, so give it a key or index a materialized view of it"
             )
         }

@@ -23,7 +23,10 @@ extension SQLSession {
             return StatementResult(
                 .session("SET"), notice: isIdle ? "SET LOCAL can only be used in transaction blocks" : nil)
         case .reset(let name):
+            let role: String? = settings.facts.role
             if let name { try set(name, to: nil, isLocal: false) } else { resetSettings() }
+            // As in PostgreSQL, ALL leaves the role.
+            if name == nil, let role { try set("role", to: role, isLocal: false) }
             return StatementResult(.session("RESET"))
         case .discardAll:
             guard !isInTransaction else {

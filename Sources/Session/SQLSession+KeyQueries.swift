@@ -47,7 +47,7 @@ extension SQLSession {
     }
 
     private func mayUse(_ ticket: LookUpTicket, generation planned: Int) -> Bool {
-        readsNewest && transaction?.work.isEmpty != false && generation(of: ticket.catalog) == planned
+        readsNewest && transaction?.work.isEmpty != false && generation(of: Catalog(ticket.catalog)) == planned
             && ticket.covers(settings.after) && ticket.covers(seen)
     }
 

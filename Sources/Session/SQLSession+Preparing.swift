@@ -14,7 +14,7 @@ struct Preparations {
     /// Texts such as `COMMIT`. Reaching the parser's thread takes longer than running them.
     var commands: [String: ParsedStatement] = [:]
     /// All that plans depend on, and a number that changes with it.
-    var basis: (catalog: Catalog, policy: Policy?, style: TextStyle, searchPath: [String])?
+    var basis: (catalog: Catalog, policy: Policy?, session: SessionFacts?, style: TextStyle, searchPath: [String])?
     var generation: Int = 0
 
     static let namedMax: Int = 10_000
@@ -107,7 +107,7 @@ extension SQLSession {
         }
         var column: ColumnSchema = ColumnSchema(name: "", type: type)
         if type.oid != oid { column.alias = PostgresType.all.first { $0.oid == oid || $0.arrayOID == oid }?.oid }
-        column.modifier = [.inet, .cidr].first { $0.postgresType?.oid == column.alias }
+        column.modifier = [.inet, .cidr, .vector(nil)].first { $0.postgresType?.oid == column.alias }
         return column
     }
 
@@ -188,6 +188,13 @@ extension SQLSession {
     /// The meaning of a statement. That of a prepared one is kept, and gets the values of this run.
     func plan(_ given: ParsedStatement, _ catalog: Catalog) async throws(SessionError) -> BoundStatement {
         guard let (kept, values) = given.kept else { return try await compile(given, catalog) }
+        // Such a plan is only for this one run.
+        guard catalog.answers.isEmpty, settings.asOf == nil || rights == nil else {
+            var own: ParsedStatement = given
+            own.parameters = Parameters(
+                kept.parameters.map(catalog.withPresentLabels), values: values, areLiterals: true)
+            return try await compile(own, catalog)
+        }
         let generation: Int = generation(of: catalog)
         let entry: KeptPlan.Entry? = kept.entry.flatMap { $0.generation == generation ? $0 : nil }
         if let entry, entry.fits(values), let bound = entry.bound?.given(values) {
@@ -221,11 +228,12 @@ extension SQLSession {
         let catalog: Catalog = withTemporary(given)
         let isSame: Bool =
             prepared.basis.map {
-                $0.policy === rights?.policy && $0.style == settings.style && $0.searchPath == settings.searchPath
+                $0.policy === rights?.policy && $0.session == rights?.session && $0.style == settings.style
+                    && $0.searchPath == settings.searchPath
                     && $0.catalog == catalog
             } ?? false
         if !isSame { prepared.generation += 1 }
-        prepared.basis = (catalog, rights?.policy, settings.style, settings.searchPath)
+        prepared.basis = (catalog, rights?.policy, rights?.session, settings.style, settings.searchPath)
         return prepared.generation
     }
 

@@ -10,14 +10,15 @@ extension SQLSession {
     func answer(_ query: ParsedStatement) async throws(SessionError) -> StatementResult {
         let end: ContinuousClock.Instant = min(deadline, .now + Self.switchLimit)
         var asked: Set<[UInt8]> = []
+        var catalog = Catalog()
         while true {
-            let catalog: Catalog = sameVersions(as: await platform.catalogForQueries())
+            catalog.answers = exchange(&catalog, with: sameVersions(as: await platform.catalogForQueries())).answers
             let bound: BoundStatement = try await bind(query, catalog)
             do throws(SessionError) {
                 return try await execute(bound, catalog)
             } catch {
                 if error.code == RecordedFunction.waiting, case .query(_, let relations) = bound {
-                    try await ask(for: error, &asked, among: relations, catalog)
+                    try await ask(for: error, &asked, among: relations, &catalog)
                     continue
                 }
                 guard case .node = error.origin, case .query(_, let relations) = bound, .now < end else { throw error }

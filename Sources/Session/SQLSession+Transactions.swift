@@ -131,7 +131,7 @@ extension BoundStatement {
 extension Catalog {
     /// What to tell the client who creates a relation.
     func notice(of deployment: Deployment) -> String? {
-        let cut: String? = since(deployment.relation).map {
+        let cut: String? = state.since(deployment.relation).map {
             "\"\(deployment.relation.name)\" begins with the records after \(TextFormat.string(.timestamp($0))) UTC; older ones were deleted"
         }
         return cut ?? deployment.notice ?? deployment.relation.sinkNotice

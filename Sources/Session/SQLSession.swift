@@ -58,7 +58,9 @@ package actor SQLSession {
     package nonisolated let unownedExecutor: UnownedSerialExecutor
     /// What the client could do when the running statement was bound. nil if no rule holds for it.
     var rights: Rights?
-    package var settings: SessionSettings
+    package var settings: SessionSettings {
+        didSet { platform.caller.follow(settings.facts) }
+    }
     /// What this session has written and seen. Later reads are never older.
     var seen = Frontier()
     /// The statement that is running.
@@ -103,8 +105,10 @@ package actor SQLSession {
         platform = Platform(shared, for: client, on: connection)
         use = shared.use
         queries = shared.queries
-        self.settings = settings
-        history = SettingsHistory(initial: settings)
+        var first: SessionSettings = settings
+        first.facts = client.session
+        self.settings = first
+        history = SettingsHistory(initial: first)
     }
 
     // MARK: Statements

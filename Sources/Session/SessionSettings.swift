@@ -40,6 +40,7 @@ package struct SessionSettings: Sendable {
     var temporary: TemporaryRelations?
     var user: String = "dataprism"
     var isSuperuser: Bool = true
+    var facts = SessionFacts()
     /// The values that are kept as text, by the setting's name in lower case.
     var texts: [String: String] = [:]
 
@@ -60,11 +61,14 @@ package struct SessionSettings: Sendable {
     func applied(to given: Catalog) -> Catalog {
         var catalog: Catalog = given
         (catalog.searchPath, catalog.emptiesNewTables) = (given.withTemporarySchema(schemas), emptiesNewTables)
+        catalog.readsPast = asOf != nil
         return catalog
     }
 
     /// The value as SHOW gives it. nil if there is no such setting.
-    package func text(of name: String) -> String? { Setting.named(name)?.text(self) ?? texts[name.lowercased()] }
+    package func text(of name: String) -> String? {
+        Setting.named(name)?.text(self) ?? texts[name.lowercased()] ?? facts.settings[name.lowercased()]
+    }
 }
 
 extension TextStyle {

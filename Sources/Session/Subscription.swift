@@ -23,6 +23,8 @@ package final class Subscription: Sendable {
     private let caller: Caller
     /// The rows that policies leave to the client, and the same as a condition. Both are nil for all rows.
     private let rows: Restriction.Rows?
+    /// The roles that its policies were evaluated with.
+    private let roles: Set<String>
     private let condition: Expression?
     /// The last token that the client got, and the policy that allowed it until a time.
     private let last: Mutex<(token: String?, policy: Policy?, until: Int64)> = Mutex((nil, nil, .min))
@@ -30,18 +32,31 @@ package final class Subscription: Sendable {
     private let followed: Mutex<(id: RelationID, name: String)>
 
     /// The caller must be allowed to read all columns of the view.
-    package init(to view: Relation, _ options: Options, for caller: Caller) async throws(SessionError) {
+    package init(to view: Relation, _ options: Options, for client: Client, _ sessions: Sessions)
+        async throws(SessionError)
+    {
+        // It keeps the role and the settings that it began with.
+        let caller = Caller(client, sessions.coordinator)
         let rights: Rights? = try await caller.rights()
         let part: Restriction? = rights.flatMap { rights in
-            let catalog: Catalog = rights.policy.catalog
+            let catalog: CatalogState = rights.policy.catalog
             return Self.serving((view.id, view.name), like: view, catalog).flatMap {
                 rights.restriction(on: $0.id, in: catalog)
             }
         }
+        let queries: [String] = (part?.rows.map { $0.any + $0.all } ?? []).flatMap(\.subqueries).map(\.query)
+        // Only a query checks whose relations they read.
+        if !queries.isEmpty {
+            try await sessions.open(SessionSettings(), for: client).execute(
+                "SELECT FROM \(SQLText.typed(view)) LIMIT 0")
+        }
+        let results: [String: String] = try await Self.run(queries, of: view, client, sessions)
         var condition: Expression?
-        if let part, part.rows != nil {
+        if var part, let own: Restriction.Rows = part.rows {
+            part.rows = Restriction.Rows(
+                any: own.any.map { $0.filled(with: results) }, all: own.all.map { $0.filled(with: results) })
             do throws(SQLError) {
-                let bound: Expression? = try await SQLCompiler.binding { () throws(Failure) -> Expression? in
+                let bound: Expression? = try await SQLCompiler.binding { [part] () throws(Failure) -> Expression? in
                     try part.condition(on: view)
                 }
                 condition = bound
@@ -49,6 +64,7 @@ package final class Subscription: Sendable {
         }
         (self.view, self.caller) = (view, caller)
         rows = part?.rows
+        roles = part?.roles ?? []
         self.condition = condition
         followed = Mutex((view.id, view.name))
         do throws(CoordinationError) {
@@ -61,6 +77,39 @@ package final class Subscription: Sendable {
             }
             throw error
         }
+        guard !queries.isEmpty else { return }
+        subscriber.vet {
+            do throws(SessionError) {
+                guard try await Self.run(queries, of: view, client, sessions) != results else { return nil }
+            } catch {
+                return CoordinationError(
+                    .notReady, "the policies on \"\(view.name)\" cannot be checked: \(error.message)")
+            }
+            return CoordinationError(.refused, Self.otherRows)
+        }
+    }
+
+    private static let otherRows: String = "the sub-queries of its policies now give you other rows"
+
+    /// The values of its policies' sub-queries.
+    private static func run(_ queries: [String], of view: Relation, _ client: Client, _ sessions: Sessions)
+        async throws(SessionError) -> [String: String]
+    {
+        var results: [String: String] = [:]
+        for query in queries {
+            var settings = SessionSettings()
+            settings.searchPath = view.policyPath
+            do throws(SessionError) {
+                results[query] = TextFormat.string(try await sessions.open(settings, for: client).rows(of: query)[0][0])
+            } catch {
+                guard [.undefinedColumn, .undefinedTable].contains(error.code) else { throw error }
+                throw SessionError(
+                    .statement, .featureNotSupported,
+                    "a subscription cannot follow a policy whose sub-query names a column of \"\(view.name)\"",
+                    hint: "Write it as column IN (SELECT …).")
+            }
+        }
+        return results
     }
 
     deinit { subscriber.close(CoordinationError(.stopped, "the client has gone")) }
@@ -98,6 +147,11 @@ package final class Subscription: Sendable {
         do throws(CoordinationError) {
             return try subscriber.take(upTo: bytesMax)
         } catch {
+            if error.message == Self.otherRows {
+                throw SessionError(
+                    .statement, .insufficientPrivilege, error.message,
+                    hint: "Subscribe without a token to begin with all rows.")
+            }
             var ended: SessionError = SessionError(ofThePast: error)
             if error.code != .relationUnknown, let token: String = last.withLock({ $0.token }) {
                 ended.hint =
@@ -110,7 +164,7 @@ package final class Subscription: Sendable {
     }
 
     /// After a release, it is the version that serves that counts, unless the client has named another one.
-    private static func serving(_ known: (id: RelationID, name: String), like view: Relation, _ catalog: Catalog)
+    private static func serving(_ known: (id: RelationID, name: String), like view: Relation, _ catalog: CatalogState)
         -> Relation?
     {
         guard let own: Relation = catalog[known.id] ?? catalog[named: known.name] else { return nil }
@@ -139,7 +193,9 @@ package final class Subscription: Sendable {
             if let reason: String = rights.refusal(of: .readSome(now.id, column: nil)) {
                 throw SessionError(.statement, .insufficientPrivilege, "permission denied: \(reason)")
             }
-            guard let part: Restriction = rights.restriction(on: now.id, in: policy.catalog), part.rows == rows else {
+            guard let part: Restriction = rights.restriction(on: now.id, in: policy.catalog), part.rows == rows,
+                rows?.asksForRoles != true || part.roles == roles
+            else {
                 throw SessionError(
                     .statement, .insufficientPrivilege, "the policies on \"\(view.name)\" now give you other rows",
                     hint: "Subscribe without a token to begin with all rows.")

@@ -44,6 +44,8 @@ final class Transaction {
     var pin: PinnedEpoch?
     /// The relations that its first query could name, if it pins an epoch.
     var firstCatalog: Catalog?
+    /// Whether it has changed rows of which its client may not read all columns.
+    var hidesRows: Bool = false
     /// What its statements have needed. COMMIT asks again.
     var needed: [(demands: [Demand], catalog: Catalog)] = []
     /// They are called in reverse order at the end, and with false when a savepoint from before them is rolled back to.
@@ -67,4 +69,13 @@ final class Transaction {
     }
 
     var modes: TransactionModes { TransactionModes(isolation: isolation, isReadOnly: isReadOnly) }
+}
+
+extension Transaction {
+    /// The detail of a violation quotes the row.
+    func shown(_ error: SessionError) -> SessionError {
+        var shown: SessionError = error
+        if hidesRows, error.code.text.hasPrefix("23") { shown.detail = nil }
+        return shown
+    }
 }

@@ -92,7 +92,7 @@ struct TransactionWork {
             guard var view: Relation = catalog[id], view.isQueryable else { continue }
             view.kind = .view
             view.bindings = view.bindings ?? Dictionary(view.dependencies.map { ($0.label, $0) }) { first, _ in first }
-            catalog.show(former: view)
+            catalog.state.show(former: view)
         }
         return catalog
     }

@@ -1,6 +1,6 @@
 internal import Coordination
 package import Dataflow
-internal import SQL
+package import SQL
 package import Session
 
 /// Gives sessions the tables and functions of this module.

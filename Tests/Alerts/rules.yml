@@ -66,6 +66,7 @@ tests:
     name: all is wrong
     input_series:
       - {series: 'up{job="dataprism",instance="a"}', values: '0x60'}
+      - {series: 'dataprism_topics_unsafe{job="dataprism",instance="a"}', values: '1x60'}
       - {series: 'dataprism_archive_failing{job="dataprism",instance="a"}', values: '1x60'}
       - {series: 'dataprism_snapshot_failing{job="dataprism",instance="a"}', values: '1x60'}
       - {series: 'dataprism_ready{job="dataprism",instance="a"}', values: '0x60'}
@@ -96,6 +97,7 @@ tests:
           - {labels: '{alertname="DataprismPromiseBroken"}', value: 1}
           - {labels: '{alertname="DataprismTableUnusual"}', value: 1}
           - {labels: '{alertname="DataprismDown"}', value: 1}
+          - {labels: '{alertname="DataprismTopicsUnsafe"}', value: 1}
           - {labels: '{alertname="DataprismArchiveFails"}', value: 1}
           - {labels: '{alertname="DataprismSnapshotsFail"}', value: 1}
           - {labels: '{alertname="DataprismNotReady"}', value: 1}

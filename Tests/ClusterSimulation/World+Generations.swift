@@ -372,7 +372,7 @@ extension World {
     static func isNew(_ entry: ControlEntry) -> Bool {
         switch entry {
         case .record(.change(let change)): change.operations.deployments.contains { $0.relation.name.hasPrefix("n") }
-        case .record(.state(let state)): state.catalog.names.contains { $0.hasPrefix("n") }
+        case .record(.state(let state)): state.catalog.ordered.contains { $0.name.hasPrefix("n") }
         default: false
         }
     }

@@ -87,7 +87,7 @@ struct ChangeTests {
     }
 
     @Test func anIDIsNeverUsedAgain() {
-        var catalog = Catalog()
+        var catalog = CatalogState()
         catalog.numbersIDs = true
         var seen: Set<RelationID> = []
         for _ in 0..<3 {

@@ -222,7 +222,7 @@ import Testing
         log.advance(to: WallClock.microseconds - 4 * Self.day)
         try await Pipeline.with(log, configure: configure) { [self] node in
             try await Pipeline.deploy([table, view], to: node)
-            let sequence = try #require(await node.catalog().0["v"]?.sequence)
+            let sequence = try #require(await node.catalogState.0["v"]?.sequence)
             try await decide(.suspend(.init(views: ["v": sequence], epoch: nil, reason: "it is too large")))
         }
         try await Pipeline.with(log, configure: configure) { [self] node in
@@ -315,7 +315,7 @@ import Testing
         let version = try await Pipeline.with(log) { [self] node in
             try await Pipeline.deploy([table, Fixture.view("v", id: 2, of: table)], to: node)
             try await push(node)
-            return await node.catalog().version
+            return await node.catalogState.version
         }
         // As if an earlier release had accepted it.
         var bad = Fixture.count("bad", id: 10, of: table)

@@ -78,7 +78,7 @@ struct LargeCatalogTests {
 
     /// Otherwise a node that starts from a folded state would judge a change differently.
     @Test func whatMayBeSharedIsTheSameAsInACatalogThatIsReadAnew() {
-        var catalog: Catalog = Catalog()
+        var catalog = CatalogState()
         catalog.apply(Self.table)
         var random: StateHash = StateHash()
         var counts: [Deployment] = []
@@ -96,7 +96,7 @@ struct LargeCatalogTests {
                 counts.append(Fixture.count("c\(step)", id: catalog.nextOperator, of: Self.table))
                 catalog.apply(counts[counts.count - 1])
             }
-            var anew: Catalog = catalog
+            var anew: CatalogState = catalog
             anew.restore(nodes: catalog.nodes)
             for node in catalog.nodes {
                 let firsts: [KnownNodes.Entry?] = [catalog.known, anew.known].map { $0[$0.key(node.kind, node.inputs)] }

@@ -54,12 +54,12 @@ import Testing
         try await ClusterNode.with(MemoryLog()) { node in
             let table = Fixture.table("t", id: 1)
             try await node.call(as: try Self.node("other", 5)) { port in
-                let (_, version) = await node.coordinator.catalog()
+                let (_, version) = await node.coordinator.catalogState
                 let asked = Incarnation(5)
                 let answer = try await port.change(
                     .change(ChangeRequest(after: version, operations: [.create(table)], askedOf: asked)))
                 #expect(answer.version > version)
-                #expect(await node.coordinator.catalog().0.ordered.map(\.name) == ["t"])
+                #expect(await node.coordinator.catalogState.0.ordered.map(\.name) == ["t"])
                 try await Self.expect(.conflict) {
                     _ = try await port.change(.change(ChangeRequest(after: version, operations: [.drop(["t"])])))
                 }

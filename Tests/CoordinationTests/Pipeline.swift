@@ -31,12 +31,12 @@ enum Pipeline {
 
     /// Creates relations in one go.
     static func deploy(_ deployments: [Deployment], to coordinator: Coordinator) async throws {
-        let (_, version) = await coordinator.catalog()
+        let (_, version) = await coordinator.catalogState
         try await coordinator.change(deployments.map(CatalogOperation.create), after: version)
     }
 
     static func drop(_ names: [RelationID], from coordinator: Coordinator) async throws {
-        let (_, version) = await coordinator.catalog()
+        let (_, version) = await coordinator.catalogState
         try await coordinator.change([.drop(names)], after: version)
     }
 

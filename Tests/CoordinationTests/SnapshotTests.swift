@@ -166,7 +166,7 @@ import Testing
                 // A later view of the table begins with what is left. One of a view has all its rows.
                 try await Pipeline.deploy([Fixture.count("c", id: 10, of: table)], to: coordinator)
                 #expect(rows(try await coordinator.read(["c"]), ["c"]) == [[]])
-                #expect(await coordinator.catalog().0["c"]?.since != nil)
+                #expect(await coordinator.catalogState.0["c"]?.since != nil)
                 try await Pipeline.deploy([Fixture.view("w", id: 20, of: view)], to: coordinator)
                 return read
             }

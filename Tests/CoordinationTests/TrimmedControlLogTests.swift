@@ -43,7 +43,7 @@ import Testing
             try await log.trim(Self.control, below: offset)
             try await ClusterNode.with(log) { node in
                 let coordinator = node.coordinator
-                #expect(await coordinator.catalog().0.ordered.map(\.name) == ["t", "v"])
+                #expect(await coordinator.catalogState.0.ordered.map(\.name) == ["t", "v"])
                 let status = await coordinator.clusterStatus()
                 #expect(status.id == first.id && status.controlVersion > first.controlVersion)
                 #expect(status.generation > first.generation)
@@ -108,7 +108,7 @@ import Testing
                 return (state.hash, state.folded)
             }
             try await ClusterNode.with(log, configure: short) { node in
-                #expect(await node.coordinator.catalog().0.ordered.map(\.name) == ["t"])
+                #expect(await node.coordinator.catalogState.0.ordered.map(\.name) == ["t"])
                 let state = try await node.coordinator.history().state
                 #expect(state.version > kept.version && state.hash != hash && state.catalog == kept.catalog)
                 #expect(state.cluster.generation > kept.cluster.generation && state.cluster.id == kept.cluster.id)

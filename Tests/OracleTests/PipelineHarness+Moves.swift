@@ -1,3 +1,4 @@
+import SQL
 import Dataflow
 import Reading
 

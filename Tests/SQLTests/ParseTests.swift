@@ -54,7 +54,7 @@ struct ParseTests {
         #expect(pipeline.catalog["s"]?.dependencies == ["t"])
         #expect(pipeline.catalog["t"]?.statement == text)
         try pipeline.run("DROP SINK s; DROP SOURCE IF EXISTS t, u; DROP SINK IF EXISTS s CASCADE")
-        #expect(pipeline.catalog.relations.isEmpty)
+        #expect(pipeline.catalog.state.relations.isEmpty)
     }
 
     @Test("limits are errors, not crashes")

@@ -21,7 +21,7 @@ struct Pipeline {
                 statement, catalog: catalog, connectors: ConnectorRegistry.shared.descriptions)
             switch bound {
             case .create(var deployment, _):
-                deployment.relation.sequence = Int64(catalog.relations.count)
+                deployment.relation.sequence = Int64(catalog.state.relations.count)
                 catalog.apply(deployment)
                 check.check(deployment.graph.nodes)
                 #expect(check.problems.isEmpty, "\(statement.text)")

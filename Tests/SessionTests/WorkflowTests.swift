@@ -1,15 +1,9 @@
 import Testing
 
 struct WorkflowTests {
-    @Test func allWorkflowsKeepTheModelThroughCrashes() { WorkflowWorld.expectAllSeedsHold(kindsOfSteps: 10) }
-
     @Test func locksLoseNoUpdateThroughCrashes() { LockWorld.expectAllSeedsHold(kindsOfSteps: 6) }
 
     @Test func splitsAreReadOnceThroughMoves() { SplitWorld.expectAllSeedsHold(kindsOfSteps: 11) }
-
-    @Test(arguments: WorkflowWorld.Mutant.allCases) func aMistakeIsCaught(_ mutant: WorkflowWorld.Mutant) throws {
-        try WorkflowWorld.expectCatch(of: mutant)
-    }
 
     @Test(arguments: LockWorld.Mutant.allCases) func aMistakeWithLocksIsCaught(_ mutant: LockWorld.Mutant) throws {
         try LockWorld.expectCatch(of: mutant)

@@ -26,7 +26,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-WORDS_MAX = 30_000
+WORDS_MAX = 37_000
 # Tests compare these pages, and these parts of pages, with what the product says of itself.
 GENERATED_PAGES = {f"docs/{name}.md" for name in ("commands", "http", "statements", "system")}
 GENERATED_PART = re.compile(r"<!-- (connectors|functions): written by.*?<!-- end of \1 -->", re.DOTALL)

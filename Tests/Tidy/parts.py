@@ -46,6 +46,7 @@ ORDER = [
     "SeatLoop",  # appends the seat's decisions and reads them back
     "LeftTopics",  # deletes the topics of dropped sinks and virtual topics, and writers that are gone
     "Generations",  # begins and ends generations, and carries out the driver's effects
+    "TopicCheck",  # finds settings of topics that endanger records
     "ClockWatch",  # finds clocks that are wrong
     "RecordAges",  # finds the oldest record of each topic
     "Reports",  # everything that operators see

@@ -1,3 +1,4 @@
+package import Dataflow
 internal import Lake
 package import Log
 internal import Synchronization
@@ -139,6 +140,26 @@ package final class ArchivedLog: EventLog {
             }
         }
         return nil
+    }
+
+    /// Those of these offsets of which the archive knows that they give no row within the ranges.
+    package func offsets(
+        _ offsets: Range<Int64>, of partition: TopicPartition, outside ranges: [Int: ColumnRange], form: UInt64
+    ) async -> [Range<Int64>] {
+        guard let reader, let topic: ArchivedTopic = index.state[partition.topic] else { return [] }
+        var found: [Range<Int64>] = []
+        do {
+            // What the log still has never waits for a bucket.
+            let old: Range<Int64> = offsets.clamped(
+                to: 0..<(try await recent.bounds([partition])[partition]?.earliest ?? 0))
+            for stretch in topic.stretches[partition.partition] ?? [] where stretch.offsets.overlaps(old) {
+                found += try await reader.file(stretch, in: topic.head.folder).offsets(outside: ranges, form: form)
+            }
+        } catch {
+            // The scan meets the same error, and reports it.
+            return found
+        }
+        return found
     }
 
     /// The original of a restored log goes on merging and rewriting its files. Any that has the offset has the same records.

@@ -25,6 +25,8 @@ package struct TableLog: Sendable {
         /// What came of the records before. nil if that is not known: then `late` has the offsets of the late ones.
         let origins: Origins?
         let late: Set<Int64>
+        /// Records that the query does not need, in order.
+        var skipped: [Range<Int64>] = []
 
         package init(partition: Int, offsets: Range<Int64>, origins: Origins?, late: Set<Int64> = []) {
             (self.partition, self.offsets, self.origins, self.late) = (partition, offsets, origins, late)
@@ -37,6 +39,17 @@ package struct TableLog: Sendable {
     ) {
         (self.schema, self.name, self.origin, self.log, self.lane) = (schema, name, origin, log, lane)
         (self.node, reader) = (node, origin.outside?.reader(name: name))
+    }
+
+    /// Leaves out the archived records whose rows are outside these ranges.
+    package mutating func skip(outside ranges: [Int: ColumnRange]) async {
+        guard let archive = log as? ArchivedLog, ranges.keys.contains(where: { $0 < schema.columns.count }) else {
+            return
+        }
+        for (place, part) in parts.enumerated() where part.origins == nil {
+            parts[place].skipped = await archive.offsets(
+                part.offsets, of: TopicPartition(name, part.partition), outside: ranges, form: schema.form)
+        }
     }
 
     /// Records from an offset on. There may be none for the moment.
@@ -133,6 +146,10 @@ final class RecordCursor {
         }
         if let parsed { return withoutLate(decode(most, of: parsed, with: decoder)) }
         guard let batch: RecordBatch = held.first else {
+            if let range: Range<Int64> = part.skipped.overlapping(position..<position + 1).first {
+                position = range.upperBound
+                return nil
+            }
             let found: FetchResult = try await table.read(
                 part.partition, from: position, bytes: readBytes, position < rawBelow ? nil : columns)
             if case .batches(let batches) = found { held = batches[...] }

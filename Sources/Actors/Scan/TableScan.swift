@@ -43,7 +43,9 @@ package final class TableScan: Sendable {
         newestBy = access.order.first.flatMap {
             $0.descending && [place + 1, place + 2].contains($0.column) ? $0.column : nil
         }
-        began = enough == nil && newestBy == nil && fragment.isSample != true ? memory.columns.beginScan() : nil
+        began =
+            enough == nil && newestBy == nil && fragment.isSample != true && table.parts.allSatisfy(\.skipped.isEmpty)
+            ? memory.columns.beginScan() : nil
         var parts: [TableLog.Part] = table.parts
         for index in parts.indices where fragment.isSample == true {
             parts[index].offsets = parts[index].offsets.prefix(2 * RowStatistics.sampleRows / parts.count + 1)

@@ -5,7 +5,7 @@ import {loadSession} from './core/catalog.js';
 import {h, put} from './core/dom.js';
 import {acceptDrops} from './core/dropping.js';
 import {followTheme} from './core/theme.js';
-import {askForLogIn} from './ui/login.js';
+import {askForLogIn, returnFromProvider} from './ui/login.js';
 import {problem} from './ui/parts.js';
 import {showShell} from './ui/shell.js';
 
@@ -26,7 +26,7 @@ const pages = [
 ];
 
 async function run() {
-  let reason = '';
+  let reason = await returnFromProvider();
   for (;;) {
     const life = new AbortController();
     try {

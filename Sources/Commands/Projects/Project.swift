@@ -26,6 +26,10 @@ package struct Project: Sendable {
     private var variables: [String: String] = [:]
     private var environments: [String: Environment] = [:]
     private var ignored: [String] = []
+    package private(set) var needsConsent: Bool = false
+    package private(set) var hasAllGrants: Bool = false
+    /// The ids of the effects that it agrees to.
+    package private(set) var accepted: [String] = []
 
     package func path(_ inner: String) -> String {
         folder == "." ? inner : (folder as NSString).appendingPathComponent(inner)
@@ -66,7 +70,8 @@ package struct Project: Sendable {
             throw ConfigurationFailure("\(file) has \(text.utf8.count) bytes; the limit is \(Self.bytesMax)")
         }
         let top: Yams.Node? = try ConfigurationFailure.of("\(file):") { try Yams.compose(yaml: text, .basic) }
-        let settings: [String: Yams.Node] = try fields(top, ["name", "variables", "environments", "seeds", "ignore"])
+        let settings: [String: Yams.Node] = try fields(
+            top, ["name", "variables", "environments", "seeds", "ignore", "consent", "accept", "all_grants"])
         name = settings["name"]?.scalar?.string ?? ""
         guard Self.isName(name) else {
             throw failure(
@@ -78,9 +83,22 @@ package struct Project: Sendable {
             environments[name] = Environment(url: try own["url"].map(self.text), variables: try texts(own["variables"]))
         }
         for (name, node) in try fields(settings["seeds"]) { seedTypes[name] = try texts(node) }
-        if let node: Yams.Node = settings["ignore"] {
-            ignored = try (node.sequence.map(Array.init) ?? [node]).map(self.text)
+        ignored = try list(settings["ignore"])
+        accepted = try list(settings["accept"])
+        needsConsent = try flag(settings["consent"])
+        hasAllGrants = try flag(settings["all_grants"])
+    }
+
+    private func list(_ node: Yams.Node?) throws(ConfigurationFailure) -> [String] {
+        guard let node else { return [] }
+        return try (node.sequence.map(Array.init) ?? [node]).map(text).filter { !$0.isEmpty }
+    }
+
+    private func flag(_ node: Yams.Node?) throws(ConfigurationFailure) -> Bool {
+        guard let value = Bool(try node.map(text) ?? "false") else {
+            throw failure(node, "true or false is expected here")
         }
+        return value
     }
 
     private func failure(_ node: Yams.Node?, _ message: String) -> ConfigurationFailure {

@@ -32,6 +32,10 @@ struct ProjectTemplate {
         # Releases know the project by this name.
         name: \(name)
 
+        # A release that loses data or shows it to more people is blocked, until its effect is accepted here or with --accept.
+        consent: true
+        accept: []
+
         # In SQL, ${name} stands for a variable's value.
         variables:\(hasExample ? "\n  large_order: 100" : "")
 

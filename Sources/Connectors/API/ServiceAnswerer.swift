@@ -141,7 +141,15 @@ private final class ServiceAnswerer: Answerer {
                     let own: String = count == 1 ? "; \(shown)" : ""
                     return .failure(CallFailure(.lasting, "the answer has nothing at \"\(path.text)\"\(own)"))
                 }
-                return Result { () throws(RowError) in try Self.value(value, as: result) }.mapError {
+                return Result { () throws(RowError) in
+                    // A chat model writes its JSON or its array into a text.
+                    guard options.text("model") != nil, value.first == UInt8(ascii: "\""),
+                        result.element != nil || result == .jsonb
+                    else { return try Self.value(value, as: result) }
+                    return try Array((JSONPath.text(of: value) ?? "").utf8).withUnsafeBufferPointer {
+                        text throws(RowError) in try Self.value(UnsafeRawBufferPointer(text), as: result)
+                    }
+                }.mapError {
                     CallFailure(.lasting, $0.message)
                 }
             }

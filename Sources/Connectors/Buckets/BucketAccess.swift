@@ -41,17 +41,18 @@ struct BucketAccess: Sendable {
         throw OptionProblem("the options \"access_key_id\" and \"secret_access_key\" need each other")
     }
 
-    func open() async throws(ConnectorError) -> S3Bucket {
+    /// - Parameter key: one to use instead of the statement's.
+    func open(key: AWSCredentials.Key? = nil) async throws(ConnectorError) -> S3Bucket {
         let (id, endpoint): (String?, String?) = (options.text("access_key_id"), options.text("endpoint"))
         let own: [String: String] = ProcessInfo.processInfo.environment
         let isOpen: Bool = (own[Self.variable] ?? "").split(separator: ",").contains {
             address.hasPrefix($0.hasSuffix("/") ? $0 : $0 + "/")
         }
-        if id == nil, endpoint == nil, isOpen { return S3Bucket(try S3Location(address, environment: own)) }
+        if key == nil, id == nil, endpoint == nil, isOpen { return S3Bucket(try S3Location(address, environment: own)) }
         let secret: String = try options.text("secret_access_key").map(reach.secrets.value) ?? ""
         let location: S3Location = try S3Location(
             address, environment: ["AWS_ENDPOINT_URL": endpoint ?? "", "AWS_REGION": options.text("region") ?? ""],
-            key: AWSCredentials.Key(id: id ?? "", secret: secret))
+            key: key ?? AWSCredentials.Key(id: id ?? "", secret: secret))
         return S3Bucket(location, client: try await reach.clients(for: location.server).first)
     }
 

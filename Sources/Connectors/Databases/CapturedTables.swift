@@ -42,6 +42,8 @@ struct CaptureState: Sendable, Equatable, Codable {
     /// The names of our columns that are narrower than the database's.
     var narrow: [String]?
     var numbering: RowNumbers.Start?
+    /// See ``RowEncoder/refused``.
+    var refused: Set<UInt64>?
 }
 
 /// A table that a stream feeds.
@@ -92,6 +94,7 @@ final class CapturedTable {
     init(_ fed: FedTable, name: String, state: CaptureState?, isMySQL: Bool) {
         (self.fed, self.name, self.state) = (fed, name, state)
         rows = RowEncoder(isMySQL: isMySQL)
+        rows.refused = state?.refused ?? []
         hasOldRows = fed.context.options.isOn("copy")
     }
 
@@ -102,6 +105,7 @@ final class CapturedTable {
         }
         copy = nil
         state?.copy = CaptureState.Copy()
+        rows.refused = []
     }
 
     /// Call it when chunks of other nodes were given up. Reading them again mends all but rows that they have revived.
@@ -209,6 +213,7 @@ final class CapturedTables {
             let (records, pieces): (RecordSet, [PackedRecords]) = (
                 table.rows.take(), exchange(&table.committed, with: [])
             )
+            if table.rows.refused != table.state?.refused ?? [] { table.state?.refused = table.rows.refused }
             // The next copy numbers all rows anew.
             if table.rows.isNumbered, table.state?.copy != nil || table.trouble != nil { continue }
             try add(records, pieces, of: table, to: &batch, placed)

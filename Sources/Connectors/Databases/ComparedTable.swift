@@ -272,7 +272,9 @@ private struct ComparedTable: Counterpart {
                 SinkBatch(record: record, changes: differences), of: target.sink, target.format, slices: 1,
                 isMessages: true)
             try session.query("BEGIN")
-            if let refusal: String = try TableWrite(text.rows(ofSlice: 0), in: nil, to: target, session).run() {
+            if let refusal: String = try TableWrite(
+                text.ordered(text.rows(ofSlice: 0), by: target.links), in: nil, to: target, session
+            ).run() {
                 throw ConnectorError("a row is refused: \(refusal)")
             }
             try session.query("COMMIT")

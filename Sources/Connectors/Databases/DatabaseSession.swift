@@ -132,6 +132,8 @@ struct TargetTraits: Sendable {
     var upserts: Bool = false
     /// A foreign key that keeps a row from being deleted and inserted again.
     var referrer: String?
+    /// For each column of a foreign key to the table itself: the key's name, the column, and the one that it refers to.
+    var selfReferences: [[String?]] = []
     /// The columns whose values the database computes with each write.
     var computed: [String] = []
     /// For each column that takes different texts for equal, an expression that does not.

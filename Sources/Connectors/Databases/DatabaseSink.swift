@@ -70,7 +70,7 @@ actor DatabaseSink: SinkTarget {
             (kept?.batch == mark.batch ? kept?.text.ifValid(for: batch) : nil)
             ?? KeptText(SinkText(batch, of: sink, table.format, slices: 1, isMessages: true), of: batch)
         (kept, last) = ((mark.batch, text), mark)
-        let rows: SinkRows = text.rows(ofSlice: 0)
+        let rows: SinkRows = text.text.ordered(text.rows(ofSlice: 0), by: table.links)
         let range: Range<Int>? = batch.record.part?.slice == 1 ? 0..<0 : batch.record.part?.rows
         let refusal: ConnectorError? = try await link.run { session throws(ConnectorError) in
             try Self.commit(TableWrite(rows, in: range, to: table, session), as: mark, table, session)

@@ -26,6 +26,8 @@ struct RemoteColumn: Sendable, Equatable, Codable {
         ColumnSchema(name: name, type: type, modifier: modifier, isNullable: !isKey)
     }
 
+    var isVector: Bool { ["vector", "halfvec"].contains(declared.prefix { $0 != "(" }.split(separator: ".").last) }
+
     /// The first word of ``declared``.
     var family: Substring { declared.prefix { $0.isLetter || $0.isNumber } }
 }

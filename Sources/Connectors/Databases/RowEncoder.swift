@@ -55,6 +55,9 @@ final class RowEncoder {
 
     /// A buffer that has grown beyond this is not kept.
     private static let keptBytesMax: Int = 8 << 20
+    /// Hashes of the keys of rows that were too large. The database does not send their long values again.
+    var refused: Set<UInt64> = []
+    private static let refusedMax: Int = 10_000
 
     /// - Parameter isMySQL: binary values are not spelled out, and a date may have zeros for "none".
     init(_ fields: [TableBinding.Field] = [], isMySQL: Bool) {
@@ -174,13 +177,35 @@ final class RowEncoder {
         encode(row, onlyKey: onlyKey)
     }
 
+    private func hash(ofKey row: UnsafeMutablePointer<Cell>) -> UInt64 {
+        Origin(
+            name: columns.indices.filter { columns[$0].isKey }.map { String(decoding: row[$0].bytes, as: UTF8.self) }
+                .joined(separator: "\0")
+        ).id
+    }
+
     private func encode(_ row: UnsafeMutablePointer<Cell>, onlyKey: Bool) {
         let (columns, names): ([Column], [UInt8]) = (columns, names)
         var (values, keeps): (Int, Bool) = (0, false)
         for index in columns.indices where !onlyKey || columns[index].isKey {
             (values, keeps) = (values &+ max(row[index].count, 0), keeps || row[index].isKept)
         }
-        guard values <= SourceDecoder.recordBytesMax else { return refuseLarge(row, values, onlyKey: onlyKey) }
+        guard values <= SourceDecoder.recordBytesMax else {
+            if refused.count < Self.refusedMax, hasKey { refused.insert(hash(ofKey: row)) }
+            return refuseLarge(row, values, onlyKey: onlyKey)
+        }
+        if !refused.isEmpty, !onlyKey, case let key = hash(ofKey: row), refused.contains(key) {
+            guard !keeps else {
+                let start: Mark = mark
+                encode(row, onlyKey: true)
+                return addRefusal(
+                    take(from: start).bytes,
+                    because:
+                        "it keeps long values of a version that was too large; write these again, as with SET body = body || ''"
+                )
+            }
+            refused.remove(key)
+        }
         let prefix: [UInt8] =
             keeps ? KeptColumns.prefix(fields.indices.filter { row[$0].isKept }.map { fields[$0].own.name }) : []
         reserve(prefix.count &+ names.count &+ 6 &* values &+ 8 &* columns.count &+ 32)

@@ -23,6 +23,8 @@ struct SQLRowFormat: RecordFormat {
         let isNull: String
         /// The value goes between each two of these.
         let parts: [String]
+        /// Whether the column has pgvector's type.
+        var isVector: Bool = false
     }
 
     /// A key's condition begins with this if it has a NULL, which no unique index finds again.
@@ -38,17 +40,19 @@ struct SQLRowFormat: RecordFormat {
         private let spelling: SQLSpelling
         private let names: [String]
         private let comparisons: [String: Comparison]
+        private let isVector: [Bool]
         private var text: [UInt8] = []
 
         init(_ format: SQLRowFormat, _ names: [String]) {
             (spelling, comparisons, self.names) = (format.spelling, format.comparisons, names)
+            isVector = names.map { format.comparisons[$0]?.isVector == true }
         }
 
         func append(_ columns: [Column], row: Int, isRemoved: Bool, to bytes: inout [UInt8]) {
             guard !isRemoved else { return appendKey(names, columns, row: row, to: &bytes) }
             for index in names.indices {
                 bytes.append(UInt8(ascii: index == 0 ? "(" : ","))
-                append(columns[index], row: row, to: &bytes)
+                append(columns[index], row: row, isVector: isVector[index], to: &bytes)
             }
             bytes.append(UInt8(ascii: ")"))
         }
@@ -61,19 +65,20 @@ struct SQLRowFormat: RecordFormat {
                 let column: Column = columns[index]
                 bytes += (column.isNull(row) ? comparison.isNull : comparison.parts[0]).utf8
                 for part in comparison.parts.dropFirst() where !column.isNull(row) {
-                    append(column, row: row, to: &bytes)
+                    append(column, row: row, isVector: comparison.isVector, to: &bytes)
                     bytes += part.utf8
                 }
             }
         }
 
-        private func append(_ column: Column, row: Int, to bytes: inout [UInt8]) {
+        private func append(_ column: Column, row: Int, isVector: Bool, to bytes: inout [UInt8]) {
             guard !column.isNull(row) else { return bytes += "NULL".utf8 }
             text.removeAll(keepingCapacity: true)
             if spelling == .mySQL, column.type.element != nil {
                 JSONFormat.append(column, row: row, to: &text)
             } else {
                 TextFormat.append(column, row: row, to: &text)
+                if isVector, column.type.element != nil { VectorBytes.bracket(&text) }
             }
             if spelling == .mySQL {
                 switch column.type {

@@ -35,6 +35,7 @@ struct SinkTable: Sendable {
         format = SQLRowFormat(spelling: type(of: session).spelling)
         for own in sink.columns {
             guard let column: RemoteColumn = table[own.name] else { continue }
+            defer { format.comparisons[own.name]?.isVector = column.isVector }
             // PostgreSQL cannot compare these.
             let isJSON: Bool = !session.isMySQL && own.type.element ?? own.type == .json
             let name: String = session.quoted(own.name) + (isJSON ? "::text" : "")
@@ -87,5 +88,17 @@ struct SinkTable: Sendable {
             parts.append("\(kind) (\(sink.key.map { session.quoted(sink.columns[$0].name) }.joined(separator: ", ")))")
         }
         try session.query("CREATE TABLE IF NOT EXISTS \(session.name(of: table)) (\(parts.joined(separator: ", ")))")
+    }
+}
+
+extension SinkTable {
+    /// The sink's columns in each foreign key of the table to itself.
+    var links: [SinkText.Link] {
+        Dictionary(grouping: traits.selfReferences) { $0[0] ?? "" }.sorted { $0.key < $1.key }.compactMap { _, rows in
+            let ends: [[Int]] = [1, 2].map { side in
+                rows.compactMap { row in sink.columns.firstIndex { table[$0.name]?.name == row[side] } }
+            }
+            return !sink.key.isEmpty && ends.allSatisfy { $0.count == rows.count } ? (ends[0], ends[1]) : nil
+        }
     }
 }

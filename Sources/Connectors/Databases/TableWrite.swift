@@ -47,8 +47,11 @@ struct TableWrite {
             try insert(added)
             return nil
         }
-        try delete(removed)
-        if target.traits.upserts { try upsert() } else { try replace(added) }
+        // But the children in a tree must leave their parent before it goes.
+        let isWritten: Bool = !target.links.isEmpty && !removed.isEmpty ? try writeUnlessDuplicate() : false
+        // MySQL checks foreign keys row by row, in an order of its own.
+        for group in session.isMySQL && !target.links.isEmpty ? removed.map({ [$0] }) : [removed] { try delete(group) }
+        if !isWritten { try write() }
         for group in groups(target.looseKey.isEmpty ? [] : added) {
             let count: String = try session.row("SELECT count(*) FROM \(name) WHERE \(condition(group))", count: 1)[0]
             guard Int(count) ?? 0 < group.count else { continue }
@@ -56,6 +59,20 @@ struct TableWrite {
                 + "\(target.looseKey.joined(separator: ", ")) a binary collation or a wider type"
         }
         return nil
+    }
+
+    private func write() throws(ConnectorError) {
+        if target.traits.upserts { try upsert() } else { try replace(added) }
+    }
+
+    private func writeUnlessDuplicate() throws(ConnectorError) -> Bool {
+        try session.query("SAVEPOINT tree")
+        do { try write() } catch {
+            guard session.hasMetDuplicate else { throw error }
+            try session.query("ROLLBACK TO SAVEPOINT tree")
+            return false
+        }
+        return true
     }
 
     private func upsert() throws(ConnectorError) {

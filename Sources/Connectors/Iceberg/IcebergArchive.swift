@@ -39,7 +39,9 @@ package struct IcebergArchive: ArchivePlace {
                 file.set(try await bounds(stretch), of: fields)
                 change.added.append(file)
             }
-            if !change.added.isEmpty || !change.removed.isEmpty || !IcebergSchema.isSame(table.schema, fields) {
+            if !change.added.isEmpty || !change.removed.isEmpty
+                || !IcebergSchema.isSame(table.schema, IcebergSchema.tree(fields, id: 0))
+            {
                 try await table.commit(change, as: fields)
             }
             let all: [JSONTree] = table.ancestors
@@ -60,7 +62,8 @@ package struct IcebergArchive: ArchivePlace {
                 return (table, false)
             }
             do {
-                if let table = try await IcebergTable(FolderCatalog(store, writes: true), creating: fields),
+                if let table = try await IcebergTable(
+                    FolderCatalog(store, writes: true), creating: .init(schema: IcebergSchema.tree(fields, id: 0))),
                     table.location == store.address
                 {
                     _ = try await table.paths(of: table.snapshots)

@@ -6,7 +6,7 @@ internal import Log
 protocol IcebergCatalog: AnyObject {
     /// nil if there is no such table.
     func load() async throws -> JSONTree?
-    func create(_ fields: [LakeField]) async throws -> JSONTree
+    func create(_ draft: IcebergTable.Draft) async throws -> JSONTree
 
     /// It is a `conflict` if the table has changed since `base`. After any error, the commit may have happened.
     ///
@@ -75,18 +75,19 @@ final class FolderCatalog: IcebergCatalog {
         return known?.metadata
     }
 
-    func create(_ fields: [LakeField]) async throws -> JSONTree {
+    func create(_ draft: IcebergTable.Draft) async throws -> JSONTree {
         let zero: JSONTree = .number(0)
         var table: JSONTree = [
             "format-version": .number(2), "table-uuid": .text(UUID().uuidString.lowercased()),
             "location": .text(String(store.address.dropLast())),
-            "last-partition-id": .number(999), "current-snapshot-id": .number(-1), "properties": [:], "snapshots": [],
+            "last-partition-id": .number(999 + draft.partitions.count), "current-snapshot-id": .number(-1),
+            "properties": .object(draft.properties), "snapshots": [],
             "refs": [:],
         ]
         for name in ["last-sequence-number", "default-spec-id", "default-sort-order-id"] { table[name] = zero }
-        table["partition-specs"] = [["spec-id": zero, "fields": []]]
+        table["partition-specs"] = [["spec-id": zero, "fields": .list(draft.partitions)]]
         table["sort-orders"] = [["order-id": zero, "fields": []]]
-        return try await commit(IcebergTable.schemaUpdates(to: fields, in: table).updates, on: table)
+        return try await commit(IcebergTable.updates(adding: draft.schema, after: 0), on: table)
     }
 
     func commit(_ updates: [JSONTree], on base: JSONTree) async throws -> JSONTree {

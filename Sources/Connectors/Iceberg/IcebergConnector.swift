@@ -32,6 +32,8 @@ struct IcebergConnector: ConnectorKind {
                     "rows_max", .integer(1...Int64(Int32.max)),
                     "The most rows of a table whose rows change. Each takes up to 32 bytes of memory.",
                     standard: "30000000"),
+                ConnectorOption(
+                    "partition_by", .text, "For a table that it creates, such as `region, day(placed), bucket(8, id)`."),
                 .interval("1 minute"),
             ], hasFormat: false, check: IcebergAccess.check),
         connection: IcebergAccess.logIn + BucketAccess.options)
@@ -90,6 +92,12 @@ struct IcebergAccess: Sendable {
         ConnectorOption("client_id", .text, "Instead of a token: the client's id for OAuth 2."),
         ConnectorOption("client_secret", .secret, "Where that client's secret is."),
         ConnectorOption("scope", .text, "The scope that it asks for.", standard: "catalog"),
+        ConnectorOption(
+            "signing_name", .text,
+            "For a catalog of AWS: `glue` or `s3tables`. The bucket's key then signs its requests."),
+        ConnectorOption(
+            "vended_credentials", .boolean, "Whether the catalog gives out the key for a table's files.",
+            standard: "false"),
         ConnectorOption("token_url", .address, "Where it asks, unless that is the catalog."),
     ]
 
@@ -111,6 +119,12 @@ struct IcebergAccess: Sendable {
                 "the options \"catalog\" and \"table\" need each other, and the table needs its namespace",
                 hint: "table = 'shop.orders'")
         }
+        if options["signing_name"] != nil,
+            options["access_key_id"] == nil || options["token"] ?? options["client_secret"] != nil
+        {
+            throw OptionProblem(
+                "option \"signing_name\" needs \"access_key_id\", and no other log-in", option: "signing_name")
+        }
         for name in ["catalog", "token_url"] {
             do { try options[name].map { url throws(OptionProblem) in try HTTPConnector.check(["url": url]) } } catch {
                 throw OptionProblem(
@@ -120,7 +134,14 @@ struct IcebergAccess: Sendable {
     }
 
     var name: String { options.text("table") ?? options.text("folder") ?? options.text("path") ?? "" }
+    var takesVendedKey: Bool { options.isOn("vended_credentials") }
     var absence: ConnectorError { ConnectorError("there is no Iceberg table \"\(name)\"", isMissing: true) }
+
+    /// For reading.
+    func table() async throws -> IcebergTable {
+        guard let table = try await IcebergTable(catalog(writes: false)) else { throw absence }
+        return table
+    }
 
     func catalog(writes: Bool) async throws -> any IcebergCatalog {
         if let url: String = options.text("catalog") { return RESTCatalog(url, self) }
@@ -128,7 +149,7 @@ struct IcebergAccess: Sendable {
     }
 
     /// The place that the statement names. A catalog alone can name only a bucket, because files need a right of their own.
-    func files(or location: String) async throws -> any FileStore {
+    func files(or location: String, vended: [String: String] = [:]) async throws -> any FileStore {
         if let folder: String = options.text("folder") { return FolderStore(folder, in: folders) }
         var given: [String: String] = ["path": options.text("path") ?? location]
         for option in BucketAccess.options { given[option.name] = options.text(option.name) }
@@ -138,7 +159,16 @@ struct IcebergAccess: Sendable {
                 "the catalog has the table at \(location), which is not in S3; if that is a folder of the nodes, set \"folder\""
             )
         }
-        return BucketStore(bucket: try await BucketAccess(OptionValues(name, given, []), reach).open())
+        given["endpoint"] = given["endpoint"] ?? vended["s3.endpoint"]
+        given["region"] = vended["client.region"] ?? vended["s3.region"] ?? given["region"]
+        let key: AWSCredentials.Key? = vended["s3.access-key-id"].map {
+            .init(id: $0, secret: vended["s3.secret-access-key"] ?? "", token: vended["s3.session-token"])
+        }
+        guard key != nil || !takesVendedKey else {
+            throw LakeError(
+                .passing, "the catalog gives no key for \(location); remove vended_credentials, and set access_key_id")
+        }
+        return BucketStore(bucket: try await BucketAccess(OptionValues(name, given, []), reach).open(key: key))
     }
 }
 

@@ -8,8 +8,9 @@ struct IcebergFile: Sendable {
 
     struct Partition: Hashable {
         var spec: Int = 0
-        /// As jsonb.
+        /// As jsonb if it was read, or else as Avro.
         var values: [UInt8] = []
+        var avro: [UInt8] = []
     }
 
     var content: Content = .data
@@ -28,6 +29,13 @@ struct IcebergFile: Sendable {
     var equalityIDs: [Int] = []
     /// If it is a deletion vector. One file may have several.
     var vector: (dataFile: String, bytes: Range<Int>)?
+
+    mutating func set(_ extremes: [Int: Column]) {
+        for (id, column) in extremes {
+            lower[id] = ParquetWriter.bound(column, row: 0)
+            upper[id] = ParquetWriter.bound(column, row: 1)
+        }
+    }
 
     /// False if their bounds show that no two rows agree in these fields.
     ///
@@ -165,7 +173,7 @@ struct IcebergManifest: Sendable {
         return ["type": "record", "name": .text(name), "fields": .list(all)]
     }
 
-    private static let entrySchema: String = {
+    private static func entrySchema(_ spec: IcebergPartitions) -> String {
         func map(_ key: Int) -> JSONTree {
             [
                 "null",
@@ -179,7 +187,7 @@ struct IcebergManifest: Sendable {
             "r2",
             [
                 ("content", 134, "int"), ("file_path", 100, "string"), ("file_format", 101, "string"),
-                ("partition", 102, record("r102", [])),
+                ("partition", 102, record("r102", spec.avroFields)),
                 ("record_count", 103, "long"), ("file_size_in_bytes", 104, "long"), ("lower_bounds", 125, map(126)),
                 ("upper_bounds", 128, map(129)),
             ])
@@ -191,7 +199,7 @@ struct IcebergManifest: Sendable {
                 ("file_sequence_number", 4, number), ("data_file", 2, file),
             ]
         ).json
-    }()
+    }
 
     private static let listSchema: String = record("manifest_file", [("manifest_path", 500, "string")] + numberFields)
         .json
@@ -216,11 +224,11 @@ struct IcebergManifest: Sendable {
     /// - Parameter entries: only data files, or only delete files.
     static func make(
         _ entries: [(status: Status, file: IcebergFile)], at path: String, snapshot: Int, sequence: Int,
-        schema: JSONTree, spec: Int
+        schema: JSONTree, spec: IcebergPartitions
     )
         throws -> (IcebergManifest, [UInt8])
     {
-        let records: [[UInt8]] = entries.map { status, file in
+        let records: [[UInt8]] = try entries.map { status, file in
             var bytes: [UInt8] = []
             // A 1 chooses the branch of a union that is not null.
             for number in [
@@ -230,6 +238,7 @@ struct IcebergManifest: Sendable {
                 bytes.append(signed: number)
             }
             for text in [file.path, file.format] { bytes.append(counted: text.utf8) }
+            bytes += try spec.written(file.partition).avro
             for number in [file.rows, file.bytes] { bytes.append(signed: number) }
             // A bound of a file that goes may be a value that was erased.
             for bounds in status == .deleted ? [[:], [:]] : [file.lower, file.upper] {
@@ -244,16 +253,17 @@ struct IcebergManifest: Sendable {
         }
         let isData: Bool = entries[0].file.content == .data
         let bytes: [UInt8] = try packed(
-            records, entrySchema,
+            records, entrySchema(spec),
             [
-                "schema": schema.json, "schema-id": schema["schema-id"].json, "partition-spec": "[]",
-                "partition-spec-id": "\(spec)", "content": isData ? "data" : "deletes",
+                "schema": schema.json, "schema-id": schema["schema-id"].json,
+                "partition-spec": JSONTree.list(spec.fields).json,
+                "partition-spec-id": "\(spec.id)", "content": isData ? "data" : "deletes",
             ])
         let kinds: [[IcebergFile]] = [Status.added, .existing, .deleted].map { status in
             entries.filter { $0.status == status }.map(\.file)
         }
         var numbers: [Int] = [
-            bytes.count, spec, isData ? 0 : 1, sequence, kinds[1].map(\.sequence).min() ?? sequence, snapshot,
+            bytes.count, spec.id, isData ? 0 : 1, sequence, kinds[1].map(\.sequence).min() ?? sequence, snapshot,
         ]
         numbers += kinds.map(\.count)
         numbers += kinds.map { $0.map(\.rows).reduce(0, +) }

@@ -17,6 +17,9 @@ final class IcebergRows {
     private static let group: (rows: Int, bytes: Int) = (1 << 17, 16 << 20)
     /// The mark that says how many rows the sink has left in the table.
     static let countName: String = "dataprism.rows"
+    /// The mark with the ids of the fields that a sink writes, and the property of a table whose key a sink has chosen.
+    private static let fieldsName: String = "dataprism.fields"
+    static let keyName: String = "dataprism.key"
 
     init(_ table: IcebergTable, of sink: SinkDefinition, rowsMax: Int) {
         (self.table, self.sink, self.rowsMax) = (table, sink, rowsMax)
@@ -34,6 +37,70 @@ final class IcebergRows {
             for: sink.columns, after: table.schema, lastID: last, keepsRows: keepingRows, renamed: renamed)
     }
 
+    /// The table's fields that no sink has written. Earlier releases wrote all.
+    private var ownersFields: [JSONTree] {
+        let properties: JSONTree = table.metadata["properties"]
+        guard properties[Self.fieldsName] != .null || properties[Self.countName] == .null else { return [] }
+        let ids: [Substring] = properties[Self.fieldsName].string?.split(separator: ",") ?? []
+        return table.schema["fields"].elements.filter { !ids.contains($0["id"].json[...]) }
+    }
+
+    /// Those of them that this sink does not write either.
+    private var foreign: [JSONTree] {
+        ownersFields.filter { field in !sink.columns.contains { $0.name == field["name"].string } }
+    }
+
+    /// Refuses to replace rows of files that have values in the owner's columns.
+    private func checkReplacing(_ files: [IcebergFile]) throws {
+        for field in ownersFields where files.contains(where: { $0.lower[field["id"].integer ?? 0] != nil }) {
+            throw LakeError(
+                .lasting,
+                "somebody has filled column \(field["name"].json) of \(table.location), and changed rows would lose these values; ALTER SINK … RESYNC writes the table without them"
+            )
+        }
+    }
+
+    /// Whether the table can take the rows as it is.
+    func fitsSchema() throws -> Bool {
+        IcebergSchema.isSame(
+            table.schema,
+            IcebergSchema.tree(try fields(keepingRows: false), id: 0, after: table.schema, besides: foreign))
+    }
+
+    static func key(of schema: JSONTree) -> JSONTree {
+        .text("\(schema["identifier-field-ids"].elements.compactMap(\.integer).sorted())")
+    }
+
+    /// Whether the key that a sink has given the table is not this one's.
+    private var hasStaleKey: Bool {
+        let names: [String?] = table.schema["identifier-field-ids"].elements.map {
+            table.field($0.integer ?? 0)["name"].string
+        }
+        return table.metadata["properties"][Self.keyName] == Self.key(of: table.schema) && !names.isEmpty
+            && Set(names) != Set(sink.identifiers.map { sink.columns[$0].name })
+    }
+
+    private func commit(_ given: IcebergTable.Change, _ fields: [LakeField]) async throws {
+        var change: IcebergTable.Change = given
+        change.foreign = foreign
+        change.dropsKey = hasStaleKey
+        for own in ownersFields
+        where fields.contains(where: { $0.name == own["name"].string && $0.id != own["id"].integer }) {
+            throw LakeError(
+                .lasting,
+                "column \(own["name"].json) is \(own["type"].json) in \(table.location); give the sink's column that type, or another name"
+            )
+        }
+        change.marks[Self.fieldsName] = .text(fields.map { "\($0.id)" }.joined(separator: ","))
+        if let own: JSONTree = change.foreign.first(where: { $0["required"] == .word("true") }) {
+            throw LakeError(
+                .lasting,
+                "column \(own["name"].json) is required in \(table.location); add it to the sink's view, or make it optional"
+            )
+        }
+        try await table.commit(change, as: fields)
+    }
+
     /// Refuses values that the table cannot hold.
     func check(_ changes: [Delta]) throws {
         try NetChange.check(changes, fields: sink.columns.map { LakeField($0, id: 0) })
@@ -41,7 +108,7 @@ final class IcebergRows {
             $0["name"].string
         }
         let places: [Int] = sink.columns.indices.filter { required.contains(sink.columns[$0].name) }
-        guard !places.isEmpty else { return }
+        guard !places.isEmpty, !hasStaleKey else { return }
         for rows in NetChange(changes, fields: sink.columns.map { LakeField($0, id: 0) }, key: key).added {
             guard let place: Int = places.first(where: { (0..<rows.count).contains(where: rows.columns[$0].isNull) })
             else { continue }
@@ -73,9 +140,12 @@ final class IcebergRows {
         let hasNewInput: Bool = batch.record.from?.input != batch.record.to.input
         let shape: SinkShape? = sink.shapes.first { hasNewInput && $0.lastInput >= batch.record.from?.input ?? sink.id }
         // With a key, a batch in new columns has all rows.
-        let isWhole: Bool = !sink.key.isEmpty && shape.map { $0.lastInput < batch.record.to.input ?? sink.id } == true
+        let isWhole: Bool =
+            batch.record.from == nil
+            || !sink.key.isEmpty && shape.map { $0.lastInput < batch.record.to.input ?? sink.id } == true
         // A release that has changed no row had no batch. So the table itself says which columns it had.
-        let names: Set<String> = Set(table.schema["fields"].elements.compactMap { $0["name"].string })
+        let names: Set<String> = Set(table.schema["fields"].elements.compactMap { $0["name"].string }).subtracting(
+            foreign.compactMap { $0["name"].string })
         let former: [ColumnSchema]? = (sink.shapes.map(\.columns) + [sink.columns]).last {
             Set($0.map(\.name)) == names
         }
@@ -86,6 +156,7 @@ final class IcebergRows {
                 "somebody has changed the columns of \(table.location); ALTER SINK … RESYNC writes the table anew"
             )
         }
+        if isWhole, batch.record.from != nil { try checkReplacing(files) }
         let net: NetChange = NetChange(batch.changes, fields: fields, key: key)
         var change: IcebergTable.Change = .init(removed: isWhole ? Set(files.map(\.path)) : [], marks: marks)
         let staying: Int = isWhole ? 0 : try await count(files) &- net.removed.count
@@ -93,10 +164,20 @@ final class IcebergRows {
         var isIndexed: Bool = indexed.take() == table.metadata["current-snapshot-id"]
         if !isWhole, !net.removed.isEmpty {
             try await updateIndex(files, fields, hasDeletes: exchange(&isIndexed, with: true))
-            change.added = try await table.put(find(net.removed, in: files))
+            let found: PositionDeletes = try find(net.removed, in: files)
+            try checkReplacing(files.filter { found.positions[$0.path] != nil })
+            for (partition, own) in try table.byPartition(files.filter { found.positions[$0.path] != nil }) {
+                var part = PositionDeletes()
+                for file in own { part.positions[file.path] = found.positions[file.path] }
+                change.added += try await table.put(part, in: partition)
+            }
         }
-        change.added += try await write(fields) { add in for delta in net.added { try await add(delta) } }
-        try await table.commit(change, as: fields)
+        for (partition, rows) in try IcebergPartitions(table.metadata["default-spec-id"].integer ?? 0, of: table).split(
+            net.added, fields)
+        {
+            change.added += try await write(fields, in: partition) { add in for delta in rows { try await add(delta) } }
+        }
+        try await commit(change, fields)
         if isIndexed { indexed = table.metadata["current-snapshot-id"] }
     }
 
@@ -145,7 +226,10 @@ final class IcebergRows {
     }
 
     /// Makes data files of the rows that `fill` adds.
-    private func write(_ fields: [LakeField], _ fill: ((Delta) async throws -> Void) async throws -> Void) async throws
+    private func write(
+        _ fields: [LakeField], in partition: IcebergFile.Partition,
+        _ fill: ((Delta) async throws -> Void) async throws -> Void
+    ) async throws
         -> [IcebergFile]
     {
         var (files, writer, waiting): ([IcebergFile], ParquetWriter, [Delta]) = ([], try ParquetWriter(fields), [])
@@ -156,7 +240,7 @@ final class IcebergRows {
             }
             waiting = []
             guard writer.rowCount > 0, isLast || writer.byteCount >= ParquetWriter.fullBytes else { return }
-            files.append(try await table.put(exchange(&writer, with: ParquetWriter(fields)), fields))
+            files.append(try await table.put(exchange(&writer, with: ParquetWriter(fields)), in: partition))
         }
         var size: (rows: Int, bytes: Int) = (0, 0)
         try await fill { delta in
@@ -173,6 +257,18 @@ final class IcebergRows {
     /// Merges small files, and rewrites those that have lost a third of their rows.
     func compact(marks: [String: JSONTree]) async throws {
         let files: [IcebergFile] = try await table.files(of: table.current).sorted { $0.bytes > $1.bytes }
+        var change = IcebergTable.Change(isCompaction: true, marks: marks)
+        for (partition, own) in try table.byPartition(files) { try await compact(own, in: partition, &change) }
+        guard !change.removed.isEmpty else { return }
+        change.marks[Self.countName] = .text("\(try await count(files))")
+        let isIndexed: Bool = indexed == table.metadata["current-snapshot-id"]
+        try await commit(change, fields())
+        if isIndexed { indexed = table.metadata["current-snapshot-id"] }
+    }
+
+    private func compact(
+        _ files: [IcebergFile], in partition: IcebergFile.Partition, _ change: inout IcebergTable.Change
+    ) async throws {
         let (data, deletes): ([IcebergFile], [IcebergFile]) = (
             files.filter { $0.content == .data }, files.filter { $0.content != .data }
         )
@@ -184,7 +280,9 @@ final class IcebergRows {
             Set(files.suffix(SmallFiles.due(files.map(\.bytes))).map(\.path))
         }
         let gone: [String: Int] = deletes.reduce(into: [:]) { $0.merge(counts($1), uniquingKeysWith: +) }
-        let old: Set<String> = small(data).union(data.filter { 3 * (gone[$0.path] ?? 0) > $0.rows }.map(\.path))
+        // Files of other engines may have values in the owner's columns.
+        let plain: [IcebergFile] = foreign.isEmpty ? data : data.filter { table.isOwn($0.path) }
+        let old: Set<String> = small(plain).union(plain.filter { 3 * (gone[$0.path] ?? 0) > $0.rows }.map(\.path))
         let (staying, merged): (Set<String>, Set<String>) = (Set(data.map(\.path)).subtracting(old), small(deletes))
         let spent: [IcebergFile] = deletes.filter { file in
             merged.contains(file.path)
@@ -194,20 +292,21 @@ final class IcebergRows {
         let (fields, deleted): ([LakeField], PositionDeletes) = (
             try fields(), try await table.deleted(from: old, by: deletes)
         )
-        var change: IcebergTable.Change = .init(removed: old.union(spent.map(\.path)), isCompaction: true)
-        change.marks = marks
-        change.marks[Self.countName] = .text("\(try await count(files))")
-        change.added = try await write(fields) { add in
-            for file in data where old.contains(file.path) && deleted.positions[file.path]?.count != file.rows {
-                try await table.forEachGroup(of: file, fields) { columns, positions in
-                    let kept: [Int32] = FileRows.positions(positions, without: deleted.positions[file.path] ?? [])
-                    try await add(kept.withUnsafeBufferPointer(Delta(columns: columns, count: positions.count).gather))
-                }
+        change.removed.formUnion(old.union(spent.map(\.path)))
+        change.added += try await write(fields, in: partition) { add in
+            for file in data where old.contains(file.path) {
+                try await table.forEachRows(of: file, fields, without: deleted, add)
             }
         }
-        change.added += try await table.put(table.deleted(from: staying, by: spent))
-        let isIndexed: Bool = indexed == table.metadata["current-snapshot-id"]
-        try await table.commit(change, as: fields)
-        if isIndexed { indexed = table.metadata["current-snapshot-id"] }
+        change.added += try await table.put(table.deleted(from: staying, by: spent), in: partition)
+    }
+}
+
+extension SinkDefinition {
+    /// Its key, if Iceberg allows that as identifier fields.
+    var identifiers: [Int] {
+        key.map { columns[$0] }.allSatisfy {
+            !$0.isNullable && $0.type.element == nil && ![.real, .double].contains($0.type)
+        } ? key : []
     }
 }

@@ -4,20 +4,23 @@ internal import Lake
 /// Between the schemas in a table's metadata and our columns.
 enum IcebergSchema {
     /// Fields that `former` has keep what its owner has said of them: comments, defaults, `required`, and the key.
-    static func tree(_ fields: [LakeField], id: Int, after former: JSONTree = .null) -> JSONTree {
-        let all: [JSONTree] = fields.map { field in
-            let list: JSONTree = [
-                "type": "list", "element-id": .number(field.elementID), "element": .text(field.typeName),
-                "element-required": .word("false"),
-            ]
-            var own: JSONTree =
-                former["fields"].elements.first { $0["id"].integer == field.id } ?? [
-                    "id": .number(field.id), "required": .word("false"),
+    static func tree(_ fields: [LakeField], id: Int, after former: JSONTree = .null, besides foreign: [JSONTree] = [])
+        -> JSONTree
+    {
+        let all: [JSONTree] =
+            fields.map { field in
+                let list: JSONTree = [
+                    "type": "list", "element-id": .number(field.elementID), "element": .text(field.typeName),
+                    "element-required": .word("false"),
                 ]
-            own["name"] = .text(field.name)
-            own["type"] = field.elementID == 0 ? .text(field.typeName) : list
-            return own
-        }
+                var own: JSONTree =
+                    former["fields"].elements.first { $0["id"].integer == field.id } ?? [
+                        "id": .number(field.id), "required": .word("false"),
+                    ]
+                own["name"] = .text(field.name)
+                own["type"] = field.elementID == 0 ? .text(field.typeName) : list
+                return own
+            } + foreign
         var schema: JSONTree = ["type": "struct", "schema-id": .number(id), "fields": .list(all)]
         if former["identifier-field-ids"].elements.allSatisfy(all.map { $0["id"] }.contains) {
             schema["identifier-field-ids"] = former["identifier-field-ids"]
@@ -35,12 +38,24 @@ enum IcebergSchema {
         return column
     }
 
-    /// Whether a schema has just these fields.
-    static func isSame(_ schema: JSONTree, _ fields: [LakeField]) -> Bool {
-        schema["fields"].elements.elementsEqual(tree(fields, id: 0)["fields"].elements) {
-            $0["id"] == $1["id"] && $0["type"]["element-required"] == $1["type"]["element-required"]
-                && column($0) == column($1)
-        }
+    /// The schema with these identifier fields, which alone are required.
+    static func keyed(_ schema: JSONTree, by places: [Int]) -> JSONTree {
+        var new: JSONTree = schema
+        let all: [JSONTree] = schema["fields"].elements
+        for place in all.indices { new["fields"].elements[place]["required"] = .word("\(places.contains(place))") }
+        new["identifier-field-ids"] = .list(places.map { all[$0]["id"] })
+        return new
+    }
+
+    /// Whether both have the same fields, in any order.
+    static func isSame(_ first: JSONTree, _ second: JSONTree) -> Bool {
+        let lists: [[JSONTree]] = [first, second].map { $0["fields"].elements.sorted { $0["id"].json < $1["id"].json } }
+        return first["identifier-field-ids"].elements == second["identifier-field-ids"].elements
+            && lists[0].elementsEqual(lists[1]) { one, other in
+                ["id", "doc", "required"].allSatisfy { one[$0] == other[$0] }
+                    && one["type"]["element-required"] == other["type"]["element-required"]
+                    && column(one) == column(other)
+            }
     }
 
     /// The fields for a sink's columns. Those that the table has keep their numbers, also if they were renamed or widened.

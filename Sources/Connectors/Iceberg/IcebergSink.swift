@@ -50,9 +50,15 @@ actor IcebergSink: SinkTarget {
     private static var newMark: String { String(UInt64.random(in: 0 ... .max), radix: 36) }
 
     func notes() -> [String] {
-        sink.columns.filter { $0.type == .numeric && LakeField($0, id: 0).digits == nil }.map {
-            "column \"\($0.name)\" is a string in the table; for a decimal, cast it to a type such as numeric(38, 2), and then say ALTER SINK … RESYNC"
-        }
+        let isPlain: Bool =
+            rows?.table.metadata["partition-specs"].elements.allSatisfy { $0["fields"].elements.isEmpty } == true
+        let unused: [String] =
+            isPlain && access.options.text("partition_by") != nil
+            ? ["the table was there already, so partition_by has no effect"] : []
+        return unused
+            + sink.columns.filter { $0.type == .numeric && LakeField($0, id: 0).digits == nil }.map {
+                "column \"\($0.name)\" is a string in the table; for a decimal, cast it to a type such as numeric(38, 2), and then say ALTER SINK … RESYNC"
+            }
     }
 
     /// Runs a step on the table as it is now, and again if another engine was first.
@@ -74,9 +80,7 @@ actor IcebergSink: SinkTarget {
     ) async throws -> Value {
         try await rows?.table.refresh()
         if rows == nil {
-            let fields: [LakeField]? =
-                creates ? try IcebergSchema.fields(for: sink.columns, after: .null, lastID: 0, keepsRows: false) : nil
-            rows = try await IcebergTable(access.catalog(writes: true), creating: fields).map {
+            rows = try await IcebergTable(access.catalog(writes: true), creating: creates ? draft() : nil).map {
                 IcebergRows($0, of: sink, rowsMax: rowsMax)
             }
         }
@@ -84,39 +88,43 @@ actor IcebergSink: SinkTarget {
         return try await body(self, rows)
     }
 
+    private func draft() throws -> IcebergTable.Draft {
+        let fields: [LakeField] = try IcebergSchema.fields(for: sink.columns, after: .null, lastID: 0, keepsRows: false)
+        let schema: JSONTree = IcebergSchema.keyed(IcebergSchema.tree(fields, id: 0), by: sink.identifiers)
+        return .init(
+            schema: schema,
+            partitions: try IcebergPartitions.fields(access.options.text("partition_by") ?? "", over: schema),
+            properties: [IcebergRows.keyName: IcebergRows.key(of: schema)])
+    }
+
     func open(_ last: SinkRecord?) async throws(ConnectorError) -> Bool {
         try await step(creates: last == nil) { own, rows in
-            if last == nil, Self.mark(Self.ownerName, of: rows.table) != own.owner { try await own.claim(rows) }
+            if last == nil { try await own.checkReplacing(rows) }
             let hasArrived: Bool = try last.map { try own.hasArrived($0, in: rows.table) } ?? true
             own.expected = Self.mark(Self.markName, of: rows.table)
             return hasArrived
         }
     }
 
-    /// Makes the table this sink's, and empty.
-    private func claim(_ rows: IcebergRows) async throws {
+    /// The first batch replaces all rows, in one commit.
+    private func checkReplacing(_ rows: IcebergRows) async throws {
         let files: [IcebergFile] = try await rows.table.files(of: rows.table.current)
         guard files.isEmpty || sink.forgetsUpTo != nil else { throw refusal("has rows that this sink has not written") }
-        let fields: [LakeField] = try rows.fields(keepingRows: false)
-        guard IcebergSchema.isSame(rows.table.schema, fields) || Self.mark(Self.ownerName, of: rows.table) != nil else {
-            let columns: [String] = rows.table.schema["fields"].elements.map(IcebergSchema.column).map {
-                "\($0.name) \($0.typeName)"
-            }
-            throw LakeError(
-                .lasting,
-                "the Iceberg table \"\(access.name)\" has the columns (\(columns.joined(separator: ", "))). Give the sink a view with just these, in this order, or name another table. Elements of lists must be optional"
-            )
+        guard try !rows.fitsSchema(),
+            [Self.markName, IcebergRows.keyName].allSatisfy({ Self.mark($0, of: rows.table) == nil })
+        else { return }
+        let columns: [String] = rows.table.schema["fields"].elements.map(IcebergSchema.column).map {
+            "\($0.name) \($0.typeName)"
         }
-        let marks: [String: JSONTree] = [
-            Self.ownerName: .text(owner), Self.markName: .text(Self.newMark), IcebergRows.countName: "0",
-        ]
-        try await rows.table.commit(
-            .init(removed: Set(files.map(\.path)), marks: marks), as: fields)
+        throw LakeError(
+            .lasting,
+            "the Iceberg table \"\(access.name)\" has the columns (\(columns.joined(separator: ", "))). Give the sink a view with only such, or name another table. Elements of lists must be optional"
+        )
     }
 
     private func hasArrived(_ record: SinkRecord, in table: IcebergTable) throws -> Bool {
         let (marks, found): ([String], String?) = (Self.marks(of: record), Self.mark(Self.markName, of: table))
-        guard let found, marks.contains(found) else {
+        guard marks.contains(found ?? "-") else {
             throw refusal("was replaced or rolled back, is ahead of a restored log, or has another writer")
         }
         return found == marks.last
@@ -125,14 +133,6 @@ actor IcebergSink: SinkTarget {
     func prepare(_ batch: SinkBatch) async throws(ConnectorError) -> String? {
         if let note: String = batch.record.note { return note }
         return try await step { own, rows in
-            // Another cluster may have had a sink with this name and number.
-            if batch.record.from == nil, try await !rows.table.files(of: rows.table.current).isEmpty {
-                guard Self.mark(Self.markName, of: rows.table) == own.expected else {
-                    throw LakeError(.passing, "another node has written the table")
-                }
-                try await own.claim(rows)
-                own.expected = Self.mark(Self.markName, of: rows.table)
-            }
             // What fails here is not recorded, so the next try has the corrections since.
             try rows.check(batch.changes)
             return "\(own.expected ?? "-").\(Self.newMark)"
@@ -143,8 +143,13 @@ actor IcebergSink: SinkTarget {
         try await step { own, rows in
             let mark: String = Self.marks(of: batch.record).last ?? ""
             if try !own.hasArrived(batch.record, in: rows.table) {
+                if batch.record.from == nil { try await own.checkReplacing(rows) }
                 try await rows.commit(
-                    batch, marks: [Self.markName: .text(mark), "dataprism.epoch": .text("\(batch.record.to.epoch)")])
+                    batch,
+                    marks: [
+                        Self.ownerName: .text(own.owner), Self.markName: .text(mark),
+                        "dataprism.epoch": .text("\(batch.record.to.epoch)"),
+                    ])
             }
             own.expected = mark
             try await rows.compact(marks: [Self.markName: .text(mark)])

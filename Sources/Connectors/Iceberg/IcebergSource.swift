@@ -42,7 +42,7 @@ struct IcebergSource: SplitSource {
 
     func run(_ task: SourceTask) async throws(ConnectorError) {
         do {
-            guard let table = try await IcebergTable(access.catalog(writes: false)) else { throw access.absence }
+            let table: IcebergTable = try await access.table()
             var position: Position =
                 try await task.positions()[Self.split].map { try StableJSON.decode($0) } ?? Position()
             while true {
@@ -123,7 +123,7 @@ struct IcebergSource: SplitSource {
                     "a snapshot of \"\(access.name)\" deletes or changes rows; create the source with a primary key")
             }
             try await forEachRecords(
-                of: part, listed, from: number == position.part ? position.row : 0, fields, table, task
+                of: part, listed, from: number == position.part ? position.row : 0, fields, table, { task.note($0) }
             ) {
                 records, row in
                 batch.add(records, to: fed, from: Origin(name: part.file.path))
@@ -139,6 +139,38 @@ struct IcebergSource: SplitSource {
         batch.set(Self.split, to: StableJSON.encode(position))
         try await task.append(batch)
         task.show(nil, of: fed)
+    }
+
+    /// The current snapshot, for `VERIFY`.
+    func counterpart(columns: Int, positions: [String: [UInt8]]) -> ScannedSide {
+        var side = ScannedSide(key: fed.schema.primaryKey) { visit async throws(ConnectorError) in
+            do {
+                let table: IcebergTable = try await access.table()
+                var position: Position = try StoredJSON.value(positions[Self.split]) ?? Position()
+                let fields: [String: JSONTree] = try fields(of: table, &position.ids)
+                let all = try await IcebergDifference(
+                    from: nil, to: table.current, of: table, key: [], deletesMax: deletesMax)
+                let decoder = SourceDecoder(timeless: fed.schema)
+                for (number, part) in all.parts.enumerated() {
+                    try await forEachRecords(of: part, all.positions(of: part), from: 0, fields, table, { _ in }) {
+                        records, _ in
+                        visit(decoder.rows(of: records, columns: columns), .init(split: number))
+                    }
+                }
+            } catch { throw ConnectorError(ofLake: error) }
+        }
+        side.wait = { () async throws(ConnectorError) in
+            do {
+                let table: IcebergTable = try await access.table()
+                let others: Set<Int?> = Set(table.snapshots.map { $0["snapshot-id"].integer } + [nil]).subtracting([
+                    table.current?["snapshot-id"].integer
+                ])
+                return { all throws(ConnectorError) in
+                    !others.contains((try StoredJSON.value(all[Self.split]) as Position?)?.done)
+                }
+            } catch { throw ConnectorError(ofLake: error) }
+        }
+        return side
     }
 
     /// The table's fields, by the names that they get in records. Those without a column go there too, for later versions.
@@ -170,13 +202,13 @@ struct IcebergSource: SplitSource {
 
     /// A column that the source does not have must not make a row too large.
     private func withinLimit(
-        _ row: UnsafeRawBufferPointer, _ task: SourceTask, _ body: (UnsafeRawBufferPointer) -> Void
+        _ row: UnsafeRawBufferPointer, _ note: (String) -> Void, _ body: (UnsafeRawBufferPointer) -> Void
     ) {
         guard row.count > SourceDecoder.recordBytesMax else { return body(row) }
         let names: [[UInt8]] = fed.schema.columns.map { Array($0.name.asJSON.utf8.dropFirst().dropLast()) }
         let own: [UInt8] = IcebergProjection.rewriting(row) { names.contains(Array($1.name)) ? Array($1.value) : nil }
         if own.count < row.count {
-            task.note("large rows are copied only with the source's columns; one that is added later is NULL in them")
+            note("large rows are copied only with the source's columns; one that is added later is NULL in them")
         }
         own.withUnsafeBytes(body)
     }
@@ -186,7 +218,7 @@ struct IcebergSource: SplitSource {
     /// - Parameter positions: see ``IcebergDifference/positions(of:)``.
     private func forEachRecords(
         of part: Part, _ positions: [Int64], from start: Int, _ fields: [String: JSONTree], _ table: IcebergTable,
-        _ task: SourceTask, _ body: (RecordSet, Int) async throws -> Void
+        _ note: (String) -> Void, _ body: (RecordSet, Int) async throws -> Void
     ) async throws {
         let footer: ParquetFooter = try await table.footer(of: part.file)
         let projection = try IcebergProjection(
@@ -213,7 +245,7 @@ struct IcebergSource: SplitSource {
                             defer { row += 1 }
                             guard row >= start, (firstListed(from: row) == row) == part.stays else { continue }
                             try projection.withRow(line) { whole in
-                                withinLimit(whole, task) {
+                                withinLimit(whole, note) {
                                     lengths.append(
                                         .init(
                                             reading: part.isRemoved ? nil : $0, key: part.isRemoved ? $0 : nil,

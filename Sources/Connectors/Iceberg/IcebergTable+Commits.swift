@@ -11,6 +11,10 @@ extension IcebergTable {
         var isCompaction: Bool = false
         /// They go into the table's properties, and into the snapshot's summary.
         var marks: [String: JSONTree] = [:]
+        /// Fields of the table's owner, which stay although nothing is written to them.
+        var foreign: [JSONTree] = []
+        /// Whether the table loses its identifier fields, and none stays required.
+        var dropsKey: Bool = false
     }
 
     /// A manifest with fewer files is merged into the next snapshot's. None gets more than the second number.
@@ -33,61 +37,78 @@ extension IcebergTable {
         return "\(location)\(folder)/\(ownPrefix)\(parts.joined(separator: "-")).\(ending)"
     }
 
-    func put(_ writer: ParquetWriter, _ fields: [LakeField]) async throws -> IcebergFile {
+    func put(_ writer: ParquetWriter, in partition: IcebergFile.Partition) async throws -> IcebergFile {
         let bytes: [UInt8] = try writer.finish()
         var file: IcebergFile = IcebergFile(
             path: newPath(in: "data", "parquet"), rows: writer.rowCount, bytes: bytes.count)
-        file.set(writer.bounds, of: fields)
+        file.set(writer.extremes)
+        file.partition = partition
         try await store.write(bytes, as: store.name(of: file.path), isNew: false)
         return file
     }
 
+    func byPartition(_ files: [IcebergFile]) throws -> [IcebergFile.Partition: [IcebergFile]] {
+        try Dictionary(grouping: files) { try IcebergPartitions($0.partition.spec, of: self).written($0.partition) }
+    }
+
+    /// Whether Dataprism has written a file of this table. Version 0.4 had one prefix for all tables.
+    func isOwn(_ path: String) -> Bool {
+        [ownPrefix, "da7a9215-"].contains { path.split(separator: "/").last?.hasPrefix($0) == true }
+    }
+
     /// A delete file, or none if nothing is deleted.
-    func put(_ rows: PositionDeletes) async throws -> [IcebergFile] {
+    func put(_ rows: PositionDeletes, in partition: IcebergFile.Partition) async throws -> [IcebergFile] {
         let paths: [[UInt8]] = rows.positions.keys.map { Array($0.utf8) }.sorted { $0.lexicographicallyPrecedes($1) }
         guard !paths.isEmpty else { return [] }
         let (writer, id): (ParquetWriter, Int) = (
             try ParquetWriter(PositionDeletes.fields), PositionDeletes.fields[0].id
         )
         try rows.write(to: writer)
-        var file: IcebergFile = try await put(writer, [])
+        var file: IcebergFile = try await put(writer, in: partition)
         (file.content, file.lower[id], file.upper[id]) = (.positionDeletes, paths.first, paths.last)
         deletes[file.path] = rows
         return [file]
     }
 
-    static func schemaUpdates(to fields: [LakeField], in metadata: JSONTree) -> (schema: JSONTree, updates: [JSONTree])
-    {
+    private func schemaUpdates(to fields: [LakeField], _ change: Change) -> (schema: JSONTree, updates: [JSONTree]) {
         let all: [JSONTree] = metadata["schemas"].elements
-        let present: JSONTree = all.first { $0["schema-id"] == metadata["current-schema-id"] } ?? .null
-        if present != .null, IcebergSchema.isSame(present, fields) { return (present, []) }
-        let new: JSONTree = IcebergSchema.tree(
-            fields, id: (all.compactMap { $0["schema-id"].integer }.max() ?? -1) &+ 1, after: present)
-        func notes(_ schema: JSONTree) -> [JSONTree] {
-            schema["fields"].elements.flatMap { [$0["doc"], $0["required"]] } + schema["identifier-field-ids"].elements
-        }
-        if let own: JSONTree = all.last(where: { IcebergSchema.isSame($0, fields) && notes($0) == notes(new) }) {
+        var new: JSONTree = IcebergSchema.tree(
+            fields, id: (all.compactMap { $0["schema-id"].integer }.max() ?? -1) &+ 1, after: schema,
+            besides: change.foreign)
+        if change.dropsKey { new = IcebergSchema.keyed(new, by: []) }
+        if IcebergSchema.isSame(schema, new) { return (schema, []) }
+        if let own: JSONTree = all.last(where: { IcebergSchema.isSame($0, new) }) {
             return (own, [["action": "set-current-schema", "schema-id": own["schema-id"]]])
         }
-        let last: Int = fields.reduce(metadata["last-column-id"].integer ?? 0) { max($0, $1.id, $1.elementID) }
-        return (
-            new,
-            [
-                ["action": "add-schema", "schema": new, "last-column-id": .number(last)],
-                ["action": "set-current-schema", "schema-id": .number(-1)],
-            ]
-        )
+        return (new, Self.updates(adding: new, after: metadata["last-column-id"].integer ?? 0))
+    }
+
+    static func updates(adding schema: JSONTree, after lastID: Int) -> [JSONTree] {
+        let last: Int = schema["fields"].elements.reduce(lastID) {
+            max($0, $1["id"].integer ?? 0, $1["type"]["element-id"].integer ?? 0)
+        }
+        return [
+            ["action": "add-schema", "schema": schema, "last-column-id": .number(last)],
+            ["action": "set-current-schema", "schema-id": .number(-1)],
+        ]
     }
 
     func commit(_ change: Change, as fields: [LakeField]) async throws {
-        guard metadata["format-version"].integer == 2,
-            metadata["partition-specs"].elements.allSatisfy({ $0["fields"].elements.isEmpty })
-        else {
+        guard metadata["format-version"].integer == 2 else {
             throw LakeError(
-                .lasting, "the table at \(location) has partitions, or another format than 2; name a new table")
+                .lasting,
+                "the table at \(location) has the format \(metadata["format-version"].json), and only 2 is written; name a new table"
+            )
         }
         let (id, sequence): (Int, Int) = (.random(in: 1 ... .max), nextSequence)
-        var (schema, updates): (JSONTree, [JSONTree]) = Self.schemaUpdates(to: fields, in: metadata)
+        var (schema, updates): (JSONTree, [JSONTree]) = schemaUpdates(to: fields, change)
+        for own in metadata["partition-specs"].elements.flatMap({ $0["fields"].elements })
+        where !updates.isEmpty && !schema["fields"].elements.contains(where: { $0["id"] == own["source-id"] }) {
+            throw LakeError(
+                .lasting,
+                "\(location) is partitioned by \(own["name"].json), whose column would go; keep that column, or name a new table"
+            )
+        }
         let all: [IcebergManifest] = try await manifests(after: change, snapshot: id, schema)
         let path: String = newPath(in: "metadata", "avro")
         try await store.write(
@@ -144,14 +165,16 @@ extension IcebergTable {
             (file.snapshot, file.sequence, file.fileSequence) = (snapshot, nextSequence, nextSequence)
             entries.append((.added, file))
         }
-        for own in [entries.filter { $0.file.content == .data }, entries.filter { $0.file.content != .data }] {
+        for own in Dictionary(grouping: entries, by: { [$0.file.partition.spec, $0.file.content == .data ? 0 : 1] })
+            .values
+        {
             for first in stride(from: 0, to: own.count, by: Self.manifestFiles.most) {
                 let (part, path) = (
                     Array(own[first...].prefix(Self.manifestFiles.most)), newPath(in: "metadata", "avro")
                 )
                 let (manifest, bytes) = try IcebergManifest.make(
                     part, at: path, snapshot: snapshot, sequence: nextSequence, schema: schema,
-                    spec: metadata["default-spec-id"].integer ?? 0)
+                    spec: IcebergPartitions(own[0].file.partition.spec, of: self))
                 try await store.write(bytes, as: store.name(of: path), isNew: false)
                 manifests[path] = part.filter { $0.status != .deleted }.map(\.file)
                 all.append(manifest)
@@ -209,7 +232,7 @@ extension IcebergTable {
             }
         }
         for path in unneeded.subtracting(needed.map(Self.plain))
-        where folders.contains(where: { path.hasPrefix(root + $0) }) {
+        where folders.contains(where: { path.hasPrefix(root + $0) }) && isOwn(path) {
             try await store.delete(store.name(of: path))
         }
         forget(allBut: needed)

@@ -4,17 +4,23 @@ internal import Lake
 /// An Iceberg table as it was last seen. One task at a time uses it.
 final class IcebergTable {
     let catalog: any IcebergCatalog
-    let store: any FileStore
+    private(set) var store: any FileStore
     var metadata: JSONTree
     /// Files never change, so each is read once. By their addresses.
     var lists: [String: [IcebergManifest]] = [:]
     var manifests: [String: [IcebergFile]] = [:]
     var deletes: [String: PositionDeletes] = [:]
 
-    /// nil if there is no table, and no `fields` to make one with.
-    init?(_ catalog: any IcebergCatalog, creating fields: [LakeField]? = nil) async throws {
+    struct Draft {
+        let schema: JSONTree
+        var partitions: [JSONTree] = []
+        var properties: [String: JSONTree] = [:]
+    }
+
+    /// nil if there is no table, and no draft to make one of.
+    init?(_ catalog: any IcebergCatalog, creating draft: @autoclosure () throws -> Draft? = nil) async throws {
         var found: JSONTree? = try await catalog.load()
-        if found == nil, let fields { found = try await catalog.create(fields) }
+        if found == nil, let draft: Draft = try draft() { found = try await catalog.create(draft) }
         guard let found else { return nil }
         (self.catalog, metadata, store) = (
             catalog, found, try await catalog.files(at: Self.plain(found["location"].string ?? ""))
@@ -32,6 +38,8 @@ final class IcebergTable {
             throw LakeError(.missing, "the table at \(location) is gone")
         }
         metadata = found
+        // The catalog may have given out a new key.
+        store = try await catalog.files(at: Self.plain(found["location"].string ?? ""))
     }
 
     /// With a slash at its end.
@@ -177,6 +185,17 @@ final class IcebergTable {
             }
             try await body(columns, first..<first + group.rows)
             first += group.rows
+        }
+    }
+
+    func forEachRows(
+        of file: IcebergFile, _ fields: [LakeField], without deleted: PositionDeletes,
+        _ body: (Delta) async throws -> Void
+    ) async throws {
+        guard deleted.positions[file.path]?.count != file.rows else { return }
+        try await forEachGroup(of: file, fields) { columns, positions in
+            let kept: [Int32] = FileRows.positions(positions, without: deleted.positions[file.path] ?? [])
+            try await body(kept.withUnsafeBufferPointer(Delta(columns: columns, count: positions.count).gather))
         }
     }
 

@@ -15,6 +15,9 @@ final class RESTCatalog: IcebergCatalog {
     private var root: String?
     /// What the client's secret was exchanged for.
     private var token: String?
+    /// What the server has said of the table's bucket.
+    private var vended: [String: String] = [:]
+    private var store: (any FileStore)?
 
     private static let answerBytesMax: Int = 64 << 20
 
@@ -24,7 +27,25 @@ final class RESTCatalog: IcebergCatalog {
         (namespace, name) = (parts.dropLast(), parts.last ?? "")
     }
 
-    func files(at location: String) async throws -> any FileStore { try await access.files(or: location) }
+    func files(at location: String) async throws -> any FileStore {
+        if let store { return store }
+        let new: any FileStore = try await access.files(or: location, vended: vended)
+        store = new
+        return new
+    }
+
+    /// It also notes the key for the table's files.
+    private func metadata(in answer: JSONTree) -> JSONTree {
+        let location: String = (answer["metadata"]["location"].string ?? "") + "/"
+        let keys: [JSONTree] = answer["storage-credentials"].elements.filter {
+            location.hasPrefix($0["prefix"].string ?? "")
+        }
+        let best: JSONTree? = keys.max { $0["prefix"].json.count < $1["prefix"].json.count }
+        let new: [String: String] = answer["config"].members.merging(best?["config"].members ?? [:]) { $1 }
+            .compactMapValues(\.string)
+        if access.takesVendedKey, exchange(&vended, with: new) != new { store = nil }
+        return answer["metadata"]
+    }
 
     private var parent: String { "/" + S3Location.escaped(namespace.joined(separator: "\u{1F}")[...]) }
     private var tables: String { parent + "/tables" }
@@ -32,23 +53,25 @@ final class RESTCatalog: IcebergCatalog {
 
     func load() async throws -> JSONTree? {
         _ = try await namespaces()
-        do { return try await ask(namespaces() + table)["metadata"] } catch let error as LakeError
+        do { return metadata(in: try await ask(namespaces() + table)) } catch let error as LakeError
             where error.kind == .missing
         { return nil }
     }
 
-    func create(_ fields: [LakeField]) async throws -> JSONTree {
-        let request: JSONTree = [
-            "name": .text(name), "schema": IcebergSchema.tree(fields, id: 0),
+    func create(_ draft: IcebergTable.Draft) async throws -> JSONTree {
+        var request: JSONTree = [
+            "name": .text(name), "schema": draft.schema,
+            "partition-spec": ["spec-id": .number(0), "fields": .list(draft.partitions)],
             "properties": [
                 "format-version": "2", "write.metadata.delete-after-commit.enabled": "true",
                 "write.metadata.previous-versions-max": "5",
             ],
         ]
+        for (name, value) in draft.properties { request["properties"][name] = value }
         do { _ = try await ask(namespaces() + parent) } catch let error as LakeError where error.kind == .missing {
             _ = try await ask(namespaces(), ["namespace": .list(namespace.map(JSONTree.text)), "properties": [:]])
         }
-        return try await ask(namespaces() + tables, request)["metadata"]
+        return metadata(in: try await ask(namespaces() + tables, request))
     }
 
     func commit(_ updates: [JSONTree], on base: JSONTree) async throws -> JSONTree {
@@ -87,6 +110,21 @@ final class RESTCatalog: IcebergCatalog {
         return try await send(address, body?.json, as: "json", token: token ?? given)
     }
 
+    private func signature(of address: String, _ body: String?, for service: String) throws -> [(String, String)] {
+        let key = AWSCredentials.Key(
+            id: access.options.text("access_key_id") ?? "",
+            secret: try access.options.text("secret_access_key").map(access.reach.secrets.value) ?? "")
+        let halves: [Substring] = address.split(separator: "?", maxSplits: 1)
+        let parts: [Substring] = halves[0].split(separator: "/")
+        // All services but S3 sign the path escaped once more.
+        return Array((body ?? "").utf8).withUnsafeBytes { content in
+            AWSSignature(key, region: access.options.text("region") ?? "", service: service).headers(
+                body == nil ? "GET" : "POST", host: String(parts[1]),
+                path: parts.dropFirst(2).map { "/" + S3Location.escaped($0) }.joined(),
+                query: halves.dropFirst().joined(), body: content)
+        }
+    }
+
     private func send(_ address: String, _ body: String?, as type: String, token: String?) async throws -> JSONTree {
         var request: HTTPClientRequest = HTTPClientRequest(url: address)
         if let body {
@@ -95,6 +133,12 @@ final class RESTCatalog: IcebergCatalog {
             )
         }
         if let token { request.headers.add(name: "Authorization", value: "Bearer " + token) }
+        if access.takesVendedKey {
+            request.headers.add(name: "X-Iceberg-Access-Delegation", value: "vended-credentials")
+        }
+        if let service: String = access.options.text("signing_name") {
+            request.headers.add(contentsOf: try signature(of: address, body, for: service))
+        }
         var reason: String = ""
         for client in try await access.reach.clients(for: address) {
             let (status, bytes): (UInt, [UInt8])

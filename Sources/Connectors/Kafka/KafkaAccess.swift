@@ -1,3 +1,4 @@
+internal import Foundation
 internal import Actors
 internal import Dataflow
 internal import Log
@@ -22,9 +23,18 @@ struct KafkaAccess: Sendable {
             "security_protocol", .oneOf(["plaintext", "ssl", "sasl_plaintext", "sasl_ssl"]),
             "How to connect to the brokers.", standard: "plaintext"),
         ConnectorOption(
-            "sasl_mechanism", .oneOf(["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"]), "How to log in."),
-        ConnectorOption("sasl_username", .text, "The user to log in as."),
-        ConnectorOption("sasl_password", .secret, "Where the password is."),
+            "sasl_mechanism",
+            .oneOf(["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER", KafkaTokens.mechanism]), "How to log in."),
+        ConnectorOption(
+            "sasl_oauthbearer_token_endpoint_url", .address,
+            "For `OAUTHBEARER`: where the OIDC provider gives out tokens."),
+        ConnectorOption("sasl_oauthbearer_scope", .text, "The scope to ask it for."),
+        ConnectorOption(
+            "sasl_oauthbearer_extensions", .text,
+            "What to tell the brokers besides, such as `logicalCluster=…,identityPoolId=…`."),
+        ConnectorOption(
+            "sasl_username", .text, "The user to log in as, the id of an OIDC client, or that of an AWS key."),
+        ConnectorOption("sasl_password", .secret, "Where its password or secret is."),
         ConnectorOption(
             "ssl_ca_pem", .secret,
             "Where the authorities are that sign the brokers' certificates. By default, the system's are used."),
@@ -76,7 +86,33 @@ struct KafkaAccess: Sendable {
             }
             values[name] = value
         }
+        // The node's own identity at AWS may open the log.
+        if values["sasl.mechanism"] == KafkaTokens.mechanism,
+            values["sasl.password"]?.isEmpty != false
+                || [brokers, values["sasl.username"], values["sasl.password"]].contains(where: {
+                    $0?.utf8.contains { $0 < 0x20 } == true
+                })
+        {
+            throw LogError(.nameInvalid, "\(KafkaTokens.mechanism) needs a key in sasl_username and sasl_password")
+        }
+        if values["sasl.mechanism"] == "OAUTHBEARER" {
+            try await check(endpoint: values["sasl.oauthbearer.token.endpoint.url"] ?? "")
+            values["sasl.oauthbearer.method"] = "oidc"
+            values["sasl.oauthbearer.client.id"] = values["sasl.username"]
+            values["sasl.oauthbearer.client.secret"] = values["sasl.password"]
+        }
         return KafkaSettings(brokers: brokers, values: values)
+    }
+
+    private func check(endpoint: String) async throws(LogError) {
+        guard let url = URLComponents(string: endpoint), let host: String = url.host, url.user == nil,
+            let port: Int = ["http": 80, "https": 443][url.scheme]
+        else {
+            throw LogError(.nameInvalid, "OAUTHBEARER needs an https:// address in sasl_oauthbearer_token_endpoint_url")
+        }
+        do throws(ConnectorError) { _ = try await reach.addresses(of: host, port: url.port ?? port) } catch {
+            throw LogError(.nameInvalid, error.message)
+        }
     }
 
     /// Each is `[PROTOCOL://]HOST[:PORT]`, with brackets around an address of IPv6.

@@ -23,7 +23,7 @@ extension KafkaConnector {
 
     private func look(_ probe: Probe, _ consumer: KafkaConsumer) async throws(LogError) -> Findings {
         var findings: Findings = Findings()
-        guard let topic: String = probe.table?.topic ?? probe.options.text("topic") else {
+        guard let topic: String = probe.table?.kafkaTopic ?? probe.options.text("topic") else {
             findings.notes = ["the brokers have \(try await consumer.partitionCounts().count) topics"]
             return findings
         }

@@ -22,6 +22,10 @@ struct KafkaConnector: ConnectorKind {
                 "on_gap", .oneOf(["stop", "continue"]),
                 "What to do if records were deleted before they were read. `continue` reports the gap as a dead letter.",
                 standard: "stop"),
+            ConnectorOption(
+                "kafka_topic", .text,
+                "Its name in Kafka, if `topic` is only its name in the log. It is set for you if another source has that name."
+            ),
             .tasks(),
         ] + KafkaPart.allCases.map(\.option) + KafkaAccess.properties,
         storages: [.stored, .virtual], columnOptions: KafkaPart.allCases.map(\.name), rules: ReadingRules.messages,
@@ -116,4 +120,8 @@ extension ConnectorError {
             error.message.hasPrefix("Kafka: ") ? error.message : "Kafka: " + error.message,
             isFinal: error.code == .offsetOutOfRange, isMissing: error.code == .topicUnknown)
     }
+}
+
+extension TableSchema {
+    var kafkaTopic: String { options["kafka_topic"] ?? topic }
 }

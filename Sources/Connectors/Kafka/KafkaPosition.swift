@@ -7,16 +7,18 @@ package struct KafkaPosition: Equatable, Sendable {
     package var id: String?
     /// By partition.
     package var places: [KafkaPlace]
+    /// For a compacted topic: when it was last read to its end, in microseconds since 1970.
+    var caughtUp: Int64?
 
     package init(id: String? = nil, places: [KafkaPlace]) { (self.id, self.places) = (id, places) }
 
     /// `1` and the next offsets, separated by spaces.
     package var bytes: [UInt8] { Array(("1 " + places.map { "\($0.next)" }.joined(separator: " ")).utf8) }
 
-    /// The id and each landmark, separated by spaces. `-` stands for none.
+    /// The id and each landmark, separated by spaces. `-` stands for none. `@` and ``caughtUp`` may follow.
     package var identity: [UInt8] {
         let landmarks = places.map { place in place.landmark.map { "\($0.offset),\($0.epoch),\($0.hash)" } ?? "-" }
-        return Array(([id ?? "-"] + landmarks).joined(separator: " ").utf8)
+        return Array(([id ?? "-"] + landmarks + (caughtUp.map { ["@\($0)"] } ?? [])).joined(separator: " ").utf8)
     }
 
     /// Without bytes, it stands for a table that has read nothing.
@@ -27,6 +29,7 @@ package struct KafkaPosition: Equatable, Sendable {
         }
         places = fields.dropFirst().map { KafkaPlace(next: $0 ?? 0) }
         let words = String(decoding: identity ?? [], as: UTF8.self).split(separator: " ")
+        caughtUp = words.last.flatMap { $0.hasPrefix("@") ? Int64($0.dropFirst()) : nil }
         id = words.first.flatMap { $0 == "-" ? nil : String($0) }
         for (partition, word) in zip(places.indices, words.dropFirst()) {
             let parts = word.split(separator: ",")

@@ -20,7 +20,7 @@ final class KafkaReader: TopicReader {
     ) async throws(ConnectorError) -> [RecordBatch] {
         guard topic.starts.indices.contains(partition) else {
             throw ConnectorError(
-                "nobody knows where partition \(partition) of \(topic.table.topic) begins", isFinal: true)
+                "nobody knows where partition \(partition) of \(topic.table.kafkaTopic) begins", isFinal: true)
         }
         let (messages, start) = (KafkaMessages(topic.table, topic.format), topic.starts[partition])
         let (found, end): (KafkaRecords, Int64)
@@ -41,7 +41,7 @@ final class KafkaReader: TopicReader {
         return connection.withLock { connection in
             if let connection { return connection }
             let made = KafkaTopicReader(
-                settings, topic: topic.table.topic, aheadBytes: Self.aheadBytes)
+                settings, topic: topic.table.kafkaTopic, aheadBytes: Self.aheadBytes)
             connection = made
             return made
         }

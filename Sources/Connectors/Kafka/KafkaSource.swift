@@ -13,6 +13,8 @@ struct KafkaSource: DividedSource {
 
     /// How many bytes an append usually has, and how many bytes all partitions together read ahead.
     private static let (appendBytes, aheadBytes) = (8 << 20, 32 << 20)
+    /// Appends grow from this size while the log takes them quickly. Under a quota, large ones would be given up.
+    private static let firstBytes: Int = 256 << 10
     /// Each partition gets an equal share of that, within these limits.
     private static let shareBytes = 64 << 10...1 << 20
     /// How long to wait for new records before all partitions are read again.
@@ -51,7 +53,7 @@ struct KafkaSource: DividedSource {
         do throws(LogError) {
             let settings = try await access.settings()
             asker = try KafkaConsumer.asker(settings)
-            let partitions = try await asker.partitionCounts(of: schema.topic)[schema.topic] ?? 1
+            let partitions = try await asker.partitionCounts(of: schema.kafkaTopic)[schema.kafkaTopic] ?? 1
             consumer = try KafkaConsumer(
                 settings, aheadBytes: Self.share(of: Self.aheadBytes, among: partitions / writer.share.count))
         } catch {
@@ -91,13 +93,18 @@ struct KafkaSource: DividedSource {
         // How many of the topic's partitions were looked at. Some may be other tasks'.
         var seen: Int = 0
         var gauge: KafkaLag = KafkaLag()
+        var bytesMax: Int = Self.firstBytes
+        var tombstones = try await KafkaTombstones(of: schema, asker)
         let idleTimeout: Duration? = marks.announces ? .microseconds(schema.idleTimeout) : nil
         while !Task.isCancelled {
             var batches: [(partition: Int, records: RecordSet)] = []
             var isDue = false
             if looked.map({ ContinuousClock.now - $0 > Self.partitionsInterval }) ?? true {
                 let known: Int = cursors.count
-                for gap in try await open(&cursors, &seen, &position, consumer, asker, writer) {
+                var gaps: [(partition: Int, text: String)] = try await open(
+                    &cursors, &seen, &position, consumer, asker, writer)
+                gaps += try await tombstones?.look(at: cursors, &position, asker) ?? []
+                for gap in gaps {
                     writer.note(gap.text)
                     batches.append((gap.partition % writer.partitionCount, KafkaMessages.refusal(gap.text)))
                 }
@@ -113,7 +120,8 @@ struct KafkaSource: DividedSource {
             }
             if !isDue {
                 var (count, senders) = (0, Set<Int32>())
-                for (cursor, records) in zip(cursors, try await next(cursors, withHeaders: messages.hasHeaders))
+                for (cursor, records) in zip(
+                    cursors, try await next(cursors, bytes: bytesMax, withHeaders: messages.hasHeaders))
                 where records.records.count > 0 {
                     silentSince[cursor.partition] = .now
                     gauge.note(records, of: cursor.partition)
@@ -145,10 +153,16 @@ struct KafkaSource: DividedSource {
             }
             guard isDue || hasIdle || !batches.isEmpty else { continue }
             position.move(to: cursors)
+            let began: ContinuousClock.Instant = .now
             try await writer.append(
                 batches, marks: hasIdle || !batches.isEmpty ? marks.takeRest() : [], position: position.bytes,
                 identity: position.identity)
             written = position
+            if .now - began > .seconds(1) {
+                bytesMax = max(bytesMax / 2, Self.firstBytes)
+            } else if !cursors.allSatisfy(\.isCaughtUp) {
+                bytesMax = min(bytesMax + bytesMax / 4, Self.appendBytes)
+            }
         }
     }
 
@@ -157,11 +171,11 @@ struct KafkaSource: DividedSource {
     {
         for broker in brokers where id != nil {
             do throws(LogError) {
-                guard try await asker.state(of: schema.topic, knownTo: broker)?.id != id else { continue }
+                guard try await asker.state(of: schema.kafkaTopic, knownTo: broker)?.id != id else { continue }
             } catch {
                 throw ConnectorError(kafka: error)
             }
-            throw ConnectorError("Kafka: the topic \"\(schema.topic)\" seems to be another one than before")
+            throw ConnectorError("Kafka: the topic \"\(schema.kafkaTopic)\" seems to be another one than before")
         }
     }
 
@@ -173,9 +187,9 @@ struct KafkaSource: DividedSource {
         do throws(LogError) {
             func isOwn(_ partition: Int) -> Bool { writer.share.has(partition % writer.partitionCount) }
             let places = seen == 0 ? position.places : []
-            let (state, losses) = try await asker.losses(of: schema.topic, id: position.id, at: places)
+            let (state, losses) = try await asker.losses(of: schema.kafkaTopic, id: position.id, at: places)
             guard seen == 0 || !state.isOther(than: position.id) else {
-                throw LogError(.busy, "the topic \"\(schema.topic)\" seems to be another one than before")
+                throw LogError(.busy, "the topic \"\(schema.kafkaTopic)\" seems to be another one than before")
             }
             let gaps = position.gaps(losses).filter {
                 isOwn($0.partition) || !continuesAfterGaps && losses[0] == .madeAnew
@@ -187,7 +201,7 @@ struct KafkaSource: DividedSource {
                         + ". To go on without them, say ALTER TABLE … SET (on_gap = 'continue')")
             }
             let new = (seen..<max(state.partitions.count, seen)).map {
-                TopicPartition(schema.topic, $0)
+                TopicPartition(schema.kafkaTopic, $0)
             }
             // What was added while the table was read is read from its beginning.
             let starts = try await asker.offsets(new, at: position.places.isEmpty ? start : .earliest)
@@ -204,7 +218,7 @@ struct KafkaSource: DividedSource {
                 }
                 seen += 1
                 guard isOwn(number) else { continue }
-                cursors.append(try await consumer.cursor(schema.topic, number, from: position.places[number].next))
+                cursors.append(try await consumer.cursor(schema.kafkaTopic, number, from: position.places[number].next))
             }
             return gaps
         } catch {
@@ -213,10 +227,12 @@ struct KafkaSource: DividedSource {
     }
 
     /// What has come in each partition; waits a moment if nothing has.
-    private func next(_ cursors: [KafkaCursor], withHeaders: Bool) async throws(ConnectorError) -> [KafkaRecords] {
+    private func next(_ cursors: [KafkaCursor], bytes: Int, withHeaders: Bool) async throws(ConnectorError)
+        -> [KafkaRecords]
+    {
         do throws(LogError) {
             var found: [KafkaRecords] = []
-            let bytesMax = Self.share(of: Self.appendBytes, among: cursors.count)
+            let bytesMax = Self.share(of: bytes, among: cursors.count)
             for cursor in cursors {
                 found.append(try await cursor.next(bytesMax: bytesMax, atMost: .zero, withHeaders: withHeaders))
             }

@@ -42,7 +42,7 @@ package actor KafkaTopicEnds {
         }
     }
 
-    private var topic: String { source.table.topic }
+    private var topic: String { source.table.kafkaTopic }
 
     /// Where a new source begins in each partition.
     ///

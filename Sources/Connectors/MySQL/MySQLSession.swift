@@ -363,6 +363,11 @@ final class MySQLSession: DatabaseSession {
             if row[2] == "1" { traits.exact[name] = "convert(\(quoted(name)) USING utf8mb4) COLLATE \(exactCollation)" }
             traits.casts[name] = row[3]
         }
+        traits.selfReferences = try query(
+            """
+            SELECT constraint_name, column_name, referenced_column_name FROM information_schema.key_column_usage
+            WHERE \(naming(table)) AND referenced_table_schema = table_schema AND referenced_table_name = table_name ORDER BY 1, 2
+            """)
         // A session can turn foreign keys off, which does no harm to those that refer to values which stay.
         traits.referrer = try query(
             """

@@ -304,6 +304,7 @@ final class PostgresSession: DatabaseSession {
 
     /// Bad values, broken constraints, limits, and what a trigger raises.
     var hasRefusedRow: Bool { ["22", "23", "54", "P0"].contains { code?.text.hasPrefix($0) == true } }
+
     var hasMetDuplicate: Bool { code == .uniqueViolation }
 
     func standardSchema() throws(ConnectorError) -> String {
@@ -311,7 +312,9 @@ final class PostgresSession: DatabaseSession {
     }
 
     func typeName(for column: ColumnSchema, keyCount: Int) -> String {
-        guard column.modifier == nil, column.type.element ?? column.type == .character else { return column.typeName }
+        guard column.modifier == nil, column.type.element ?? column.type == .character else {
+            return column.modifier?.vectorName ?? column.typeName
+        }
         return column.type == .character ? "bpchar" : "bpchar[]"
     }
 
@@ -333,6 +336,11 @@ final class PostgresSession: DatabaseSession {
             AND indisunique AND indimmediate AND indisvalid AND indpred IS NULL AND key @> '{\(ids)}' AND key <@ '{\(ids)}'
             """
         ).isEmpty
+        traits.selfReferences = try query(
+            """
+            SELECT conname, a.attname, b.attname FROM pg_constraint, unnest(conkey, confkey) k (own, other), pg_attribute a, pg_attribute b
+            WHERE conrelid = \(table.id) AND confrelid = conrelid AND (a.attrelid, a.attnum, b.attrelid, b.attnum) = (conrelid, own, conrelid, other) ORDER BY 1, 2
+            """)
         traits.referrer = try query(
             "SELECT conname FROM pg_constraint WHERE confrelid = \(table.id)"
         ).first?[0]

@@ -15,7 +15,7 @@ package struct S3Location: Sendable {
     private let host: String
     /// The path of the bucket on that host, without a slash at its end.
     private let root: String
-    private let region: String
+    let region: String
     let route: S3Route
     let credentials: AWSCredentials
 
@@ -71,22 +71,11 @@ package struct S3Location: Sendable {
                 Self.escaped(Substring($0))
             }.joined(separator: "/")
         let query = Self.query(query)
-        let time = date.ISO8601Format(.init(dateSeparator: .omitted, timeSeparator: .omitted))
-        let content = Self.hexadecimal(SHA256.hash(body))
-        var headers = [("host", host), ("x-amz-content-sha256", content), ("x-amz-date", time)]
-        if method == "PUT" || !body.isEmpty, let sum = Self.md5(body) { headers.insert(("content-md5", sum), at: 0) }
-        if let token = key.token { headers.append(("x-amz-security-token", token)) }
-        let names = headers.map(\.0).joined(separator: ";")
-        let canonical = [method, path, query, headers.map { "\($0):\($1)\n" }.joined(), names, content]
-        let hash = Array(canonical.joined(separator: "\n").utf8).withUnsafeBytes(SHA256.hash)
-        let steps = [String(time.prefix(8)), region, "s3", "aws4_request"]
-        let scope = steps.joined(separator: "/")
-        let signed = "AWS4-HMAC-SHA256\n\(time)\n\(scope)\n\(Self.hexadecimal(hash))"
-        let signature = (steps + [signed]).reduce(Array("AWS4\(key.secret)".utf8)) {
-            SHA256.code(of: Array($1.utf8), key: $0)
-        }
-        let fields = "Credential=\(key.id)/\(scope), SignedHeaders=\(names), Signature=\(Self.hexadecimal(signature))"
-        if !key.id.isEmpty { headers.append(("authorization", "AWS4-HMAC-SHA256 " + fields)) }
+        let sum: String? = method == "PUT" || !body.isEmpty ? Self.md5(body) : nil
+        let headers: [(String, String)] = AWSSignature(key, region: region, service: "s3", at: date)
+            .headers(
+                method, host: host, path: path, query: query, body: body, first: sum.map { [("content-md5", $0)] } ?? []
+            )
         return ("\(scheme)://\(host)\(path)" + (query.isEmpty ? "" : "?" + query), headers)
     }
 
@@ -110,7 +99,7 @@ package struct S3Location: Sendable {
         }.joined()
     }
 
-    private static func hexadecimal(_ bytes: [UInt8]) -> String {
+    static func hexadecimal(_ bytes: [UInt8]) -> String {
         bytes.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
     }
 }

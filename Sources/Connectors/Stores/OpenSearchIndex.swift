@@ -79,7 +79,9 @@ struct OpenSearchIndex: VersionedStore {
         var found: [UInt8]? = try await ask("GET", "\(index)/_mapping", mayLack: true)
         if found == nil {
             // A template's mappings come first.
-            try await create(index, "{}")
+            try await create(
+                index,
+                sink.columns.contains { $0.modifier?.isVector == true } ? #"{"settings":{"index.knn":true}}"# : "{}")
             found = try await ask("GET", "\(index)/_mapping")
         } else if sink.input != nil, !server.options.isOn(ConnectorOption.followColumns.name) {
             return
@@ -89,7 +91,7 @@ struct OpenSearchIndex: VersionedStore {
         guard JSONPath.text("mappings.dynamic", in: own) ?? "true" == "true" else { return }
         let new: [String] = sink.columns.filter { JSONPath.text("mappings.properties.\($0.name)", in: own) == nil }.map
         {
-            "\(Self.string($0.name.utf8)):\(Self.mapping(of: $0.type.element ?? $0.type))"
+            "\(Self.string($0.name.utf8)):\(Self.mapping(of: $0))"
         }
         if !new.isEmpty {
             try await ask("PUT", "\(index)/_mapping", "{\"properties\":{\(new.joined(separator: ","))}}")
@@ -105,8 +107,9 @@ struct OpenSearchIndex: VersionedStore {
     }
 
     /// A field's type cannot change, so each is as wide as its column can become.
-    private static func mapping(of type: DataType) -> String {
-        switch type {
+    private static func mapping(of column: ColumnSchema) -> String {
+        if case .vector(let count?)? = column.modifier { return #"{"type":"knn_vector","dimension":\#(count)}"# }
+        return switch column.type.element ?? column.type {
         case .boolean: #"{"type":"boolean"}"#
         case .smallint, .integer, .bigint: #"{"type":"long","coerce":false}"#
         case .numeric, .real, .double: #"{"type":"double"}"#

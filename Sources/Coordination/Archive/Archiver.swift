@@ -128,13 +128,15 @@ internal import Logging
     }
 
     /// Returns when no file of this log's archive has these records any more.
-    func erase(_ records: OffsetSet, of topic: String) async throws {
-        guard let log: ArchivedLog = context.archived, try await log.index.read()[topic] != nil,
+    func erase(_ records: OffsetSet, of topic: String, emptiesLog: Bool) async throws {
+        guard let log: ArchivedLog = context.archived, try await log.index.read()[topic] != nil || emptiesLog,
             !context.configuration.holds.isDrill
         else { return }
         erasures += 1
         defer { erasures -= 1 }
-        do { try await alone(log) { try await archiver(of: topic, $0)?.erase(records) ?? () } } catch {
+        do {
+            try await alone(log) { try await archiver(of: topic, $0)?.erase(records, emptiesLog: emptiesLog) ?? () }
+        } catch {
             throw CoordinationError(.log, "the archive still has the records: \(error)")
         }
     }

@@ -17,6 +17,8 @@ struct Sealing: Sendable {
     private let table: TableSchema?
     /// Where its records have once begun, and where they begin now.
     private let first, start: Int64
+    /// Records below it show no rows, because the table was truncated.
+    private let swept: Int64
     /// What came of the records below `start`.
     private let origins: Origins
     /// Besides those that the table names.
@@ -32,6 +34,7 @@ struct Sealing: Sendable {
         let begin: Int64 = own?.first[partition.partition] ?? 0
         trimmed = topic?.trimmed[partition.partition] ?? 0
         first = begin > trimmed ? begin : 0
+        swept = log.index.state.all[head.folder]?.stretches[partition.partition]?.compactMap(\.swept).max() ?? 0
         start = own.flatMap { topic?.start(of: $0)[partition.partition] } ?? 0
         origins = own.flatMap { topic?.known(of: $0)?[partition.partition]?.times } ?? Origins()
     }
@@ -41,7 +44,7 @@ struct Sealing: Sendable {
     /// nil without a table.
     private var editions: ((Range<Int64>) -> UInt64)? {
         guard let own = table?.editions(in: partition.partition, start: first) else { return nil }
-        return { [fields = StableJSON.hash(head.fields)] in own($0) ^ fields }
+        return { [fields = StableJSON.hash(head.fields)] in own($0) ^ fields ^ UInt64($0.clamped(to: 0..<swept).count) }
     }
 
     /// The first stretch that is another log's, or that does not have the table's present rows.
@@ -62,7 +65,8 @@ struct Sealing: Sendable {
             var known: Origins = origins
             if let before, next > start { known = try await reader.file(before, in: head.folder).summary.origins }
             let writer = try StretchWriter(
-                table, fields: head.fields, partition: partition.partition, from: next, start: start, origins: known)
+                table, fields: head.fields, partition: partition.partition, from: next, start: max(start, swept),
+                origins: known)
             while writer.end < offsets.upperBound, !writer.isFull {
                 try Task.checkCancellation()
                 let batches: [RecordBatch] = try await log.read(partition, from: writer.end, bytesMax: 2 << 20)

@@ -109,7 +109,9 @@ internal import Log
     }
 
     /// Returns when no file has these records any more.
-    func erase(_ records: OffsetSet) async throws {
+    ///
+    /// - Parameter emptiesLog: whether the log cannot overwrite them, and so gives all that it has to the archive.
+    func erase(_ records: OffsetSet, emptiesLog: Bool) async throws {
         if table == nil {
             var head: ArchivedTopic.Head = try archived.head
             head.erased = OffsetSet(joining: [OffsetSet(head.erased ?? [:]), records]).ranges
@@ -124,9 +126,26 @@ internal import Log
             // The records that a table names have outdated their files.
             let rest: [Range<Int64>] = table?.erased == records ? [] : records.ranges[own.partition.partition] ?? []
             for old in own.stretches where !rest.overlapping(old.offsets).isEmpty { try await write(old.offsets, own) }
+            if emptiesLog, table?.isArchived == true { try await takeFromLog(own) }
         }
         mayHaveLeftovers = true
         try await show(grace: nil)
+    }
+
+    private func takeFromLog(_ own: Sealing) async throws {
+        guard let last: Int64 = own.erased.ranges[own.partition.partition]?.last?.upperBound,
+            let earliest: Int64 = try await tools.log.recent.bounds([own.partition])[own.partition]?.earliest,
+            earliest < last
+        else { return }
+        let end: Int64 = max(last, control.state.snapshots.last.flatMap(control.state.frontier)?[own.partition] ?? 0)
+        while case let next = own.stretches.last?.offsets.upperBound ?? earliest, next < end {
+            try await write(next..<end, own, areNew: true)
+        }
+        for stretch in own.stretches where stretch.offsets.overlaps(earliest..<end) { try await check(stretch) }
+        guard try await !holds.all().contains(where: \.isAll) else {
+            throw LakeError(.passing, "a backup reads the log")
+        }
+        try await tools.log.trim(own.partition, below: end)
     }
 
     private func write(_ offsets: Range<Int64>, _ own: Sealing, areNew: Bool = false) async throws {

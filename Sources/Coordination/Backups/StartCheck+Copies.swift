@@ -1,8 +1,12 @@
+internal import Actors
 internal import Cluster
 package import Log
 
 /// What a copy of a log needs before its first node starts. Nothing else may use the log meanwhile.
 extension StartCheck {
+    /// The topics of the log that tables read.
+    package var storedTopics: Set<String> { Set(state.orderedTopics.filter(\.plan.origin.isStored).map(\.plan.name)) }
+
     /// Ends the lives of the original's nodes. Otherwise the copy's nodes would call them, and wait for them.
     package func endLives(in log: any EventLog) async throws {
         var records = RecordSet()

@@ -116,7 +116,12 @@ internal import Logging
 
     /// The same for a record that is encoded.
     func decide(bytes: [UInt8]) async throws(CoordinationError) -> Int64 {
+        func survive() throws(CoordinationError) {
+            if Rehearsal.current?.crashes() == true { throw CoordinationError(.stopped, "the node has crashed") }
+        }
+        try survive()
         let offset = try await append(bytes, to: PlatformTopic.control)
+        try survive()
         try await readOn()
         bell.ring()
         if let rejection = state.rejections.first(where: { $0.offset == offset }) {

@@ -9,7 +9,8 @@ internal import Logging
 /// Normally that is the tick's append time, which never decreases. But if a clock was ahead for a moment, time would
 /// then stand still until the correct clock catches up. So once the last ten ticks all show a much earlier time, their
 /// own clock readings count. The same ticks always give the same time.
-@NodeActor package final class Ticks {
+@NodeActor final class Ticks: Job {
+    private var steps: Int = 0
     private let context: NodeContext
     private let control: ControlLog
     private let generation: CurrentGeneration
@@ -38,25 +39,17 @@ internal import Logging
         hasReaders(control.state) { $0.nodes.contains { if case .temporal = $0.kind { true } else { false } } }
     }
 
-    /// Appends one tick a second while any relation reads the clock, until the task is cancelled. The node that drives
-    /// the epochs does this.
-    func run() async {
-        // The first ticks come quickly: if the clock was ahead before the start, ten ticks must confirm it.
-        var quick = Self.witnesses
-        while !Task.isCancelled {
-            do {
-                let isReady = generation.progress.isCaughtUp
-                if isReady { quick = max(quick - 1, 0) }
-                try await Task.sleep(for: isReady && (quick > 0 || isCorrecting) ? .milliseconds(100) : .seconds(1))
-                if context.health.trouble != nil { await probe() }
-                if generation.leads, generation.progress.isCaughtUp, isRead { _ = try await tick() }
-            } catch let error as CoordinationError {
-                // The next tick makes up for it.
-                context.logger.debug("the clock could not tick", metadata: ["error": "\(error)"])
-            } catch {
-                return
-            }
+    /// Appends one tick a second while any relation reads the clock. The node that drives the epochs does this.
+    @NodeActor func step() async -> Wake {
+        if context.health.trouble != nil { await probe() }
+        guard generation.progress.isCaughtUp else { return .after(.seconds(1)) }
+        do throws(CoordinationError) { if generation.leads, isRead { _ = try await tick() } } catch {
+            // The next tick makes up for it.
+            context.logger.debug("the clock could not tick", metadata: ["error": "\(error)"])
         }
+        steps += 1
+        // The first ticks come quickly: if the clock was ahead before the start, ten ticks must confirm it.
+        return .after(steps < Self.witnesses || isCorrecting ? .milliseconds(100) : .seconds(1))
     }
 
     /// Appends a tick. Returns the offset after it.

@@ -205,6 +205,7 @@ internal import Log
         var change: ControlRecord.Change = ControlRecord.Change(
             after: request.after, operations: request.operations, author: seat.own?.incarnation,
             askedOf: other(request.askedOf))
+        change.access = request.access
         if !request.operations.onlyDrop { change.wire = max(change.wire, WireVersions.relations) }
         if state.catalog.relations.count >= Self.hashedMax {
             change.wire = max(change.wire, WireVersions.statePieces)
@@ -233,10 +234,10 @@ internal import Log
 
     private func checkCount(_ new: Int) throws(CoordinationError) {
         let count = state.catalog.relations.count
-        guard count + new > Catalog.relationsMax else { return }
+        guard count + new > CatalogState.relationsMax else { return }
         throw CoordinationError(
             .refused,
-            "a pipeline has \(Catalog.relationsMax) relations at most, and this one has \(count): drop some, or run another node with its own log"
+            "a pipeline has \(CatalogState.relationsMax) relations at most, and this one has \(count): drop some, or run another node with its own log"
         )
     }
 

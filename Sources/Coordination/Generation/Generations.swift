@@ -240,9 +240,7 @@ internal import Synchronization
 
     /// The views that have paused the pipeline are gone or suspended. A new generation runs the others.
     private func untilNoPluginIsLacked() async -> Outcome {
-        while !seat.lackedPlugins.isEmpty {
-            do { try await Task.sleep(for: .milliseconds(100)) } catch { return .background }
-        }
+        guard await News(.catalog, context).wait(until: { seat.lackedPlugins.isEmpty }) else { return .background }
         mayBeginAgain = true
         return .broken(CoordinationError(.superseded, "no plug-in is lacking any more"))
     }

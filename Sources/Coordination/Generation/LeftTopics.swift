@@ -64,7 +64,11 @@ internal import Logging
     private var needed: Set<String> {
         let state: ControlState = control.state
         var names = Set(state.orderedTopics.map { OutsideTopics.memoTopic(of: $0, in: context.log) })
-        for sink in state.sinks + generation.progress.sinks.sinks {
+        // A rollback may bring these back.
+        let stopped: [SinkDefinition] = state.catalog.releases.kept.flatMap(\.stoppedSinks).compactMap { sink in
+            state.catalog.with(stopped: sink).flatMap { SinkDefinition(sink.relation, $0) }
+        }
+        for sink in state.sinks + generation.progress.sinks.sinks + stopped {
             let topics = SinkLog.topics(of: sink, in: context.log)
             names.formUnion([topics.batches, topics.deadLetters])
         }

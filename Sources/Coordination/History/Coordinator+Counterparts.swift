@@ -29,7 +29,7 @@ extension Coordinator {
 
     /// Whether its other side is a database. People take files and records away on purpose.
     func isComparedByDefault(_ relation: Relation) -> Bool {
-        let catalog: Catalog = control.state.catalog
+        let catalog: CatalogState = control.state.catalog
         guard relation.standby == nil, hasCounterpart(relation) else { return false }
         return relation.schema.map { isOn("verify", $0.connector, catalog.connected($0.options)) }
             ?? SinkDefinition(relation, catalog).map { isOn("verify", $0.connector, $0.options) } ?? false

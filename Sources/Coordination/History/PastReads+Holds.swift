@@ -10,7 +10,8 @@ extension Coordinator {
 extension PastReads {
     /// The rows of views at the epoch at which an expectation holds some of them.
     func read(
-        _ relations: [RelationID], for query: QueryPlan?, heldBy hold: ViewHold, _ catalog: Catalog, timeout: Duration
+        _ relations: [RelationID], for query: QueryPlan?, heldBy hold: ViewHold, _ catalog: CatalogState,
+        timeout: Duration
     ) async throws(CoordinationError) -> ViewRead {
         // A statement that writes must never take the old rows of a table for its present ones.
         if relations.contains(where: { catalog[$0]?.isQueryable != true || catalog[$0]?.expectation != nil }) {

@@ -14,7 +14,7 @@ extension Coordinator {
     ) async throws(CoordinationError) -> ViewRead {
         // The versions of a release are compared as they are.
         if case .pinned(let pinned) = point, let hold: ViewHold = pinned.holds.oldest(over: relations),
-            relations.allSatisfy({ served.catalog[$0]?.standby == nil })
+            relations.allSatisfy({ !served.catalog.standsBy($0) })
         {
             return try await pastReads.read(relations, for: query, heldBy: hold, served.catalog, timeout: timeout)
         }

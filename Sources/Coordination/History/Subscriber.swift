@@ -17,6 +17,12 @@ package final class Subscriber: Sendable {
         /// Comes after the queue.
         var end: CoordinationError?
         var listener: (@Sendable () -> Void)?
+        /// See ``vet(_:)``. Changes after the epoch wait for it.
+        var test: (@Sendable () async -> CoordinationError?)?
+        var tested: Epoch = .max
+        var isTesting: Bool = false
+
+        var isHeldBack: Bool { (first ?? queue.first).map { $0.epoch > tested } == true }
     }
 
     /// The bytes of merged changes that may wait, unless a client asks for another budget.
@@ -48,7 +54,7 @@ package final class Subscriber: Sendable {
                 if let end: CoordinationError = state.end, !state.isMerging { throw end }
                 return nil
             }
-            guard next.byteCount <= bytesMax else { return nil }
+            guard next.byteCount <= bytesMax, !state.isHeldBack else { return nil }
             if state.first == nil {
                 state.queue.removeFirst()
                 state.weight -= next.byteCount + Self.epochWeight
@@ -61,7 +67,7 @@ package final class Subscriber: Sendable {
 
     /// Whether ``take(upTo:)`` has changes or an error.
     package var hasNews: Bool {
-        state.withLock { $0.first != nil || !$0.isMerging && (!$0.queue.isEmpty || $0.end != nil) }
+        state.withLock { !$0.isHeldBack && ($0.first != nil || !$0.isMerging && (!$0.queue.isEmpty || $0.end != nil)) }
     }
 
     /// Returns when there may be news, every few seconds, or when the task is cancelled. One task may wait at a time.
@@ -77,6 +83,30 @@ package final class Subscriber: Sendable {
             return state.listener
         }
         if let listener { listener() } else { bell.ring() }
+    }
+
+    /// From now on, changes go out only after `test` has run behind their epoch. Its error ends the subscription.
+    package func vet(_ test: @escaping @Sendable () async -> CoordinationError?) {
+        state.withLock { state in
+            state.test = test
+            state.tested = .min
+        }
+        wake()
+    }
+
+    private func beginTest(_ state: inout State) {
+        guard let test = state.test, !state.isTesting, let epoch: Epoch = (state.queue.last ?? state.first)?.epoch,
+            epoch > state.tested
+        else { return }
+        state.isTesting = true
+        Task {
+            if let error: CoordinationError = await test() { return close(error) }
+            self.state.withLock { state in
+                state.tested = epoch
+                state.isTesting = false
+            }
+            wake()
+        }
     }
 
     // MARK: The node
@@ -126,6 +156,10 @@ package final class Subscriber: Sendable {
     }
 
     func wake() {
-        if let listener: @Sendable () -> Void = state.withLock({ $0.listener }) { listener() } else { bell.ring() }
+        let listener: (@Sendable () -> Void)? = state.withLock { state in
+            beginTest(&state)
+            return state.listener
+        }
+        if let listener { listener() } else { bell.ring() }
     }
 }

@@ -270,7 +270,6 @@ internal import Logging
     /// Runs the connectors, each in its own task, until the task is cancelled.
     func run() async {
         await withDiscardingTaskGroup { group in
-            group.addTask { await self.findLeftSources() }
             group.addTask { await self.aides.run { await self.jobsOfAides() } }
             while !Task.isCancelled {
                 if isOutdated { update() }
@@ -302,38 +301,30 @@ internal import Logging
         bell.ring()
     }
 
+    /// The version of the last look, and the topics that were looked at since their source last had tables.
+    typealias Search = (version: Int64?, seen: Set<String>)
+
     /// On the driver, looks for the positions of sources that have no tables any more.
-    private func findLeftSources() async {
-        var version: Int64?
-        // Topics that were looked at since their source last had tables.
-        var seen: Set<String> = []
-        while true {
-            do { try await Task.sleep(for: .milliseconds(500)) } catch { return }
-            guard generation.leads, generation.progress.isCaughtUp else {
-                (version, seen) = (nil, [])
-                continue
+    func findLeftSources(_ search: inout Search) async throws -> Wake {
+        let next: Wake = .on(.catalog, after: .milliseconds(500), within: .seconds(1))
+        if !generation.progress.isCaughtUp { search = (nil, []) }
+        guard generation.progress.isCaughtUp, search.version != state.catalogVersion else { return next }
+        let present: Int64 = state.catalogVersion
+        let needed: Set<String> = Set(state.sourceGroups.map { PositionLog.topic(of: $0.id, in: context.log) })
+        // A source may come and go between two looks.
+        search.seen.subtract(needed.union(recent))
+        recent = needed
+        let all: [String] = try await context.log.topics().map(\.name)
+        search.seen.formIntersection(all)
+        for topic in all
+        where topic.hasPrefix(PositionLog.topicPrefix) && !needed.contains(topic) && !search.seen.contains(topic) {
+            if let group: SourceGroup = try await SourceStart.source(withPositionsIn: topic, context.log) {
+                left.insert(group.id)
+                noteChange()
             }
-            guard version != state.catalogVersion else { continue }
-            let present: Int64 = state.catalogVersion
-            let needed: Set<String> = Set(state.sourceGroups.map { PositionLog.topic(of: $0.id, in: context.log) })
-            // A source may come and go between two looks.
-            seen.subtract(needed.union(recent))
-            recent = needed
-            do {
-                let all: [String] = try await context.log.topics().map(\.name)
-                seen.formIntersection(all)
-                for topic in all
-                where topic.hasPrefix(PositionLog.topicPrefix) && !needed.contains(topic) && !seen.contains(topic) {
-                    if let group: SourceGroup = try await SourceStart.source(withPositionsIn: topic, context.log) {
-                        left.insert(group.id)
-                        noteChange()
-                    }
-                    seen.insert(topic)
-                }
-                version = present
-            } catch {
-                context.logger.debug("dropped sources were not looked for", metadata: ["error": "\(error)"])
-            }
+            search.seen.insert(topic)
         }
+        search.version = present
+        return next
     }
 }

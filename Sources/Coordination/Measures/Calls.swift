@@ -34,7 +34,7 @@ extension Measures {
     }
 
     /// The waits of each relation, and of those that it reads.
-    package func waits(_ catalog: Catalog) -> [RelationID: [(calls: Calls, wait: Calls.Wait)]] {
+    package func waits(_ catalog: CatalogState) -> [RelationID: [(calls: Calls, wait: Calls.Wait)]] {
         var found: [RelationID: [(calls: Calls, wait: Calls.Wait)]] = [:]
         for own in calls ?? [] {
             for (caller, wait) in own.waits {

@@ -52,7 +52,8 @@ struct Gauges {
     mutating func follow(_ state: ControlState) {
         guard catalogVersion != state.catalogVersion else { return }
         (catalogVersion, wiring) = (state.catalogVersion, Wiring(state.catalog))
-        let (catalog, topics): (Catalog, Set<String>) = (state.catalog, Set(state.orderedTopics.map(\.frontierName)))
+        let catalog: CatalogState = state.catalog
+        let topics: Set<String> = Set(state.orderedTopics.map(\.frontierName))
         history = history.filter { catalog[$0.key] != nil }
         watches = watches.filter { catalog[$0.key] != nil }
         relations = relations.filter { catalog[$0.key] != nil }

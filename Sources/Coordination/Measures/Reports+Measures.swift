@@ -34,30 +34,32 @@ extension Reports {
 
     private var now: Int64 { context.now.microseconds }
 
-    /// Runs until the task is cancelled.
-    func runGauges() async {
+    /// The last sample, and the last sign of work.
+    struct Sampling: Sendable {
         var last: (time: Int64, work: Int64) = (0, 0)
         var activity: (state: [Int64], time: Int64) = ([], 0)
-        while true {
-            do { try await Task.sleep(for: .microseconds(Self.samplePause.lowerBound)) } catch { return }
-            guard generation.leads, let part: Part = generation.part else {
-                // Between two generations it keeps what it has. Once another node drives, that is out of date.
-                if generation.part != nil, gauges.time != nil { gauges = Gauges() }
-                continue
-            }
-            let progress: EpochProgress = epochs
-            let seen: [Int64] = [progress.begun.epoch.rawValue, state.version]
-            if seen != activity.state || progress.isBusy { activity = (seen, now) }
-            ageMemory.isAtRest = last.time - activity.time > Trend.window
-            let pause: Int64 =
-                ageMemory.isAtRest
-                ? last.work * Self.idleShare
-                : min(last.work * Self.sampleShare, Self.samplePause.upperBound)
-            guard now - last.time >= pause else { continue }
-            let work: Int64 = await sample(part)
-            last = (now, work)
-            context.news.announce(.status)
+    }
+
+    func sampleIfDue(_ own: inout Sampling) async -> Wake {
+        let next: Wake = .after(.microseconds(Self.samplePause.lowerBound))
+        guard generation.leads, let part: Part = generation.part else {
+            // Between two generations it keeps what it has. Once another node drives, that is out of date.
+            if generation.part != nil, gauges.time != nil { gauges = Gauges() }
+            return next
         }
+        let progress: EpochProgress = epochs
+        let seen: [Int64] = [progress.begun.epoch.rawValue, state.version]
+        if seen != own.activity.state || progress.isBusy { own.activity = (seen, now) }
+        ageMemory.isAtRest = own.last.time - own.activity.time > Trend.window
+        let pause: Int64 =
+            ageMemory.isAtRest
+            ? own.last.work * Self.idleShare
+            : min(own.last.work * Self.sampleShare, Self.samplePause.upperBound)
+        guard now - own.last.time >= pause else { return next }
+        let work: Int64 = await sample(part)
+        own.last = (now, work)
+        context.news.announce(.status)
+        return next
     }
 
     /// Returns how many microseconds it has computed.

@@ -13,7 +13,7 @@ package struct Wiring: Sendable {
     /// The tables that it reads, directly or not. A table reads itself.
     package private(set) var tables: [RelationID: Set<RelationID>] = [:]
 
-    package init(_ catalog: Catalog = Catalog()) {
+    package init(_ catalog: CatalogState = CatalogState()) {
         for node in catalog.nodes {
             nodes[node.id] = node
             for input in node.inputs { consumers[input, default: []].append(node.id) }

@@ -20,6 +20,14 @@ extension NodeSeat {
     /// - Throws: ``CoordinationError``: `refused` with the reason if the request is not possible, or `conflict` if it
     ///   was not accepted.
     func perform(_ action: AdminAction, reason: String) async throws(CoordinationError) -> Bool {
+        // After all nodes have lost their disks, no member is left to remove another.
+        if own == nil, refusal != nil, case .remove(let name, isForced: true) = action,
+            let life = control.state.cluster.life(named: name)
+        {
+            _ = try await control.decide(
+                .cluster(.leave(ClusterRecord.Leave(author: life.node.incarnation, reason: reason))))
+            return true
+        }
         guard let own else {
             let reason = refusal.map { "the cluster refuses this node: \($0)" }
             throw CoordinationError(

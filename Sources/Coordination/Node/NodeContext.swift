@@ -105,27 +105,6 @@ struct NodeContext: Sendable {
     }
 }
 
-/// Dataprism's own topics.
-enum PlatformTopic {
-    /// Names with this prefix belong to Dataprism itself.
-    static let prefix = "_dataprism."
-
-    static let control = TopicPartition(prefix + "control", 0)
-    static let epochs = TopicPartition(prefix + "epochs", 0)
-    /// The topic of ticks. A tick's append time is the time.
-    static let clock = TopicPartition(prefix + "clock", 0)
-    /// The topic in which nodes ask whether the coordinator is still there, and in which it answers. No epoch covers
-    /// it, so only nodes that read it have any work.
-    static let signs = TopicPartition(prefix + "signs", 0)
-    /// The topic in which readers say which snapshots and records they need. The first of them creates it.
-    static let holds = TopicPartition(prefix + "holds", 0)
-    /// The rows of transactions that also change the catalog, until they are in their topics. The first of them creates it.
-    static let commits: TopicPartition = TopicPartition(prefix + "commits", 0)
-    /// The audit log: changes, and apart from them log-ins and refusals. Its first entry creates it.
-    static let changesAudit: TopicPartition = TopicPartition(prefix + "audit", 0)
-    static let entriesAudit: TopicPartition = TopicPartition(prefix + "audit", 1)
-}
-
 extension LogError {
     /// Whether the same call may succeed later.
     var isTransient: Bool {

@@ -6,7 +6,8 @@ extension Coordinator {
     /// Replays a graph up to the epoch that queries see. Returns the messages of its rows that wait for an answer.
     ///
     /// - Parameter catalog: it has the graph's tables, which may be those of a release that is only planned.
-    package func questions(of graph: [GraphNode], in catalog: Catalog) async throws(CoordinationError) -> [String] {
+    package func questions(of graph: [GraphNode], in catalog: CatalogState) async throws(CoordinationError) -> [String]
+    {
         guard !graph.isEmpty else { return [] }
         try served.check()
         guard let moment: Moment = served.serving?.moment else { throw served.catchingUp }

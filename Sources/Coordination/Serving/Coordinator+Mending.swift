@@ -21,7 +21,7 @@ extension Coordinator {
     package func dismiss(_ amendment: Amendment, of table: Relation) async throws(CoordinationError) {
         while true {
             let state: ControlState = control.state
-            guard state.catalog[table.id]?.kind == table.kind, state.catalog[table.id]?.standby == nil,
+            guard state.catalog.entry(table.id)?.kind == table.kind,
                 !state.catalog.releases.open.contains(where: { $0.ids.contains(table.id) })
             else {
                 throw CoordinationError(.conflict, "\"\(table.name)\" was changed meanwhile; run the statement again")
@@ -102,7 +102,7 @@ extension Coordinator {
     @discardableResult
     package nonisolated func store(_ make: (Releases) throws -> Release) async throws -> Release {
         while true {
-            let (catalog, version): (Catalog, Int64) = await self.catalog()
+            let (catalog, version): (CatalogState, Int64) = await self.catalogState
             let release: Release = try make(catalog.releases)
             do throws(CoordinationError) {
                 try await change([.release(release)], after: version)

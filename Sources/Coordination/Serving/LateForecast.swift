@@ -23,7 +23,7 @@ package final class LateForecast: Sendable {
     private let known: Mutex<[RelationID: [Known]]> = Mutex([:])
 
     /// Takes the reports that are further than what it knows. Call it before each append.
-    func learn(_ topic: ControlState.Topic, _ reports: SourceReports, _ catalog: Catalog) {
+    func learn(_ topic: ControlState.Topic, _ reports: SourceReports, _ catalog: CatalogState) {
         known.withLock { known in
             for table in topic.tables where table.schema.lateTime != nil {
                 let id: RelationID = table.schema.id

@@ -6,7 +6,7 @@ internal import Synchronization
 
 /// What the node's actor has found out for the look-ups of one relation. With it, a session finds a row on its own thread.
 package final class LookUpTicket: Sendable {
-    package let catalog: Catalog
+    package let catalog: CatalogState
     package var epoch: Epoch { serving.epoch }
     /// What waits for its epoch.
     package let point: Frontier
@@ -22,7 +22,8 @@ package final class LookUpTicket: Sendable {
     private let end: Int64
 
     fileprivate init(
-        _ relation: Relation, _ catalog: Catalog, _ serving: Serving, route: [Int], shards: [Int: ViewShard], end: Int64
+        _ relation: Relation, _ catalog: CatalogState, _ serving: Serving, route: [Int], shards: [Int: ViewShard],
+        end: Int64
     ) {
         (self.relation, key, types) = (relation.id, relation.key, relation.key.map { relation.columns[$0].type })
         point = Frontier(epoch: serving.epoch)
@@ -67,7 +68,7 @@ final class LookUpTickets: Sendable {
     fileprivate struct State {
         /// nil inside says that the relation's rows must be found by a query.
         var tickets: [RelationID: LookUpTicket?] = [:]
-        var catalog: Catalog?
+        var catalog: CatalogState?
         var end: Int64 = 0
     }
 
@@ -81,9 +82,9 @@ final class LookUpTickets: Sendable {
 }
 
 extension Coordinator {
-    /// The same as ``catalogForQueries()``, but usually without a change of threads.
-    package nonisolated func currentCatalog() async -> Catalog {
-        if let catalog: Catalog = served.tickets.current?.catalog { return catalog }
+    /// The same as ``servedState``, but usually without a change of threads.
+    package nonisolated func currentCatalog() async -> CatalogState {
+        if let catalog: CatalogState = served.tickets.current?.catalog { return catalog }
         return await served.renewTickets().catalog
     }
 
@@ -109,11 +110,12 @@ extension Coordinator {
 
 extension Served {
     /// Begins another round of tickets, unless one is running.
-    fileprivate func renewTickets() -> (catalog: Catalog, end: Int64) {
-        if let state: LookUpTickets.State = tickets.current, let known: Catalog = state.catalog {
+    fileprivate func renewTickets() -> (catalog: CatalogState, end: Int64) {
+        if let state: LookUpTickets.State = tickets.current, let known: CatalogState = state.catalog {
             return (known, state.end)
         }
-        let (known, end): (Catalog, Int64) = (catalog, MonotonicClock.nanoseconds + LookUpTickets.life * 1000)
+        let known: CatalogState = catalog
+        let end: Int64 = MonotonicClock.nanoseconds + LookUpTickets.life * 1000
         tickets.state.withLock { $0 = LookUpTickets.State(catalog: known, end: end) }
         return (known, end)
     }
@@ -123,7 +125,7 @@ extension Reads {
     fileprivate var mayAnswer: Bool { seat.holdsLease && !served.isOutlived }
 
     fileprivate func ticket(for id: RelationID) async -> LookUpTicket? {
-        let (catalog, end): (Catalog, Int64) = served.renewTickets()
+        let (catalog, end): (CatalogState, Int64) = served.renewTickets()
         var ticket: LookUpTicket?
         if let relation: Relation = catalog[id], let output: OperatorID = relation.node, served.phase != .stopped,
             !served.isOutlived, seat.holdsLease(at: context.now + LookUpTickets.life),

@@ -25,7 +25,9 @@ extension Reads {
         let held: HeldRecords = try await replays.records(of: id)
         var source: TableLog = held.log(as: held.table.schema)
         do throws(CoordinationError) {
-            source.parts = try await parts(of: held.table, in: held.topic, RowAccess(fragment, key: []), at: serving)
+            let access = RowAccess(fragment, key: [])
+            source.parts = try await parts(of: held.table, in: held.topic, access, at: serving)
+            if held.table.schema.isArchived, fragment.top == nil { await source.skip(outside: access.ranges) }
         } catch {
             await held.release()
             throw error

@@ -56,7 +56,7 @@ package struct ViewRead: Sendable {
     }
 
     private var state: ControlState { control.state }
-    private var catalog: Catalog { served.catalog }
+    private var catalog: CatalogState { served.catalog }
     private var epochs: EpochProgress { generation.progress }
 
     /// The rows of all `relations` at the newest committed epoch that covers `after`. Waits for such an epoch.

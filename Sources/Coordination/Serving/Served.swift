@@ -140,7 +140,7 @@ internal import Synchronization
     }
 
     /// The relations that queries can name.
-    var catalog: Catalog {
+    var catalog: CatalogState {
         guard let serving, !control.state.switches.isEmpty else { return control.state.catalog }
         return control.state.catalogForQueries(
             isPending: serving.awaits, hasRows: serving.isActive)
@@ -297,5 +297,14 @@ internal import Synchronization
         var bytes: [UInt8] = []
         for delta in deltas { DeltaCodec.encode(delta, to: &bytes) }
         return bytes
+    }
+}
+
+extension Serving {
+    var moment: Moment { Moment(epoch: epoch, frontier: frontier, clock: clock) }
+
+    /// Whether these workers have computed that epoch of a relation. They may have forgotten it since.
+    func hasSeen(_ epoch: Epoch, of id: RelationID) -> Bool {
+        epoch <= self.epoch && stale[id] == nil && activeSince[id].map { $0 <= epoch } == true
     }
 }

@@ -16,7 +16,7 @@ extension Coordinator {
         guard let topic: ControlState.Topic = table.schema.flatMap({ state.topics[$0.topic] }),
             topic.plan.origin.isStored
         else { throw refuse("its records are not in the log; remove them at their source, and replay its views") }
-        let tables: [RelationID] = topic.tables.map(\.schema.id).filter { state.catalog[$0]?.standby == nil }
+        let tables: [RelationID] = topic.tables.map(\.schema.id).filter { !state.catalog.standsBy($0) }
         if let other: RelationID = tables.first(where: { $0 != table.id }) {
             throw refuse("\"\(state.catalog.name(of: other))\" reads the same topic; drop that table first")
         }
@@ -25,7 +25,7 @@ extension Coordinator {
             // Its last state is in old snapshots, and these have to go.
             if let reason: String = state.suspension(of: id) { throw refuse(reason) }
         }
-        let readers: [RelationID] = state.readers(ofTopic: topic.plan.name).filter { state.catalog[$0]?.standby == nil }
+        let readers: [RelationID] = state.readers(ofTopic: topic.plan.name).filter { !state.catalog.standsBy($0) }
         if let id: RelationID = readers.first(where: { served.serving?.isActive($0) != true }) {
             throw refuse("\"\(state.catalog.name(of: id))\" is not up to date; wait until it is built")
         }
@@ -172,6 +172,11 @@ extension Coordinator {
         return true
     }
 
+    /// Returns when the changes that were decided have taken effect, if there are snapshots.
+    package func settleChanges() async throws(CoordinationError) {
+        if snapshots.store != nil { _ = try await makeSnapshot() }
+    }
+
     /// Makes a whole snapshot, and deletes all that have state from before now. Returns whether their files are gone.
     package func replaceSnapshots() async throws(CoordinationError) -> Bool {
         guard let store: SnapshotStore = snapshots.store else { return true }
@@ -205,7 +210,13 @@ extension Coordinator {
     /// Overwrites records in the log, if that can do it, and in the archive.
     package nonisolated func overwrite(_ erased: OffsetSet, of topic: String, readBy table: TableSchema?) async throws {
         try await overwriteInLog(erased, of: topic, readBy: table)
-        try await retention.archiver.erase(erased, of: topic)
+        try await retention.archiver.erase(erased, of: topic, emptiesLog: await erasesByArchiving(topic))
+    }
+
+    /// Kafka can only delete a topic's first records. With an archive, that loses nothing.
+    package func erasesByArchiving(_ topic: String) async -> Bool {
+        guard !canOverwrite, control.state.archivingTable(of: topic)?.schema.isArchived == true else { return false }
+        return await reasonToKeep(topic: topic) == nil
     }
 
     private nonisolated func overwriteInLog(_ erased: OffsetSet, of topic: String, readBy table: TableSchema?)

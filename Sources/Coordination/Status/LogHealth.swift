@@ -206,17 +206,15 @@ struct WatchedLog: EventLog {
 }
 
 extension NodeContext {
-    /// Asks the log once a second whether it has room, until the task is cancelled. Dataprism's own writes would not
+    /// Asks the log once a second whether it has room. Dataprism's own writes would not
     /// show a full disk, because they use the reserve.
-    func watchRoom() async {
-        while true {
-            do throws(LogError) {
-                try await log.checkRoom()
-            } catch {
-                logger.debug("the log has no free space", metadata: ["error": "\(error.description)"])
-            }
-            do { try await Task.sleep(for: .seconds(1)) } catch { return }
+    func checkRoom() async -> Wake {
+        do throws(LogError) {
+            try await log.checkRoom()
+        } catch {
+            logger.debug("the log has no free space", metadata: ["error": "\(error.description)"])
         }
+        return .after(.seconds(1))
     }
 }
 

@@ -138,7 +138,8 @@ extension Coordinator {
 
     /// Whether queries get the tables that the transaction has written to. Former ones must not show its rows.
     private func hasTables(_ commit: PendingCommit) -> Bool {
-        let (catalog, shown): (Catalog, Catalog) = (control.state.catalog, served.catalog)
+        let catalog: CatalogState = control.state.catalog
+        let shown: CatalogState = served.catalog
         return commit.rows.keys.flatMap { catalog.relations(with: .topic($0)) }.allSatisfy {
             $0.standby != nil || shown[named: $0.name]?.id == $0.id
         }

@@ -162,7 +162,7 @@ package final class TableTurn: Sendable {
             guard let relation: Relation = control.state.catalog[id] else { return true }
             // A release's version has its rows before queries know it by its name.
             return served.serving?.isActive(id) == true
-                && (relation.standby != nil || served.catalog[id]?.standby == nil)
+                && (relation.standby != nil || !served.catalog.standsBy(id))
         }
     }
 

@@ -101,6 +101,7 @@ package final class ColdRows {
 
     /// Whether the index with this order is complete. If not, it gets more rows, which takes a few milliseconds.
     package func build(index keys: [SortKey]) -> Bool {
+        guard keys[0].words == nil else { return true }
         guard let index: ColdIndex = indexes[keys[0]] else {
             // The store may have only a part of the last change so far.
             let new: ColdIndex = ColdIndex(keys[0], of: history.last?.before ?? store.version, on: store.disk)

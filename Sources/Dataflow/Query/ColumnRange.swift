@@ -46,6 +46,8 @@ package struct ColumnRange: Sendable {
 struct RangeFinder {
     /// By column of the relation.
     private(set) var ranges: [Int: ColumnRange] = [:]
+    /// What `@@` asks of the words of columns.
+    private(set) var searches: [SortKey: SearchQuery] = [:]
     /// A condition is never true.
     private(set) var isEmpty: Bool = false
     /// For each column that conditions can name, the column of the relation that it is.
@@ -71,6 +73,12 @@ struct RangeFinder {
                 parts.allSatisfy({ $0.column == column && $0.symbol == "=" })
             else { return }
             ranges[column, default: ColumnRange()].add(values: Column.concatenating(parts.map(\.value)))
+        case .call(SearchFunctions.prefix + "match(text,text)", let operands, _):
+            guard var key = SortKey(wordsOf: operands[0]), let column: Int = origins[key.column],
+                case .text(let text)? = Self.constant(operands[1])?.datum(at: 0)
+            else { return }
+            key.column = column
+            do { searches[key] = try SearchQuery(parsing: text.utf8) } catch { return }
         case .call(let key, let operands, _) where key.hasPrefix("= any("):
             guard let column: Int = column(operands[0]), let array: Column = Self.constant(operands[1]),
                 case .array(let elements, _, _) = array.datum(at: 0), array.type.element == operands[0].type

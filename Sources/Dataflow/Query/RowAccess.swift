@@ -15,6 +15,7 @@ package struct RowAccess: Sendable {
     package let order: [SortKey]
     /// How many rows of that order count.
     package let limit: Int?
+    fileprivate let searches: [SortKey: SearchQuery]
     /// Of the ranges alone.
     let sieve: RowSieve
     package private(set) var path: Path = .all
@@ -36,6 +37,7 @@ package struct RowAccess: Sendable {
             finder.limit(column, to: wanted[0])
         }
         (ranges, limit) = (finder.ranges, fragment.top?.limit)
+        searches = finder.searches
         sieve = RowSieve(finder.ranges, types: fragment.nodes[0].types)
         order = finder.sources(of: fragment.top?.orderBy ?? [])
         if finder.isEmpty || limit == 0 {
@@ -79,7 +81,8 @@ package struct IndexScan: Sendable {
     /// The values of the first keys.
     private(set) var fixed: [Column] = []
     /// What is known of the next key.
-    let range: ColumnRange?
+    private(set) var range: ColumnRange?
+    private var search: SearchQuery?
     /// How many keys behind the fixed ones give the query's order.
     private(set) var ordering: Int = 0
     private(set) var isReversed: Bool = false
@@ -90,6 +93,11 @@ package struct IndexScan: Sendable {
     /// nil if the index is of no use.
     fileprivate init?(_ keys: [SortKey], _ access: RowAccess) {
         self.keys = keys
+        guard keys[0].words == nil else {
+            search = access.searches[keys[0]]
+            guard search == nil else { return }
+            return nil
+        }
         for key in keys {
             guard let values: Column = access.ranges[key.column]?.values, values.count == 1 else { break }
             fixed.append(values)
@@ -107,6 +115,7 @@ package struct IndexScan: Sendable {
     }
 
     fileprivate var worth: Int {
+        if search != nil { return 9 }
         let ends: Int = (range?.low == nil ? 0 : 1) + (range?.high == nil ? 0 : 1)
         return 8 * fixed.count + (range?.values == nil ? 2 * ends : 7) + (ordering > 0 ? 3 : 0)
     }
@@ -114,6 +123,7 @@ package struct IndexScan: Sendable {
     /// The slots of at least the first `count` rows of the query's order, or of all rows if the index does not give that
     /// order. nil if they are too many.
     package func slots(of index: RowIndex, first count: Int) -> (slots: [Int32], isAll: Bool)? {
+        if let search { return index.words?.slots(for: search, most: Self.rowsMax).map { ($0, true) } }
         guard let values: Column = range?.values else {
             let (start, end): (RowIndex.End, RowIndex.End) = (self.end(isStart: true), self.end(isStart: false))
             return index.slots(

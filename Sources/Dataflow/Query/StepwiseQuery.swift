@@ -16,7 +16,7 @@ package struct StepwiseQuery: Sendable {
         var relations: [RelationID: Relation] = [:]
         let links: JoinLinks
 
-        init(_ given: QueryPlan, _ catalog: Catalog) {
+        init(_ given: QueryPlan, _ catalog: CatalogState) {
             var plan: QueryPlan = given
             plan.recursions = nil
             plan.isAnalyzed = nil
@@ -48,7 +48,7 @@ package struct StepwiseQuery: Sendable {
     }
 
     private let query: QueryPlan
-    private let catalog: Catalog
+    private let catalog: CatalogState
     private let main: Split
 
     private static let bytesMax: Int = 16 << 20
@@ -56,7 +56,7 @@ package struct StepwiseQuery: Sendable {
     private static let looksMax: Int = 256
 
     /// All relations that it scans must be in shards. nil if there is nothing to gain.
-    package init?(_ query: QueryPlan, _ catalog: Catalog) {
+    package init?(_ query: QueryPlan, _ catalog: CatalogState) {
         let recursions: [QueryPlan.Recursion] = query.recursions ?? []
         guard !recursions.isEmpty || query.graph.nodes.contains(where: { $0.inputs.count > 1 }), query.hidden == nil,
             query.wanted == nil, query.isPlain,

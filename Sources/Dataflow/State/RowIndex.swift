@@ -10,6 +10,8 @@ package final class RowIndex {
     /// Over the columns of ``values``.
     let order: [SortKey]
     let values: RowStore
+    /// Set for an index for `@@`. It then has all entries.
+    let words: WordIndex?
     private var stage: Stage = .collecting
     /// What has changed since the sort began. Removed entries keep their values until it ends.
     private var changes: [(entry: Entry, isAdded: Bool)] = []
@@ -49,6 +51,8 @@ package final class RowIndex {
 
     init(keys: [SortKey], types: [DataType]) {
         self.keys = keys
+        words = keys[0].words.map(WordIndex.init)
+        if words != nil { stage = .complete }
         order = keys.enumerated().map { SortKey(column: $0, descending: $1.descending, nullsFirst: $1.nullsFirst) }
         values = RowStore(types: keys.map { types[$0.column] })
         isExact = keys.count == 1 && [.uint8, .int16, .int32, .int64].contains(values.types[0].storage)
@@ -57,19 +61,19 @@ package final class RowIndex {
     var byteCount: Int {
         var count: Int = entries.capacity + chunks.count * (Self.chunkMax + 4)
         if case .sorting(let sort) = stage { count += sort.capacity + 2 * changes.count }
-        return values.byteCount + count * MemoryLayout<Entry>.stride
+        return values.byteCount + count * MemoryLayout<Entry>.stride + (words?.byteCount ?? 0)
     }
 
     // MARK: Building
 
-    var isComplete: Bool { if case .complete = stage { true } else { false } }
+    var isComplete: Bool { if case .complete = stage { slotEnd == .max } else { false } }
 
     /// How many rows are not in their places yet. nil before it has all.
     var unsorted: Int? {
         switch stage {
         case .collecting: nil
         case .sorting(let sort): sort.remaining
-        case .complete: 0
+        case .complete: isComplete ? 0 : nil
         }
     }
 
@@ -103,6 +107,7 @@ package final class RowIndex {
 
     /// Adds those of the slots that it does not have. `columns` have the keys of their rows.
     func add(_ slots: UnsafeBufferPointer<Int32>, keys columns: [Column]) {
+        if let words { return words.add(slots, below: slotEnd, columns[0]) }
         guard let last: Int32 = slots.max() else { return }
         entries.grow(to: Int(min(last, slotEnd)) + 1, with: Entry(prefix: 0, row: -1, slot: 0))
         var numbers: [Int32] = Array(repeating: 0, count: slots.count)
@@ -149,6 +154,7 @@ package final class RowIndex {
     }
 
     func remove(_ slot: Int32) {
+        words?.remove(slot)
         guard slot < entries.count, entries[Int(slot)].row >= 0 else { return }
         let entry: Entry = entries[Int(slot)]
         entries[Int(slot)].row = -1

@@ -19,7 +19,7 @@ package enum SearchLanguage: String, Sendable {
         }
     }
 
-    func vector(_ text: String) -> SearchVector {
+    package func vector(_ text: String) -> SearchVector {
         SearchVector(words(text).map { ($0.word, [SearchVector.Position($0.position)]) })
     }
 

@@ -12,7 +12,7 @@ package struct LakeField: Sendable, Hashable, Codable {
     package var id: Int
     package var elementID: Int
     package var isRequired: Bool = false
-    private let isDocument: Bool
+    let isDocument: Bool
 
     /// The letter by which the shim knows each type, and Iceberg's name.
     private static let types: [DataType: (letter: Unicode.Scalar, name: String)] = [
@@ -106,7 +106,7 @@ package struct LakeField: Sendable, Hashable, Codable {
     }
 
     /// Undoes ``stored(_:lost:)``, as far as `need` asks.
-    static func restored(_ column: Column, as type: DataType, need: Need) throws -> Column {
+    package static func restored(_ column: Column, as type: DataType, need: Need) throws -> Column {
         guard column.type != type else { return column }
         if let element: DataType = type.element {
             var lists: Lists = Lists(column)

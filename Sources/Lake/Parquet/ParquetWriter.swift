@@ -29,7 +29,15 @@ package final class ParquetWriter {
     package private(set) var byteCount: Int = 0
     package private(set) var rowCount: Int = 0
     /// The least and the greatest value of each column of whole numbers or times, by the field's id.
-    package private(set) var bounds: [Int: ClosedRange<Int64>] = [:]
+    package var bounds: [Int: ClosedRange<Int64>] {
+        extremes.compactMapValues { column in
+            let ends: [Int64] = (0...1).compactMap { PartitionTransform.whole(column.datum(at: $0)) }
+            return ends.count == 2 ? ends[0]...ends[1] : nil
+        }
+    }
+    /// The same for all types with an order, as two rows: of the file, and of its last row group.
+    package private(set) var extremes: [Int: Column] = [:]
+    private(set) var lastExtremes: [Int: Column] = [:]
 
     /// A file is full with so many bytes. Larger ones take more memory, and longer to write again.
     package static let fullBytes: Int = 32 << 20
@@ -47,7 +55,11 @@ package final class ParquetWriter {
     package func write(_ columns: [Column]) throws -> [Chunk] {
         rowCount += columns[0].count
         return try columns.enumerated().map { place, column in
-            note(boundsOf: column, fields[place].id)
+            let id: Int = fields[place].id
+            lastExtremes[id] = fields[place].isDocument ? nil : Self.extremes(of: column)
+            if let new: Column = lastExtremes[id] {
+                extremes[id] = Self.extremes(of: .concatenating([extremes[id] ?? new, new]))
+            }
             let lists: Lists? = column.type.element == nil ? nil : Lists(column)
             let flat: Column = lists?.elements ?? column
             let values: ColumnBuffer = Self.arrowValues(flat)
@@ -82,6 +94,38 @@ package final class ParquetWriter {
         return Chunk(piece.bytes.raw, at: Int(piece.offset))
     }
 
+    private static func extremes(of column: Column) -> Column? {
+        guard column.type.element == nil, var least: Int = (0..<column.count).first(where: { !column.isNull($0) })
+        else { return nil }
+        var most: Int = least
+        for row in least..<column.count where !column.isNull(row) {
+            if RowOrder.compareValues(column, row, column, most) >= 0 {
+                most = row
+            } else if RowOrder.compareValues(column, row, column, least) < 0 {
+                least = row
+            }
+        }
+        return [Int32(least), Int32(most)].withUnsafeBufferPointer { column.gather($0) }
+    }
+
+    /// One of the ``extremes`` in Iceberg's binary form. Texts are cut to their first 16 characters, if those are ASCII.
+    package static func bound(_ column: Column, row: Int) -> [UInt8]? {
+        let bytes: [UInt8] = column.withRaw(row) { Array($0.prefix(17)) }
+        switch column.datum(at: row) {
+        case .numeric(let value):
+            return withUnsafeBytes(of: value.mantissa.bigEndian) {
+                $0.suffix((136 - value.mantissa.magnitude.leadingZeroBitCount) / 8).map(\.self)
+            }
+        // Iceberg puts −0 before 0, and leaves out NaN.
+        case .real(let value): return value.isNaN || value == 0 ? nil : bytes
+        case .double(let value): return value.isNaN || value == 0 ? nil : bytes
+        default:
+            return bytes.count <= 16
+                ? bytes
+                : column.type == .text && bytes.allSatisfy { $0 < 0x7F } ? bytes[..<15] + [bytes[15] + UInt8(row)] : nil
+        }
+    }
+
     private static func arrowValues(_ column: Column) -> ColumnBuffer {
         if column.type == .boolean {
             return column.withValues(as: UInt8.self) { values in Validity(count: values.count) { values[$0] != 0 }.words
@@ -93,18 +137,5 @@ package final class ParquetWriter {
             for row in $0.indices { mantissas.append(column.isNull(row) ? 0 : $0[row].mantissa) }
         }
         return mantissas.buffer
-    }
-
-    private func note(boundsOf column: Column, _ id: Int) {
-        guard [.int32, .int64].contains(column.type.storage) else { return }
-        var (least, most): (Int64, Int64) = (bounds[id]?.lowerBound ?? .max, bounds[id]?.upperBound ?? .min)
-        let wide: Column =
-            column.type.storage == .int64 ? column : column.mapped(to: .bigint) { (value: Int32) in Int64(value) }
-        wide.withValues(as: Int64.self) { values in
-            for row in values.indices where !column.isNull(row) {
-                (least, most) = (min(least, values[row]), max(most, values[row]))
-            }
-        }
-        if least <= most { bounds[id] = least...most }
     }
 }

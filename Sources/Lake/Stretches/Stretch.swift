@@ -20,6 +20,8 @@ package struct Stretch: Sendable, Hashable, Codable {
     package var rows: Int = 0
     /// See ``TableSchema/editions(in:start:)``.
     package var edition: UInt64 = 0
+    /// If it has a truncation of a table with a key: the offset below which that has removed all rows.
+    package var swept: Int64?
 
     /// It has all that a reader needs.
     package var name: String {

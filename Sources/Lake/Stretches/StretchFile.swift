@@ -53,6 +53,9 @@ package struct StretchFile: Sendable {
         let columns: [Chunk]
         /// Its ``Remainders``.
         let rest: Chunk
+        /// By the place of a column: the texts of its least and its greatest value, and the parts of its documents.
+        var extremes: [Int: [String]]?
+        var documents: [Int: DocumentParts]?
     }
 
     private let footer: ParquetFooter
@@ -74,7 +77,9 @@ package struct StretchFile: Sendable {
     /// Checks the whole file.
     package func check(_ bytes: [UInt8]) throws {
         for group in summary.groups {
-            for chunk in group.columns + [group.rest, group.frame].compactMap(\.self) {
+            for chunk in group.columns + [group.rest, group.frame].compactMap(\.self)
+                + (group.documents ?? [:]).values.flatMap(\.allChunks)
+            {
                 try chunk.checked(in: [FilePiece(offset: 0, bytes: bytes)])
             }
         }
@@ -87,14 +92,32 @@ package struct StretchFile: Sendable {
             && group.oddRuns <= max(group.records / Self.oddRunRecords, 256)
     }
 
+    /// The offsets of the groups that give this table no row within the ranges.
+    package func offsets(outside ranges: [Int: ColumnRange], form: UInt64) throws -> [Range<Int64>] {
+        try summary.groups.filter { group in
+            try form == summary.form && group.oddRuns == 0
+                && ranges.contains { place, range in
+                    try zip([range.high, range.low], group.extremes?[place] ?? []).enumerated().contains { side, pair in
+                        guard let bound: Column = pair.0?.value, bound.type == summary.fields[place].type else {
+                            return false
+                        }
+                        let own: Column = .repeating(
+                            try TextFormat.parse(pair.1, as: bound.type), type: bound.type, count: 1)
+                        return RowOrder.compare(bound, 0, own, 0).signum() == 2 * side - 1
+                    }
+                }
+        }.map(\.offsets)
+    }
+
     /// The bytes that this reader needs of a group.
     package func ranges(for wanted: WantedColumns?, group number: Int) -> [Range<Int>] {
         let (group, needs): (Group, [Need]?) = (
             summary.groups[number], serves(wanted, group: number) ? wanted?.needs : nil
         )
         let places: [Int] = needs.map { needs in needs.indices.filter { needs[$0] != .nothing } } ?? texts(of: group)
-        return places.map { group.columns[$0].range }
-            + [group.frame, needs == nil ? group.rest : nil].compactMap { $0?.range }
+        return places.flatMap { place in
+            needs.flatMap { group.documents?[place]?.chunks(for: $0[place]) } ?? [group.columns[place]]
+        }.map(\.range) + [group.frame, needs == nil ? group.rest : nil].compactMap { $0?.range }
     }
 
     private func texts(of group: Group) -> [Int] { group.columns.indices.filter { summary.fields[$0].type == .text } }
@@ -116,7 +139,8 @@ package struct StretchFile: Sendable {
         let columns: [Column?] = try wanted.needs.enumerated().map { place, need in
             need == .nothing
                 ? nil
-                : try LakeField.restored(column(place, group: number, pieces), as: wanted.types[place], need: need)
+                : try group.documents?[place]?.column(for: need, pieces)
+                    ?? LakeField.restored(column(place, group: number, pieces), as: wanted.types[place], need: need)
         }
         return ParsedRecords(
             offsets: offsets, recordBytes: group.bytes / group.records, wanted: wanted,

@@ -11,6 +11,7 @@ package final class StretchWriter {
     private let file: ParquetWriter
     private var summary: StretchFile.Summary
     private var oldest: Int64?
+    private var swept: Int64?
     /// Of the group that is being filled.
     private var offsets: Range<Int64>
     private var (frame, rest, rows): (Frame, [UInt8], [[Column]]) = (Frame(), [], [])
@@ -112,7 +113,13 @@ package final class StretchWriter {
     /// Decodes records, and returns their columns as they are stored.
     private func addRows(of raw: RawRecords, _ kinds: inout [Frame.Kind]) -> [Column] {
         guard let decoder, raw.firstOffset >= start else { return [] }
-        let (made, width): (Delta, Int) = (decoder.decode(raw).rows, decoder.schema.columns.count)
+        let batch: SourceBatch = decoder.decode(raw)
+        let made: Delta = batch.rows
+        let width: Int = decoder.schema.columns.count
+        for part in batch.parts ?? [] where part.count == 1 {
+            guard let end: Int64 = UpsertWeight.swept(by: part.weight(at: 0)) else { continue }
+            swept = max(swept ?? 0, min(end, part.columns[width + 1].withValues(as: Int64.self) { $0[0] }))
+        }
         guard made.count > 0 else { return [] }
         var (columns, lost): ([Column], Set<Int>) = (Array(made.columns[..<(width + 3)]), [])
         columns.append(
@@ -146,13 +153,21 @@ package final class StretchWriter {
         oldest = oldest ?? frame.runs.first?.time
         let packed: [UInt8] = frame.packed
         let isSmall: Bool = packed.count <= Self.smallFrameBytes
-        summary.groups.append(
-            StretchFile.Group(
-                offsets: offsets, newest: frame.runs.lazy.map(\.time).max() ?? 0, records: records, bytes: bytes,
-                oddRuns: frame.runs.count { $0.kind != .plain }, smallFrame: isSmall ? packed : [],
-                frame: isSmall ? nil : try file.write(aside: packed),
-                columns: rows.isEmpty ? [] : try file.write(joined(rows[...])),
-                rest: try file.write(aside: Zstd.pack(rest))))
+        let columns: [Column] = rows.isEmpty ? [] : joined(rows[...])
+        var group = StretchFile.Group(
+            offsets: offsets, newest: frame.runs.lazy.map(\.time).max() ?? 0, records: records, bytes: bytes,
+            oddRuns: frame.runs.count { $0.kind != .plain }, smallFrame: isSmall ? packed : [],
+            frame: isSmall ? nil : try file.write(aside: packed),
+            columns: rows.isEmpty ? [] : try file.write(columns), rest: try file.write(aside: Zstd.pack(rest)),
+            extremes: [:], documents: [:])
+        for (place, (own, column)) in zip(decoder?.schema.columns ?? [], columns).enumerated() {
+            if own.type == .jsonb { group.documents?[place] = try DocumentParts(of: column, writingTo: file) }
+            guard let ends: Column = file.lastExtremes[summary.fields[place].id],
+                (0...1).allSatisfy({ ends.withRaw($0) { $0.count <= 64 } })
+            else { continue }
+            group.extremes?[place] = (0...1).map { TextFormat.string(ends.datum(at: $0)) }
+        }
+        summary.groups.append(group)
         (offsets, frame, rows, records, bytes, joinedParts) = (end..<end, Frame(), [], 0, 0, 0)
         rest.removeAll(keepingCapacity: true)
     }
@@ -166,7 +181,7 @@ package final class StretchWriter {
             partition: partition, offsets: summary.groups[0].offsets.lowerBound..<end, footerBytes: footer.range.count,
             hash: footer.hash, bytes: bytes.count, oldest: oldest ?? 0, newest: summary.groups.map(\.newest).max() ?? 0,
             load: max(bytes.count, (summary.groups.count - 1) * ParquetWriter.fullBytes / Self.groupsMax),
-            rows: file.rowCount)
+            rows: file.rowCount, swept: swept)
         return (stretch, bytes)
     }
 }

@@ -48,6 +48,7 @@ extension KafkaConsumer {
             }
             defer { rd_kafka_NewTopic_destroy(topic) }
             for (name, value) in configuration { rd_kafka_NewTopic_set_config(topic, name, value) }
+            if replicas == 3 { rd_kafka_NewTopic_set_config(topic, "min.insync.replicas", "2") }
             var topics: [OpaquePointer?] = [topic]
             let event = try self.ask(RD_KAFKA_ADMIN_OP_CREATETOPICS, "cannot make topic \(name)") { options, queue in
                 rd_kafka_CreateTopics(self.client.pointer, &topics, 1, options, queue)
@@ -147,6 +148,29 @@ extension KafkaConsumer {
                 found[String(cString: topic)] = values
             }
             return found
+        }
+    }
+
+    /// Three replicas if there are so many brokers, and no fewer than this topic has. nil for the brokers' default.
+    func usualReplicas(beside topic: String) async throws(LogError) -> Int? {
+        let count: Int = try await metadata(of: topic, "cannot ask for the brokers") { found in
+            let own: Int32 =
+                found.topic_cnt > 0 && found.topics[0].partition_cnt > 0 ? found.topics[0].partitions[0].replica_cnt : 0
+            return Int(max(own, min(found.broker_cnt, 3)))
+        }
+        return count >= 3 ? count : nil
+    }
+
+    /// The number of brokers, and for each topic those of its partitions and its fewest replicas.
+    func layout() async throws(LogError) -> (brokers: Int, topics: [String: (partitions: Int, replicas: Int)]) {
+        try await metadata(of: nil, "cannot ask for the topics") { found in
+            var topics: [String: (partitions: Int, replicas: Int)] = [:]
+            for topic in UnsafeBufferPointer(start: found.topics, count: Int(found.topic_cnt))
+            where topic.partition_cnt > 0 {
+                let all = UnsafeBufferPointer(start: topic.partitions, count: Int(topic.partition_cnt))
+                topics[String(cString: topic.topic)] = (all.count, Int(all.map(\.replica_cnt).min() ?? 0))
+            }
+            return (Int(found.broker_cnt), topics)
         }
     }
 

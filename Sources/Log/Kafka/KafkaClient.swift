@@ -37,7 +37,8 @@ final class KafkaClient: @unchecked Sendable {
             guard let facility, strcmp(facility, "CONFWARN") != 0 else { return }
             guard level <= 5, let client, let text, let opaque = rd_kafka_opaque(client) else { return }
             let line = String(cString: text)
-            Context.of(opaque).complaint.withLock { $0 = line }
+            // That all brokers are down only follows from the line before.
+            Context.of(opaque).complaint.withLock { if $0.isEmpty || !line.hasSuffix("brokers are down") { $0 = line } }
             if strstr(text, "INVALID_PRODUCER_ID_MAPPING") != nil {
                 Context.of(opaque).isForgotten.store(true, ordering: .releasing)
             }
@@ -58,6 +59,8 @@ final class KafkaClient: @unchecked Sendable {
             throw LogError(.nameInvalid, "no Kafka client can be made: \(text)\(hint)")
         }
         pointer = client
+        // It fails, harmlessly, for a client that needs no tokens.
+        if let failure = rd_kafka_sasl_background_callbacks_enable(client) { rd_kafka_error_destroy(failure) }
     }
 
     /// The threads end in their own time, so nobody waits for a broker that does not answer.

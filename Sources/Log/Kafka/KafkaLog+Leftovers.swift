@@ -1,24 +1,51 @@
 /// Finds and deletes topics that nobody needs any more. Others may have topics on the same brokers.
 extension KafkaLog {
-    /// A topic is this log's if it has the prefix and the settings that the log gives, and if no other log can have made it.
     package func tableTopics() async throws(LogError) -> [TopicDescription] { try await tableTopics(named: nil) }
 
     package func reasonToKeep(topic name: String) async throws(LogError) -> String? {
         guard !name.hasPrefix(Self.ownPrefix), try await tableTopics(named: name).isEmpty,
             try await asker.partitionCounts()[prefix + name] != nil
         else { return nil }
-        let settings: [String] = Self.created.map { "\($0.key)=\($0.value)" }.sorted()
-        return "another system may have made the Kafka topic \(prefix + name), "
-            + "so Dataprism deletes none of its records. "
-            + "Choose another one with topic = '…', or hand it over by giving it \(settings.joined(separator: ", "))"
+        return "Dataprism has not made the Kafka topic \(prefix + name), so it deletes none of its records. "
+            + "Choose another one with topic = '…', or hand it over with ADOPT TOPIC \"\(name)\""
     }
 
+    /// A topic is this log's if the register has its id.
     private func tableTopics(named wanted: String?) async throws(LogError) -> [TopicDescription] {
+        let known: [String: String] = try await completeRegister()
+        var own: [TopicDescription] = []
+        for (full, count) in try await asker.partitionCounts().sorted(by: <) where full.hasPrefix(prefix) {
+            let name = String(full.dropFirst(prefix.count))
+            guard wanted ?? name == name, let id: String = known["own " + name] else { continue }
+            let found: String? = id == KafkaRegister.unknownID ? nil : try await asker.state(of: full)?.id
+            let isOwn: Bool =
+                if id == KafkaRegister.anyID { true } else if let found { found == id } else {
+                    try await !likelyTopics(named: name).isEmpty
+                }
+            if isOwn { own.append(TopicDescription(name: name, configuration: TopicConfiguration(partitions: count))) }
+        }
+        return own
+    }
+
+    /// A log from before the register keeps the topics that look like its own. A new log has none.
+    @discardableResult
+    func completeRegister() async throws(LogError) -> [String: String] {
+        let known: [String: String] = try await registered()
+        guard known["complete"] == nil else { return known }
+        if try await !asker.partitionCounts(of: kafka(EpochTopic.partition).topic).isEmpty {
+            for topic in try await likelyTopics(named: nil) { try await own(topic.name) }
+        }
+        try await register([("complete", "")])
+        return try await registered()
+    }
+
+    /// Those with the prefix and the settings that the log gives, unless a log with a longer prefix can have made them.
+    private func likelyTopics(named wanted: String?) async throws(LogError) -> [TopicDescription] {
         let counts: [String: Int] = try await asker.partitionCounts()
-        // A table names its topic. So for that one, a log with a shorter prefix has no better claim.
+
         let others: [String] = counts.keys.filter { $0.hasSuffix(Self.identityTopic) }
             .map { String($0.dropLast(Self.identityTopic.count)) }
-            .filter { wanted == nil ? $0 != prefix : !prefix.hasPrefix($0) }
+            .filter { !prefix.hasPrefix($0) }
         let names: [String] = counts.keys.filter { name in
             name.hasPrefix(prefix) && !name.hasPrefix(prefix + Self.ownPrefix)
                 && !others.contains(where: name.hasPrefix) && wanted.map { prefix + $0 == name } != false

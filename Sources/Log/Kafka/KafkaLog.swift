@@ -2,14 +2,15 @@ internal import Synchronization
 
 /// The event log for several machines. Its topics are in a Kafka cluster, and their names begin with the log's prefix.
 ///
-/// Readers see only committed records. A writer's append is a transaction that includes all waiting appends. Three
+/// Readers see only committed records. A writer's append is a transaction that includes all waiting appends. Four
 /// extra topics hold what Kafka does not keep by itself: ``AppendNotice`` says which offsets belong together,
-/// ``KafkaKeys`` which idempotency keys are in use, and ``KafkaRegistrations`` which writer of an id is the newest.
+/// ``KafkaKeys`` which idempotency keys are in use, ``KafkaRegistrations`` which writer of an id is the newest,
+/// and ``KafkaRegister`` which topics the log has made.
 package final class KafkaLog: EventLog {
     package struct Options: Sendable {
         /// Microseconds since 1970, to date the records of idempotency keys.
         package var now: @Sendable () -> Int64 = { WallClock.microseconds }
-        /// The number of replicas of new topics. nil means the brokers' default.
+        /// The number of replicas of new topics. With nil, it is three if there are so many brokers.
         package var replicas: Int?
         /// How many bytes readers may read ahead, all together.
         package var readAheadBytes = 128 << 20
@@ -30,6 +31,9 @@ package final class KafkaLog: EventLog {
     /// For the records of epochs. If their broker hangs, other writes go on.
     let epochs: KafkaPlainProducer
     private let known = Mutex(Known())
+    let register = Mutex(KafkaRegister())
+    /// That of new topics. nil for the brokers' default.
+    let replicas: Int?
 
     private struct Known {
         var partitionCounts: [String: Int] = [:]
@@ -59,14 +63,16 @@ package final class KafkaLog: EventLog {
     static let writerTopic = "_dataprism.writers"
     /// The topic with the log's identity. The first process to open the log writes the first record.
     static let identityTopic = "_dataprism.identity"
-    private static let own = [noticeTopic, keyTopic, writerTopic, identityTopic]
+    private static let own = [noticeTopic, keyTopic, writerTopic, identityTopic, KafkaRegister.topic]
+    /// A start reads only so many notices. Older appends have ended, and a node shows no epoch before it covers them.
+    private static let noticesAtStart: Int64 = 10_000
     /// Unneeded records are deleted once there are this many.
     private static let trimmedAtOnce: Int64 = 1_000
     /// Brokers confirm a commit before its partitions show it. Ends wait this long for that. They cannot wait for ever,
     /// because another writer's open transaction hides it, too.
     private static let commitPatience = Duration.milliseconds(250)
     /// Kafka's default is below the size that a table's record may have.
-    private static let recordBytesMax = "\(8 << 20)"
+    static let recordBytesMax = "\(8 << 20)"
     /// The settings of a topic that keeps everything, whatever the brokers' defaults are.
     private static let keeping = [
         "cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1", "max.message.bytes": recordBytesMax,
@@ -89,23 +95,30 @@ package final class KafkaLog: EventLog {
         tail = try KafkaTail(
             settings, ranges: self.prefix + Self.noticeTopic, keys: self.prefix + Self.keyTopic,
             writers: self.prefix + Self.writerTopic)
+        replicas =
+            if let given: Int = options.replicas { given } else {
+                try await asker.usualReplicas(beside: self.prefix + Self.identityTopic)
+            }
         let day = "\(25 * 3_600_000)"
         for (topic, configuration) in [
             (Self.noticeTopic, ["retention.ms": day]),
             (Self.keyTopic, ["retention.ms": day, "message.timestamp.type": "LogAppendTime"]),
             (Self.writerTopic, ["cleanup.policy": "compact"]), (Self.identityTopic, [:]),
+            (KafkaRegister.topic, ["cleanup.policy": "compact"]),
         ] {
             do throws(LogError) {
                 try await asker.createTopic(
-                    self.prefix + topic, partitions: 1, replicas: options.replicas,
+                    self.prefix + topic, partitions: 1, replicas: replicas,
                     configuration: Self.keeping.merging(configuration) { $1 })
             } catch  where error.code == .topicExists {
                 continue
             }
         }
         let followed = [Self.noticeTopic, Self.keyTopic, Self.writerTopic].map { kafka(TopicPartition($0, 0)) }
-        let starts = try await asker.offsets(followed, at: .earliest)
-        let keysBegin = try await asker.offsets([followed[1]], at: .end)[followed[1]] ?? 0
+        var starts: [TopicPartition: Int64] = try await asker.offsets(followed, at: .earliest)
+        let ends: [TopicPartition: Int64] = try await asker.offsets(followed, at: .end)
+        let keysBegin: Int64 = ends[followed[1]] ?? 0
+        starts[followed[0]] = max(starts[followed[0]] ?? 0, (ends[followed[0]] ?? 0) - Self.noticesAtStart)
         let watch = KafkaWatch(asker, tail.watchers) { [weak self] in self?.knownPartitions ?? [] }
         try tail.start(
             Dictionary(uniqueKeysWithValues: starts.map { ($0.key.topic, $0.value) }), keysBegin: keysBegin
@@ -118,6 +131,7 @@ package final class KafkaLog: EventLog {
             }
             return watch.look(named)
         }
+        try await completeRegister()
     }
 
     /// The partitions whose ends were requested, by their names in Kafka.
@@ -197,9 +211,11 @@ package final class KafkaLog: EventLog {
         var values = Self.created
         if let age = configuration.retentionAge { values["retention.ms"] = "\(age / 1000 + (age % 1000 > 0 ? 1 : 0))" }
         if let bytes = configuration.retentionBytes { values["retention.bytes"] = "\(bytes)" }
+        try await willCreate(name)
         do throws(LogError) {
             try await asker.createTopic(
-                prefix + name, partitions: configuration.partitions, replicas: options.replicas, configuration: values)
+                prefix + name, partitions: configuration.partitions, replicas: replicas, configuration: values)
+            if !name.hasPrefix(Self.ownPrefix) { try await own(name) }
             return try await forgetEverywhere(name)
         } catch  where error.code == .topicExists {
             // The configuration is compared below.
@@ -218,6 +234,7 @@ package final class KafkaLog: EventLog {
         try await asker.deleteTopic(prefix + name)
         known.withLock { $0.forget(name) }
         try await forgetEverywhere(name)
+        try await unregister(name)
     }
 
     /// Tells all users of the log that what they know of a topic is void.
@@ -397,7 +414,7 @@ package final class KafkaLog: EventLog {
             // Somebody may have deleted a table's topic. Nothing can cut an append there any more.
             guard error.code == .storage, !tables.isEmpty else { throw error }
             let counts = try await asker.partitionCounts()
-            let gone = tables.filter { counts[prefix + $0] == nil }
+            let gone: Set<String> = tables.union(open.map(\.topic)).filter { counts[prefix + $0] == nil }
             guard !gone.isEmpty else { throw error }
             known.withLock { known in for topic in gone { known.partitionCounts[topic] = nil } }
             for partition in partitions { try await check(partition) }
@@ -544,11 +561,11 @@ package final class KafkaLog: EventLog {
             var ranges: [(partition: TopicPartition, start: Int64, end: Int64)] = []
             for (append, place) in places where !place.runs.isEmpty {
                 let topic = String(append.topic.dropFirst(length))
-                // No frontier combines Dataprism's own topics with others.
-                guard !topic.hasPrefix(Self.ownPrefix) else { continue }
+
                 ranges.append((TopicPartition(topic, append.partition ?? 0), place.first, place.end))
             }
-            guard !ranges.isEmpty else { return }
+            // Only a backup needs a source's position together with its records.
+            guard ranges.contains(where: { !$0.partition.topic.hasPrefix(Self.ownPrefix) }) else { return }
             tail.seen.withLock { [ranges] seen in for range in ranges { seen.ownEnds[range.partition] = range.end } }
             let records = AppendNotice(isAtomic: true, ranges: ranges).records
             _ = try plain.appendWaiting([KafkaAppend(topic: notices, partition: 0, records: records)])

@@ -37,6 +37,7 @@ package struct KafkaSettings: Sendable, Hashable {
             values.merge(self.values) { $1 }
             values.merge(fixed) { $1 }
             values["bootstrap.servers"] = brokers
+            KafkaTokens.prepare(configuration, &values)
             for (name, value) in values.sorted(by: { $0.key < $1.key }) {
                 switch rd_kafka_conf_set(configuration, name, value, nil, 0) {
                 case RD_KAFKA_CONF_OK: continue

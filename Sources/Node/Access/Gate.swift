@@ -32,16 +32,16 @@ final class Gate: Sendable {
     static let hint: String =
         "Log in with `dataprism login URL`, or send the header Authorization: Bearer TOKEN."
 
-    private let coordinator: Coordinator
+    private let coordinator: any AccessService
     private let use: RoleUse
     private let needsLogIn: Bool
     private let keeper: KeeperToken
-    private let providers: OpenIDVerifier
+    let providers: OpenIDVerifier
     private let passwords: PasswordCheck = PasswordCheck()
     /// Makes the salts of unknown names, if the node's file cannot.
     private let ownSecret: String = Token.make()
 
-    init(_ coordinator: Coordinator, _ use: RoleUse, _ settings: NodeSettings, _ logger: Logger) {
+    init(_ coordinator: any AccessService, _ use: RoleUse, _ settings: NodeSettings, _ logger: Logger) {
         (self.coordinator, self.use, needsLogIn) = (coordinator, use, settings.needsLogIn)
         keeper = KeeperToken(settings, logger)
         providers = OpenIDVerifier(logger: logger)

@@ -8,8 +8,14 @@ internal import NIOHTTP1
 internal import NIOSSL
 
 /// The keys that one issuer signs with. They are fetched when a token needs them, but never more often than `pause`,
-/// whatever clients send.
+/// whatever clients send. The addresses for the console's log-in come with them.
 actor OpenIDKeys {
+    struct CodeFlow {
+        let logInAddress: String
+        let tokenAddress: String
+        let scopes: [String]
+    }
+
     private static let pause: Duration = .seconds(5)
     /// After this time they are fetched again, so that a withdrawn key stops counting.
     private static let freshTime: Duration = .seconds(600)
@@ -18,6 +24,8 @@ actor OpenIDKeys {
     private static let requestTime: TimeAmount = .seconds(10)
     private static let answerBytesMax: Int = 1 << 20
     private static let keysMax: Int = 100
+    /// Anybody may send a code, so only this many wait for the issuer at once.
+    private static let exchangesMax: Int = 16
 
     private static let http: HostClients = {
         var configuration: HTTPClient.Configuration = HTTPClient.Configuration(redirectConfiguration: .disallow)
@@ -28,6 +36,8 @@ actor OpenIDKeys {
     private let issuer: String
     private let logger: Logger
     private var keys: [OpenIDKey] = []
+    private var flow: CodeFlow?
+    private var exchanges: Int = 0
     private var fetched: ContinuousClock.Instant?
     private var tried: ContinuousClock.Instant?
     /// Why the last try failed.
@@ -52,6 +62,39 @@ actor OpenIDKeys {
             throw OpenIDRefusal(reason: "the keys of the token's issuer cannot be fetched; the node's log says why")
         }
         return keys
+    }
+
+    func codeFlow() async throws(OpenIDRefusal) -> CodeFlow {
+        _ = try await current(isLacking: flow == nil)
+        guard let flow else {
+            throw OpenIDRefusal(reason: "the provider names no authorization_endpoint and token_endpoint with https")
+        }
+        return flow
+    }
+
+    /// The ID token that the issuer gives for a form with a code.
+    func token(for form: [String: String]) async throws -> String {
+        let address: String = try await codeFlow().tokenAddress
+        guard exchanges < Self.exchangesMax else {
+            throw Failure(.overloaded, "too many log-ins wait for the provider; try again soon")
+        }
+        exchanges += 1
+        defer { exchanges -= 1 }
+        let answer: HTTPClient.Response
+        do {
+            answer = try await Self.send(address, form: form)
+        } catch {
+            logger.warning(
+                "an identity provider does not answer",
+                metadata: ["issuer": "\(issuer)", "error": "\(Self.reason(error))"])
+            throw OpenIDRefusal(reason: "the provider does not answer; the node's log says why")
+        }
+        let object: [String: Any]? = OpenIDToken.object(Array((answer.body ?? ByteBuffer()).readableBytesView))
+        guard answer.status == .ok, let token: String = object?["id_token"] as? String else {
+            let reason: String = object?["error"] as? String ?? "status \(answer.status.code)"
+            throw OpenIDRefusal(reason: "the provider gives no ID token: \(reason.prefix(60))")
+        }
+        return token
     }
 
     private func refresh() async {
@@ -83,6 +126,13 @@ actor OpenIDKeys {
             throw OpenIDRefusal(reason: "its openid-configuration lacks issuer or jwks_uri")
         }
         guard named == issuer else { throw OpenIDRefusal(reason: "it calls itself \"\(named.prefix(200))\"") }
+        flow = nil
+        if let logIn: String = description["authorization_endpoint"] as? String, isSafe(logIn),
+            let token: String = description["token_endpoint"] as? String, isSafe(token)
+        {
+            let scopes: [String] = description["scopes_supported"] as? [String] ?? ["profile", "email"]
+            flow = CodeFlow(logInAddress: logIn, tokenAddress: token, scopes: scopes)
+        }
         let listed: [[String: Any]] = try await document(at: place)["keys"] as? [[String: Any]] ?? []
         guard listed.count <= Self.keysMax else {
             throw OpenIDRefusal(reason: "\(place) lists more than \(Self.keysMax) keys")
@@ -90,13 +140,14 @@ actor OpenIDKeys {
         return listed.compactMap { OpenIDKey($0) }
     }
 
-    private func document(at url: String) async throws -> [String: Any] {
+    private func isSafe(_ url: String) -> Bool {
         func isLocal(_ url: String) -> Bool { IPAddress.isLoopback(host: URLComponents(string: url)?.host ?? "") }
-        guard url.hasPrefix("https://") || (url.hasPrefix("http://") && isLocal(url) && isLocal(issuer)) else {
-            throw OpenIDRefusal(reason: "\(url.prefix(200)) is not an https address")
-        }
-        let deadline: NIODeadline = .now() + Self.requestTime
-        let answer: HTTPClient.Response = try await Self.get(url, deadline)
+        return url.hasPrefix("https://") || (url.hasPrefix("http://") && isLocal(url) && isLocal(issuer))
+    }
+
+    private func document(at url: String) async throws -> [String: Any] {
+        guard isSafe(url) else { throw OpenIDRefusal(reason: "\(url.prefix(200)) is not an https address") }
+        let answer: HTTPClient.Response = try await Self.send(url)
         guard answer.status == .ok else { throw OpenIDRefusal(reason: "\(url) answers \(answer.status.code)") }
         guard let object: [String: Any] = OpenIDToken.object(Array((answer.body ?? ByteBuffer()).readableBytesView))
         else { throw OpenIDRefusal(reason: "\(url) does not answer with a JSON object") }
@@ -104,8 +155,16 @@ actor OpenIDKeys {
     }
 
     /// The deadline of this kind of request covers the body, too.
-    private static func get(_ url: String, _ deadline: NIODeadline) async throws -> HTTPClient.Response {
-        let request: HTTPClient.Request = try HTTPClient.Request(url: url, headers: ["Accept": "application/json"])
+    private static func send(_ url: String, form: [String: String]? = nil) async throws -> HTTPClient.Response {
+        var request = try HTTPClient.Request(
+            url: url, method: form == nil ? .GET : .POST, headers: ["Accept": "application/json"])
+        if let form {
+            let plain: CharacterSet = .alphanumerics.union(CharacterSet(charactersIn: "-._"))
+            let fields: [String] = form.map { "\($0)=\($1.addingPercentEncoding(withAllowedCharacters: plain) ?? "")" }
+            request.headers.add(name: "Content-Type", value: "application/x-www-form-urlencoded")
+            request.body = .string(fields.joined(separator: "&"))
+        }
+        let deadline: NIODeadline = .now() + requestTime
         let collected: ResponseAccumulator = ResponseAccumulator(request: request, maxBodySize: answerBytesMax)
         return try await http.client(for: url).execute(request: request, delegate: collected, deadline: deadline)
             .futureResult.get()

@@ -69,7 +69,7 @@ final class OpenIDVerifier: Sendable {
         return identity
     }
 
-    private func keys(of issuer: String, among providers: [IdentityProvider]) -> OpenIDKeys {
+    func keys(of issuer: String, among providers: [IdentityProvider]) -> OpenIDKeys {
         state.withLock { state in
             if let known: OpenIDKeys = state.issuers[issuer] { return known }
             let keys: OpenIDKeys = OpenIDKeys(issuer: issuer, logger: logger)

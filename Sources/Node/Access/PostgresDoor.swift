@@ -14,7 +14,7 @@ struct PostgresDoor: Door {
         "Log in with a user's name and password, or as the user \"\(tokenUser)\" with a token as the password."
 
     let gate: Gate
-    let coordinator: Coordinator
+    let coordinator: any Readiness
     let settings: NodeSettings
 
     var tls: ServerTLS? { settings.https?.postgres }

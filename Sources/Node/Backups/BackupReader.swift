@@ -16,6 +16,13 @@ struct BackupReader {
     let store: BackupStore
     let backup: Backup
 
+    /// Passes on a partition's records, from the backup of a log in Kafka.
+    func read(_ partition: TopicPartition, _ take: (RecordBundle) async throws -> Void) async throws {
+        for file in backup.topics?[partition.topic]?.files[partition.partition] ?? [] {
+            try await take(try RecordBundle(bytes: try await store.read(file.piece).bytes))
+        }
+    }
+
     /// Checks the backup of an embedded log. With a directory, it makes that log there.
     func read(into target: (directory: String, mark: CopyMark)? = nil) async throws -> Outcome {
         guard let head = backup.pieces.first else { throw CommandFailure("backup \(backup.number) has no log") }
@@ -62,6 +69,22 @@ final class NewLog {
         } catch {
             complain("warning: \(snapshots.folder) was not deleted: \(error.localizedDescription)")
         }
+    }
+
+    /// `body` makes an embedded log in a directory. For a log in Kafka, that is a passing one.
+    static func make<Value>(_ settings: NodeSettings, as kind: CopyMark.Kind, _ body: (String) async throws -> Value)
+        async throws -> Value
+    {
+        if let directory: String = settings.log.directory { return try await body(directory) }
+        guard kind != .drill else {
+            throw ConfigurationFailure("log: a test restore goes to a folder; name one with --data, and no --log")
+        }
+        let transfer = try LogTransfer(to: settings)
+        let scratch = ScratchFolder()
+        defer { withExtendedLifetime(scratch) {} }
+        let value: Value = try await body(scratch.path)
+        try await transfer.run(kind, from: .embedded(directory: scratch.path))
+        return value
     }
 
     func publish(_ cut: LogCut, _ mark: CopyMark) async throws {

@@ -14,11 +14,11 @@ struct BackupReport {
         members = [
             ("number", JSON(backup.number)), ("time", JSON(backup.time)), ("epoch", JSON(backup.epoch)),
             ("bytes", JSON(backup.bytes)), ("snapshotFiles", JSON(backup.snapshots.count)),
-            ("hasRecords", JSON(backup.export == nil)),
+            ("hasRecords", JSON(backup.export == nil || backup.topics != nil)),
         ]
-        if backup.export != nil {
+        if backup.export != nil, backup.topics == nil {
             lines.append(
-                "the log is in Kafka: this backup has the snapshots, with the definitions of all relations, and no records. Only the brokers have these"
+                "the log is in Kafka: this backup has the snapshots, with the definitions of all relations, and no records. Only the brokers have these, unless you add --records"
             )
         } else if let findings {
             let start = findings.epoch.map { "begins from the snapshot of epoch \($0)" } ?? "replays the log"

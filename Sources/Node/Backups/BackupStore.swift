@@ -15,6 +15,7 @@ struct Backup: Codable {
         var file: String { hash + ".records" }
     }
 
+    /// It is 2 with ``topics``, whose files an earlier release would delete.
     var format = 1
     var number: Int
     /// Microseconds since 1970.
@@ -29,12 +30,31 @@ struct Backup: Codable {
     /// For a log in Kafka: the first bytes of its snapshot's export, and the files that follow them.
     var export: Export?
 
+    /// For a log in Kafka: its records, by topic. nil if it has none.
+    var topics: [String: Topic]?
+
+    struct Topic: Codable {
+        /// A ``RecordBundle``.
+        struct File: Codable {
+            var offsets: Range<Int64>
+            var piece: Piece
+        }
+
+        /// See ``StoredLog/identity(ofTopic:)``.
+        var id: String?
+        /// By partition.
+        var ends: [Int64] = []
+        var files: [[File]] = []
+    }
+
+    var allPieces: [Piece] { pieces + (topics ?? [:]).values.flatMap { $0.files.joined().map(\.piece) } }
+
     struct Export: Codable {
         var head: Data
         var files: [String]
     }
 
-    var bytes: Int { pieces.reduce(0) { $0 + $1.bytes } + snapshots.values.reduce(0, +) }
+    var bytes: Int { allPieces.reduce(0) { $0 + $1.bytes } + snapshots.values.reduce(0, +) }
 }
 
 /// The backups of one log, in a folder or a bucket. They share all files that are equal, and no file ever changes.
@@ -49,7 +69,7 @@ struct BackupStore {
     let scratch = ScratchFolder()
     let records: SnapshotStore
     let state: SnapshotStore
-    private let top: SnapshotStore
+    let top: SnapshotStore
 
     private static let ending = ".backup"
 
@@ -96,8 +116,10 @@ struct BackupStore {
         let backup: Backup
         do { backup = try JSONDecoder().decode(Backup.self, from: Data(text)) } catch { throw later }
         // Names become paths.
-        let names = backup.pieces.map(\.file) + backup.snapshots.keys + (backup.export?.files ?? [])
-        guard backup.format == 1, !names.contains(where: { $0.utf8.contains(UInt8(ascii: "/")) }) else { throw later }
+        let names = backup.allPieces.map(\.file) + backup.snapshots.keys + (backup.export?.files ?? [])
+        guard backup.format == (backup.topics == nil ? 1 : 2),
+            !names.contains(where: { $0.utf8.contains(UInt8(ascii: "/")) })
+        else { throw later }
         return backup
     }
 
@@ -130,7 +152,7 @@ struct BackupStore {
         var needed: Set<String> = []
         for number in numbers.suffix(count) {
             let backup = try await read(number)
-            needed.formUnion(backup.pieces.map(\.file) + backup.snapshots.keys)
+            needed.formUnion(backup.allPieces.map(\.file) + backup.snapshots.keys)
         }
         _ = try await top.delete(numbers.dropLast(count).map(file))
         for (store, ending) in [(records, ".records"), (state, ".state")] {

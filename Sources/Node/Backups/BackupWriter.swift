@@ -21,6 +21,8 @@ struct BackupWriter {
     let settings: NodeSettings
     /// Copies everything again, which also mends damaged files that earlier backups share with it.
     let isFull: Bool
+    /// Whether the backup of a log in Kafka has its records too.
+    let hasRecords: Bool
 
     /// - Parameter count: how many backups stay. nil for all.
     func write(keeping count: Int?) async throws -> Outcome {
@@ -110,8 +112,14 @@ struct BackupWriter {
         }
         let identity = try await log.identity()
         var files = try await files(of: identity, try await LogHome.read(log), before)
+        let sizes: [String: Int] = try await store.records.sizes()
+        var copied: [String: Backup.Topic] =
+            before?.topics?.filter { _, topic in
+                !isFull && topic.id?.isEmpty == false
+                    && topic.files.joined().allSatisfy { sizes[$0.piece.file] == $0.piece.bytes }
+            } ?? [:]
         for _ in 0..<LogSource.roundsMax {
-            let check = try StartCheck(try await LogOutline(of: log, reading: StartCheck.topics), connectors: .shared)
+            let (bounds, check) = try await log.moment()
             guard try await files.read(check) else { continue }
             var outcome = try outcome(identity, check, files, before)
             guard let manifest = check.snapshots.first(where: { $0.epoch == outcome.findings.epoch }) else {
@@ -124,11 +132,54 @@ struct BackupWriter {
                 logger: Logger(label: "backup"))
             let head = try await node.exportHead(of: manifest, sizes: manifest.allFiles.map { files.whole[$0] ?? 0 })
             outcome.backup.export = Backup.Export(head: Data(head), files: manifest.allFiles)
-            outcome.backup.epoch = manifest.epoch
+            outcome.backup.epoch = hasRecords ? check.epoch : manifest.epoch
+            if hasRecords {
+                do { try await copy(bounds, of: log, into: &copied) } catch let error as LogError
+                    where [.offsetOutOfRange, .topicUnknown].contains(error.code)
+                { continue }
+                outcome.backup.format = 2
+                outcome.backup.topics = copied.filter { bounds[TopicPartition($0.key, 0)] != nil }
+                outcome.copiedBytes += outcome.backup.allPieces.reduce(0) {
+                    $0 + (sizes[$1.file] == nil ? $1.bytes : 0)
+                }
+            }
             try await finish(outcome.backup)
             return outcome
         }
         throw LogCapture.tooSlow
+    }
+
+    /// Copies what `topics` lack of these bounds.
+    private func copy(
+        _ bounds: [TopicPartition: PartitionBounds], of log: any StoredLog, into topics: inout [String: Backup.Topic]
+    ) async throws {
+        for (name, ends) in bounds.ends.sorted(by: { $0.key < $1.key }) {
+            var topic = Backup.Topic(id: try await log.identity(ofTopic: name), ends: ends)
+            let former: [[Backup.Topic.File]] = topics[name].flatMap { $0.id == topic.id ? $0.files : nil } ?? []
+            for (number, end) in ends.enumerated() {
+                let partition = TopicPartition(name, number)
+                let earliest: Int64 = bounds[partition]?.earliest ?? 0
+                // Records that were deleted may have been erased, so no file with some of them stays.
+                var kept: [Backup.Topic.File] = (former.dropFirst(number).first ?? []).filter {
+                    $0.offsets.lowerBound >= earliest && $0.offsets.upperBound <= end
+                }
+                // Otherwise each backup would add a small file.
+                if let last = kept.last, last.offsets.upperBound < end, last.piece.bytes < 64 << 10 {
+                    kept.removeLast()
+                }
+                for lacking in [
+                    earliest..<(kept.first?.offsets.lowerBound ?? end), (kept.last?.offsets.upperBound ?? end)..<end,
+                ] {
+                    try await RecordBundle.read(lacking, of: partition, in: log) {
+                        kept.append(
+                            Backup.Topic.File(
+                                offsets: $0.offsets, piece: try await store.write(LogPiece(bytes: $0.bytes), of: nil)))
+                    }
+                }
+                topic.files.append(kept.sorted { $0.offsets.lowerBound < $1.offsets.lowerBound })
+            }
+            topics[name] = topic
+        }
     }
 
     private func files(of identity: String, _ home: LogHome?, _ before: Backup?) async throws -> SnapshotFiles {
@@ -162,7 +213,7 @@ struct BackupWriter {
     /// A backup counts once it is listed. So all its files must be there before.
     private func finish(_ backup: Backup) async throws {
         let sizes = try await store.records.sizes().merging(try await store.state.sizes()) { $1 }
-        let needed = backup.pieces.map { ($0.file, $0.bytes) } + backup.snapshots.map { ($0.key, $0.value) }
+        let needed = backup.allPieces.map { ($0.file, $0.bytes) } + backup.snapshots.map { ($0.key, $0.value) }
         if let (name, _) = needed.first(where: { sizes[$0.0] != $0.1 }) {
             throw CommandFailure("\(name) has gone from \(store.address) during the backup; make one backup at a time")
         }

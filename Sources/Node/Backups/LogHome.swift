@@ -31,13 +31,31 @@ struct LogHome: Codable, Equatable {
     var servers: [String: String] = [:]
     var isDrill = false
     var held: Held?
+    /// Where the log goes on. Its nodes stop, and none starts here any more.
+    var movedTo: String?
+    /// Kafka has no locks that would show a node. So a command sets this, and any node that runs removes it.
+    var asksForNodes: Bool?
+
+    /// How often the nodes of a log in Kafka read it.
+    static let interval: Duration = .seconds(2)
 
     static let partition = TopicPartition(Coordinator.reservedPrefix + "home", 0)
 
     /// nil if the log has no such record.
     static func read(_ log: any EventLog) async throws -> LogHome? {
         guard try await log.topics().contains(where: { $0.name == partition.topic }) else { return nil }
-        return try decode(try await log.last(1, of: partition).last?.records.records.last?.value)
+        return try await last(in: log)
+    }
+
+    /// For a log that has the topic.
+    static func last(in log: any EventLog) async throws -> LogHome? {
+        try decode(try await log.last(1, of: partition).last?.records.records.last?.value)
+    }
+
+    static func change(in log: any EventLog, _ edit: (inout LogHome) -> Void) async throws {
+        var home: LogHome = try await read(log) ?? LogHome()
+        edit(&home)
+        try await home.write(to: log)
     }
 
     static func read(_ outline: LogOutline) throws -> LogHome? { try decode(outline.values(of: partition).last?.value) }
@@ -110,7 +128,7 @@ struct LogHome: Codable, Equatable {
         }
         guard let held else { return holds }
         let resume =
-            "dataprism backup resume --log \(location.directory.map { "embedded:" + SnapshotStore.absolute($0) } ?? "")"
+            "dataprism backup resume --log \(location.directory.map { "embedded:" + SnapshotStore.absolute($0) } ?? location.description)"
         for (id, name) in held.sinks {
             holds.reasons[id] =
                 "the log was restored, and its last epoch was \(held.epoch). The target may have rows of later epochs, which the views no longer have. Remove or accept them, or empty the target and say ALTER SINK \(name) RESYNC, which an Iceberg table with later rows always needs. Then run: \(resume)"

@@ -45,12 +45,43 @@ struct LogOpening {
             log = try await settings.log.openForNode(readAheadBytes: readAheadBytes, logger)
             try await known?.check(log, settings)
             if given != nil { identity = try await log.identity() }
+            if known != nil, let other: String = try await LogHome.read(log)?.movedTo {
+                throw ConfigurationFailure(
+                    "the log in \(settings.log.place) has moved; start the node with --log \(other)")
+            }
             try await settle(known)
         } catch let error as LogError {
             throw ConfigurationFailure("the log in \(settings.log.place): \(error.message)")
         } catch let error as CoordinationError {
             throw CommandFailure(error.message)
         }
+    }
+
+    /// Makes a copy that has just arrived in Kafka ready for its first node, and brings its snapshots from these places.
+    init(_ log: any StoredLog, as kind: CopyMark.Kind, from sources: [SnapshotStore], _ settings: NodeSettings)
+        async throws
+    {
+        self.log = log
+        self.settings = settings
+        logger = Logger.node(json: false, level: .error)
+        isAlone = true
+        identity = try await log.identity()
+        home = try await LogHome.read(log) ?? home
+        home.isDrill = false
+        home.movedTo = nil
+        try await beginAsCopy(kind)
+        home.inherited = []
+        let scratch = ScratchFolder()
+        let check: StartCheck = try await check()
+        var files = SnapshotFiles(
+            in: place == nil ? [] : sources, to: try place.map { try SnapshotStore.at($0, scratch) })
+        while try await !files.read(check) {}
+        if let problem: String = files.findings(check).failure ?? files.findings(check).lack {
+            throw CommandFailure("the new log cannot be used: \(problem)")
+        }
+        try await home.write(to: log)
+        if let place { await notePlace(place, home) }
+        withExtendedLifetime(scratch) {}
     }
 
     /// Nodes open an embedded log one after the other. The turn ends when the descriptor is closed.
@@ -83,15 +114,11 @@ struct LogOpening {
 
     /// - Parameter known: nil for a command.
     private mutating func settle(_ known: KnownLog?) async throws {
-        // Of a log in Kafka, only the place is noted. The node must start even if the brokers cannot take that now.
+        // A log in Kafka became a copy when it arrived.
         guard let directory = settings.log.directory else {
-            guard let place else { return }
-            do {
-                home = try await LogHome.read(log) ?? home
-            } catch {
-                return warn(ofPlaceNotNoted: error)
-            }
-            return await notePlace(place, home)
+            home = try await LogHome.read(log) ?? home
+            if let place { await notePlace(place, home) }
+            return
         }
         var stored = try await LogHome.read(log)
         home = stored ?? home

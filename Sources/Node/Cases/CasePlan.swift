@@ -49,7 +49,7 @@ struct CasePlan: Sendable {
         // So that CI finds a wrong rule or grant without a node.
         if source.isProject { _ = try ConfigurationFailure.of { try Pipeline(text) } }
         var catalog: Catalog = .forFiles
-        catalog.numbersIDs = true
+        catalog.state.numbersIDs = true
         do throws(SQLError) {
             for parsed in try SQLCompiler.parse(text.text, own: SQLSession.ownStatements) {
                 if source.isProject, try parsed.draft(catalog, ConnectorRegistry.shared.descriptions) != nil {
@@ -69,7 +69,7 @@ struct CasePlan: Sendable {
                     let plan: ReleasePlan = try ReleasePlan(
                         draft, catalog, ConnectorRegistry.shared.descriptions, by: Release.Act(user: "", time: 0))
                     for operation in try plan.atOnce() { catalog.apply(operation) }
-                    catalog.remove(Set(catalog.ordered.filter { $0.standby != nil }.map(\.id)))
+                    catalog.remove(Set(catalog.relations(with: .standby).map(\.id)))
                 default: break
                 }
             }

@@ -20,20 +20,19 @@ struct ReleaseClient: Sendable {
     private static let path: String = "/admin/v1/releases"
     /// It has ``PipelineName/folder``. Nodes of earlier releases would refuse a parameter.
     static let folderHeader: String = "Dataprism-Folder"
-    /// It has ``ProjectGrants/digest``.
-    static let grantsHeader: String = "Dataprism-Grants"
+
     /// It has ``Releaser/project``.
     static let projectHeader: String = "Dataprism-Project"
 
     /// A blocked release is an answer, and no error. Returns the JSON too.
     func post<Value: Decodable>(
-        _ step: String, _ options: [String: String?], text: PipelineText? = nil, grants: ProjectGrants? = nil
+        _ step: String, _ options: [String: String?], text: PipelineText? = nil
     ) async throws -> (value: Value, json: String) {
-        let query: [String] = options.merging(["file": text?.name.name]) { $1 }.compactMap { name, value in
+        let query: [String] = options.merging(text?.parameters ?? [:]) { $1 }.compactMap { name, value in
             value.map { "\(name)=\(NodeClient.escaped($0))" }
         }
         let headers: [String: String?] = [
-            Self.folderHeader: text?.name.folder, Self.grantsHeader: (grants ?? text?.grants)?.digest,
+            Self.folderHeader: text?.name.folder,
             Self.projectHeader: project.map(NodeClient.escaped),
         ]
         let answer: NodeClient.Answer = try await node.exchange(

@@ -12,7 +12,7 @@ struct BackupCommand: AsyncParsableCommand {
         commandName: "backup", abstract: "Backs up a log with its snapshots, and restores it.",
         discussion: """
             A backup has the log and its snapshots at one moment. Nodes go on meanwhile. Later backups to the same
-            place copy only what is new. Of a log in Kafka, a backup has the snapshots and no records.
+            place copy only what is new. Of a log in Kafka, a backup has records only with --records.
 
             Examples:
               dataprism backup create /backups/shop --data data
@@ -71,6 +71,8 @@ struct BackupCommand: AsyncParsableCommand {
         @Option(help: ArgumentHelp("Then delete all but so many backups (default: all stay).", valueName: "n"))
         var keep: Int?
         @Flag(help: "Copy everything again, and not only what is new.") var full = false
+        @Flag(help: "Of a log in Kafka, copy the records and the positions of connectors too.") var records: Bool =
+            false
 
         func validate() throws {
             if let keep, keep < 1 { throw ValidationError("--keep \(keep) would delete the new backup; say 1 or more") }
@@ -78,7 +80,8 @@ struct BackupCommand: AsyncParsableCommand {
 
         func run() async throws {
             let store = try BackupStore(place)
-            let writer = BackupWriter(store: store, settings: try await flags.settings(), isFull: full)
+            let writer = BackupWriter(
+                store: store, settings: try await flags.settings(), isFull: full, hasRecords: records)
             let made = try await reporting { try await writer.write(keeping: keep) }
             await writer.note(made)
             var report = BackupReport(made.backup, made.check, made.findings)
@@ -140,6 +143,9 @@ struct BackupCommand: AsyncParsableCommand {
                 let reader = try await choice.reader()
                 if reader.backup.export != nil {
                     _ = try await reader.store.state.verify(reader.backup.snapshots.keys.sorted())
+                    for piece in reader.backup.allPieces {
+                        _ = try RecordBundle(bytes: try await reader.store.read(piece).bytes).batches()
+                    }
                     return BackupReport(reader.backup).show("is whole", json: json)
                 }
                 let read = try await reader.read()
@@ -164,7 +170,7 @@ struct BackupCommand: AsyncParsableCommand {
 
                 With --test, the nodes may run on. The command restores to another folder, runs the pipeline there until it is ready, and counts the rows of its views. You can then start a node on that folder. In a test restore, no sink writes and no snapshot changes.
 
-                For a log in Kafka, it brings the backup's snapshot back to that log.
+                With a new prefix in Kafka as --log, it makes the log there. If --log is the backup's own log in Kafka, that gets its snapshot back.
 
                 Examples:
                   mv data/log data/log.old
@@ -184,10 +190,12 @@ struct BackupCommand: AsyncParsableCommand {
             if let archive { try settings.useArchive(archive, environment: ProcessInfo.processInfo.environment) }
             try await reporting {
                 let reader = try await choice.reader()
-                guard let directory = settings.log.directory, reader.backup.export == nil else {
-                    return try await bringBack(reader, settings)
+                guard reader.backup.export == nil else { return try await restore(ofKafka: reader, settings) }
+                let directory: String = settings.log.place
+                let kind: CopyMark.Kind = trial.isOn ? .drill : .restored
+                let read: BackupReader.Outcome = try await NewLog.make(settings, as: kind) {
+                    try await reader.read(into: ($0, CopyMark(kind)))
                 }
-                let read = try await reader.read(into: (directory, CopyMark(trial.isOn ? .drill : .restored)))
                 var report = BackupReport(reader.backup, read.check, read.findings)
                 report.add("records", JSON(read.records), "the log has \(Display.count(read.records)) records")
                 if trial.isOn {
@@ -224,15 +232,42 @@ struct BackupCommand: AsyncParsableCommand {
             return found
         }
 
-        private func bringBack(_ reader: BackupReader, _ settings: NodeSettings) async throws {
-            guard let export = reader.backup.export else {
-                throw CommandFailure("this is the backup of an embedded log; restore it with --log embedded:DIRECTORY")
+        private func restore(ofKafka reader: BackupReader, _ settings: NodeSettings) async throws {
+            var report = BackupReport(reader.backup)
+            if trial.isOn {
+                for piece in reader.backup.allPieces { _ = try await reader.store.read(piece) }
+                let epoch: Epoch? = reader.backup.export?.files.compactMap { SnapshotFile.Owner(file: $0)?.epoch }.max()
+                _ = try await SnapshotCommand.Bootstrap.found(from: reader.store.state, at: epoch, settings, as: .drill)
+                report.add(views: try await Self.rows(settings, settings.log.place))
+                return report.show(
+                    "is restored to \(settings.log.place) as a test, as of its snapshot", json: flags.json)
             }
-            guard settings.log.directory == nil, !trial.isOn else {
+            let log: (any StoredLog)? = settings.log.directory == nil ? try await settings.log.open() : nil
+            let isNew: Bool? = try await log?.topics().isEmpty
+            await log?.close()
+            if isNew == false, let export: Backup.Export = reader.backup.export {
+                return try await bringBack(export, reader, settings)
+            }
+            guard isNew == true, let topics: [String: Backup.Topic] = reader.backup.topics else {
+                let way: String =
+                    reader.backup.topics == nil
+                    ? "so it has no records. Name that log with --log to bring its snapshot back"
+                    : "so its records need a new prefix in Kafka as --log"
                 throw CommandFailure(
-                    "this is the backup of a log in Kafka, so it has no records. Name that log with --log, without --test, to bring its snapshot back. To try it, or if the log is lost, run: dataprism snapshot bootstrap \(choice.place)"
+                    "this is the backup of a log in Kafka, \(way). To begin with its snapshot alone, run: dataprism snapshot bootstrap \(choice.place)"
                 )
             }
+            try await LogTransfer(to: settings).run(
+                .restored, identity: reader.backup.log, ends: topics.mapValues(\.ends), snapshots: [reader.store.state],
+                fill: reader.read)
+            report.add(
+                "lostAfter", JSON(reader.backup.time),
+                "lost are the records and statements after that, and all idempotency keys. Sinks stay stopped until `dataprism backup resume`"
+            )
+            report.show("is restored to \(settings.log.place)", json: flags.json)
+        }
+
+        private func bringBack(_ export: Backup.Export, _ reader: BackupReader, _ settings: NodeSettings) async throws {
             let files = OutgoingFiles(reader.store.state)
             _ = try await files.open(export.files)
             var head: [UInt8]? = Array(export.head)

@@ -63,7 +63,9 @@ struct ClusterCommand: AsyncParsableCommand {
                 throw ConfigurationFailure("postgres: \(postgres); the first port can be 1 to \(65_536 - nodes)")
             }
             if let log { _ = try LogLocation.given(log) }
-            let source: PipelineSource? = try file.map { try PipelineSource($0, environment, variables) }
+            let source: PipelineSource? = try file.map {
+                try PipelineSource($0, environment, variables, accepting: change.accept.ids)
+            }
             let loaded: [String] = try plugins.load(with: [source?.project])
             let pipeline = try source.map { try Pipeline(PipelineText($0)) }
             let directory = ClusterDirectory(path: data)

@@ -20,6 +20,7 @@ struct LogCommand: AsyncParsableCommand {
             """,
         subcommands: [
             Topics.self, Read.self, Append.self, Verify.self, Backup.self, Restore.self, AcceptLoss.self, Compact.self,
+            Move.self,
         ])
 
     struct Place: ParsableArguments {

@@ -9,7 +9,7 @@ struct ReleaseCommand: AsyncParsableCommand {
         commandName: "release", abstract: "Changes a running pipeline without downtime.",
         discussion: """
             The new version is built beside the old one. You can query and compare both. Then one switch moves all
-            views, sinks and subscribers. If a GATE rule of the file blocks the release, the exit code is 3.
+            views, sinks and subscribers. If a GATE rule or a harmful effect blocks the release, the exit code is 3.
 
             Examples:
               dataprism release plan --env production
@@ -34,7 +34,11 @@ struct ReleaseCommand: AsyncParsableCommand {
 
     private static func connect(_ flags: ClientFlags, _ project: Project?) throws -> ReleaseClient {
         let node: NodeClient = try flags.client(for: project)
-        if let name: String = flags.environment.name { complain("environment \(name) is at \(node.url)") }
+        if let name: String = flags.environment.name.map({ "environment \($0)" })
+            ?? project.map({ "project \($0.name)" }), !flags.json
+        {
+            complain("\(name) is at \(node.url)")
+        }
         return ReleaseClient(node, project: project?.name)
     }
 
@@ -44,18 +48,26 @@ struct ReleaseCommand: AsyncParsableCommand {
 
         @Option(help: "What releases know a single file by, in any folder (default: its name and its folder).")
         var name: String?
-
+        @Option(
+            help: ArgumentHelp(
+                "Release a copy in this schema. It reads the project's tables, and has no sinks.", valueName: "name"))
+        var schema: String?
+        @Flag(help: "Block each effect that loses data or shows it to more people, unless it is accepted.") var consent:
+            Bool = false
+        @OptionGroup var accept: AcceptFlag
         @OptionGroup var variables: VariableFlags
         @OptionGroup var flags: ClientFlags
 
         func read() throws -> Request {
-            let source: PipelineSource = try PipelineSource(file, flags.environment, variables)
+            let source = try PipelineSource(file, flags.environment, variables, accepting: accept.ids)
             guard name == nil || !source.isProject else {
                 throw ConfigurationFailure("name: a project has its name in \(Project.fileName)")
             }
             let client: ReleaseClient = try connect(flags, source.project)
             var text: PipelineText = try PipelineText(source)
             if let name { text.name = PipelineName(name) }
+            text.options.schema = schema
+            if consent { text.options.consent = true }
             return Request(client: client, text: text)
         }
     }
@@ -69,22 +81,6 @@ struct ReleaseCommand: AsyncParsableCommand {
             value: Value, json: String
         ) {
             try await client.showingProgress { try await client.post(step, options, text: text) }
-        }
-
-        /// A release that takes rights away must not serve without its grants.
-        func grant(after release: ReleaseLine?, _ flags: ClientFlags) async throws {
-            guard !text.grants.statements.isEmpty else { return }
-            do { try await text.grants.run(on: client.node) } catch let failure as CommandFailure {
-                guard let release, release.grants != nil, release.keptUntil != nil else { throw failure }
-                let reason: String = "\(failure)\n  release \(release.number) takes rights away"
-                do {
-                    let _: ReleaseOutcome = try await client.post(
-                        "rollback", ["release": "\(release.number)", "force": "true"]
-                    ).value
-                } catch { throw CommandFailure("\(reason), and cannot be rolled back: \(error)") }
-                throw CommandFailure("\(reason), so it is rolled back")
-            }
-            if !flags.json { print("the grants are applied") }
         }
     }
 
@@ -107,7 +103,7 @@ struct ReleaseCommand: AsyncParsableCommand {
         @OptionGroup var flags: ClientFlags
 
         func post<Value: Decodable>(
-            _ step: String, _ options: [String: String?] = [:], grants: ProjectGrants? = nil
+            _ step: String, _ options: [String: String?] = [:], accepting flag: AcceptFlag? = nil
         ) async throws -> (value: Value, json: String) {
             let project: Project?
             do {
@@ -116,8 +112,12 @@ struct ReleaseCommand: AsyncParsableCommand {
                 throw ConfigurationFailure("\(error)\n  hint: With the release's number, this step needs no project.")
             }
             let client: ReleaseClient = try connect(flags, project)
-            let all: [String: String?] = options.merging(["release": release.map { String($0) }]) { $1 }
-            return try await client.showingProgress { try await client.post(step, all, grants: grants) }
+            let accepted: [String] = flag.map { $0.ids + (project?.accepted ?? []) } ?? []
+            let all: [String: String?] = options.merging([
+                "release": release.map { String($0) },
+                "accept": accepted.isEmpty ? nil : accepted.joined(separator: ","),
+            ]) { $1 }
+            return try await client.showingProgress { try await client.post(step, all) }
         }
     }
 
@@ -139,8 +139,7 @@ struct ReleaseCommand: AsyncParsableCommand {
         func run() async throws {
             let request: Request = try file.read()
             let answer: (value: ReleaseForecast, json: String) = try await request.post("plan", [:])
-            let grants: [String] = request.text.grants.statements.map { "then: " + TableText.printable($0.parsed.text) }
-            show(answer.value.lines + grants, or: answer.json, file.flags)
+            show(answer.value.lines, or: answer.json, file.flags)
         }
     }
 
@@ -210,31 +209,12 @@ struct ReleaseCommand: AsyncParsableCommand {
         static let configuration: CommandConfiguration = describe(
             "switch", "Asks the gate, and moves all views, sinks and subscribers to the new version.", "switch")
         @OptionGroup var target: Target
-        @OptionGroup var variables: VariableFlags
-        @Flag(help: "Switch even if a rule is broken, or if history is missing.") var force: Bool = false
+        @OptionGroup var accept: AcceptFlag
+        @Flag(help: "Switch even if a rule is broken. Without consent: true, it also accepts all effects.") var force:
+            Bool = false
 
         func run() async throws {
-            let text: PipelineText? = try await project()
-            let answer: (value: ReleaseOutcome, json: String) = try await target.post(
-                "switch", ["force": "\(force)"], grants: text?.grants)
-            try show(answer, target.flags)
-            if let text, let digest: String = answer.value.release?.grants, digest == text.grants.digest {
-                let request: Request = Request(client: ReleaseClient(try target.flags.client), text: text)
-                return try await request.grant(after: answer.value.release, target.flags)
-            }
-            guard let name: String = answer.value.release?.source, PipelineName(name).isProject else { return }
-            complain("note: if \(name) has new grants, run dataprism release apply in its folder")
-        }
-
-        /// This folder's, if a release waits for the grants of a project.
-        private func project() async throws -> PipelineText? {
-            guard let folder: String = Project.folder(around: "."),
-                try await ReleaseClient(try target.flags.client).list().contains(where: {
-                    let isOpen: Bool = ["building", "staged", "blocked"].contains($0.state)
-                    return $0.grants != nil && (isOpen || $0.state == "rolled back" && $0.keptUntil != nil)
-                })
-            else { return nil }
-            return try PipelineText(PipelineSource(folder, target.flags.environment, variables))
+            try show(try await target.post("switch", ["force": "\(force)"], accepting: accept), target.flags)
         }
     }
 
@@ -242,11 +222,13 @@ struct ReleaseCommand: AsyncParsableCommand {
         static let configuration: CommandConfiguration = describe(
             "rollback", "Moves them back, while the old version is kept.", "rollback")
         @OptionGroup var target: Target
-        @Flag(help: "Also bring back sinks that the release has dropped. They write all rows again.") var force: Bool =
+        @OptionGroup var accept: AcceptFlag
+        @Flag(help: "Accept all effects, unless the project has consent: true.") var force: Bool =
             false
 
         func run() async throws {
-            try show(try await target.post("rollback", ["force": force ? "true" : nil]), target.flags)
+            try show(
+                try await target.post("rollback", ["force": force ? "true" : nil], accepting: accept), target.flags)
         }
     }
 
@@ -256,14 +238,14 @@ struct ReleaseCommand: AsyncParsableCommand {
             "apply shop.sql --json > release.json")
         @OptionGroup var file: File
         @OptionGroup var staging: Staging
-        @Flag(help: "Switch even if a rule is broken, or if history is missing.") var force: Bool = false
+        @Flag(help: "Switch even if a rule is broken. Without consent: true, it also accepts all effects.") var force:
+            Bool = false
 
         func run() async throws {
             let request: Request = try file.read()
             let answer: (value: ReleaseOutcome, json: String) = try await request.post(
                 "apply", staging.options.merging(["force": "\(force)"]) { $1 })
             try show(answer, file.flags)
-            try await request.grant(after: answer.value.release, file.flags)
         }
     }
 

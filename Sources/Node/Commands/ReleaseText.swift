@@ -1,3 +1,4 @@
+internal import SQL
 internal import Commands
 internal import Coordination
 internal import Dataflow
@@ -31,7 +32,7 @@ extension ReleaseForecast {
                     ]
                     : [line.change == "renamed" ? "all" : "", "", "", ""])
         }
-        var lines: [String] = [others.isEmpty ? "nothing changes" : "no relation changes"]
+        var lines: [String] = [others.isEmpty && effects?.isEmpty != false ? "nothing changes" : "no relation changes"]
         if !cells.isEmpty {
             lines = TableText.lines(
                 ["relation", "kind", "change", "state kept", "records to read", "time", "memory"], cells,
@@ -53,6 +54,28 @@ extension ReleaseForecast {
         }
         if !leftAlone.isEmpty { lines.append("left alone: \(leftAlone.joined(separator: ", "))") }
         return lines + others.map { "also: \($0)" } + rules.map { "rule: \($0)" } + notes.map { "note: \($0)" }
+            + (effects?.lines ?? [])
+    }
+}
+
+extension [ReleaseEffect] {
+    fileprivate var lines: [String] {
+        guard !isEmpty else { return [] }
+        let width: Int = Swift.min(map(\.id.count).max() ?? 0, 32)
+        var lines: [String] =
+            ["", "effects:"]
+            + map { effect in
+                let mark: String =
+                    [.blocked: "BLOCKED ", .warning: "warning ", .accepted: "accepted"][effect.verdict] ?? "        "
+                let gap = String(repeating: " ", count: Swift.max(width - effect.id.count, 0))
+                return TableText.printable("  \(mark)  \(effect.id)\(gap)  \(effect.text)")
+            }
+        if let consentHint { lines.append("hint: \(consentHint)") }
+        if !warnings.isEmpty {
+            lines.append(
+                "hint: With consent: true in project.yaml, or --consent, a warning blocks until it is accepted.")
+        }
+        return lines
     }
 }
 
@@ -60,9 +83,10 @@ extension ReleaseDiff {
     var lines: [String] {
         var lines: [String] = [epoch.map { "release \(release), at epoch \($0)" } ?? "release \(release)"]
         for relation in relations { lines += [""] + relation.lines }
+        let rules: [Verdict] = rules.filter { rule in effects?.contains { $0.text == rule.finding } != true }
         if !rules.isEmpty { lines.append("") }
         for rule in rules { lines.append("\(rule.holds ? "holds " : "BROKEN")  \(rule.rule): \(rule.finding)") }
-        return lines
+        return lines + (effects?.lines ?? [])
     }
 }
 
@@ -107,10 +131,10 @@ extension ReleaseOutcome {
         var lines: [String] = (diff.map { $0.lines + [""] } ?? []) + [message]
         if ["staged", "building", "switched"].contains(result) { lines += release?.changes.map { "  " + $0 } ?? [] }
         if let time: Int64 = release?.keptUntil { lines.append("the other version is kept until \(moment(time)) UTC") }
-        if isBlocked, diff != nil {
+        if isBlocked, let diff, diff.effects?.consentHint == nil {
             lines.append("hint: fix it and apply again. If the change is right: dataprism release switch --force")
         }
-        return lines + notes.map { "note: \($0)" }
+        return lines + notes.map { "note: \($0)" } + (effects?.lines ?? [])
     }
 }
 

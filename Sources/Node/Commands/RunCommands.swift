@@ -1,3 +1,4 @@
+internal import Log
 internal import Actors
 internal import ArgumentParser
 internal import Commands
@@ -35,7 +36,7 @@ struct DevCommand: AsyncParsableCommand {
     @OptionGroup var serve: ServeFlags
 
     func run() async throws {
-        let source: PipelineSource = try PipelineSource(file, environment, variables)
+        let source = try PipelineSource(file, environment, variables, accepting: change.accept.ids)
         let changes: PipelineWatch? = watch ? PipelineWatch(source) : nil
         var settings = try await node.settings(serve, project: source.project)
         if settings.archive == nil, watch || source.isProject { try settings.useArchive(settings.ownArchive) }
@@ -105,7 +106,22 @@ struct NodeCommand: AsyncParsableCommand {
         if safe { settings.isSafe = true }
         settings.cluster = try ClusterSettings(settings.clusterFlags)
         try settings.cluster?.check(forLater: node.check)
-        if node.check { return node.report(settings) }
+        if node.check {
+            var lacks: [String] = []
+            do throws(LogError) { lacks = try await settings.log.tryBrokers() } catch {
+                // Settings are also checked on machines that cannot reach them.
+                if ["authentication", "token"].contains(where: error.message.lowercased().contains) {
+                    lacks = ["logging in: \(error.message)"]
+                } else {
+                    complain("warning: the brokers could not be tried: \(error.message)")
+                }
+            }
+            guard lacks.isEmpty else {
+                throw ConfigurationFailure(
+                    (["log: the brokers cannot hold it. These have failed:"] + lacks).joined(separator: "\n  "))
+            }
+            return node.report(settings)
+        }
         if settings.cluster != nil, settings.hasDefaultAddress {
             // Several nodes on one machine would all want the default port.
             settings.port = try FreePort.find(settings.host, preferring: settings.port)
@@ -211,7 +227,7 @@ struct RunCommand: AsyncParsableCommand {
     /// Prints why a sink does not go on, once for each reason, until the task is cancelled. The job waits for it.
     private static func tellWaitingSinks(_ coordinator: Coordinator) async {
         let (catalog, _) = await coordinator.catalog()
-        let sinks = catalog.ordered.filter { SinkDefinition($0, catalog) != nil }.map(\.name)
+        let sinks = catalog.ordered.filter { SinkDefinition($0, catalog.state) != nil }.map(\.name)
         var told: [String: String] = [:]
         while !sinks.isEmpty {
             do {

@@ -37,33 +37,49 @@ extension SnapshotCommand {
         @Option(help: ArgumentHelp("A node's --data (default: data). It then accepts the new log.", valueName: "dir"))
         var data: String?
         @Option(
-            help: ArgumentHelp("The new log: embedded:DIRECTORY (default: the folder log in --data).", valueName: "log")
+            help: ArgumentHelp(
+                "The new log: \(LogLocation.forms) (default: the folder log in --data).", valueName: "log")
         )
         var log: String?
+        @Option(
+            help: ArgumentHelp(
+                "For a log in Kafka, its nodes' --snapshots (default: the source, if it is the old nodes').",
+                valueName: "place")) var snapshots: String?
         @Option(help: ArgumentHelp("The epoch of another snapshot than the newest.", valueName: "n")) var epoch: Epoch?
         @Flag(help: "Print JSON lines instead of text.") var json = false
         @OptionGroup var plugins: PluginFlags
 
         func run() async throws {
             try plugins.load()
-            let settings = try await NodeSettings.load(NodeSettings.Flags(data: data, log: log, insecure: true))
-            guard let directory = settings.log.directory else {
-                throw ConfigurationFailure(
-                    "log: offsets in Kafka cannot be chosen, so the new log must be embedded:DIRECTORY")
-            }
-            let (manifest, founding) = try await reporting {
-                let (new, scratch) = (try NewLog(in: directory), ScratchFolder(in: directory))
+            var settings: NodeSettings = try await .load(
+                NodeSettings.Flags(data: data, log: log, insecure: true, snapshots: snapshots))
+            try await reporting {
+                let scratch = ScratchFolder()
                 defer { withExtendedLifetime(scratch) {} }
-                let origin = try await take(from: try await store(scratch), to: new.snapshots)
-                let manifest = origin.manifest
-                let founding = try origin.found(
-                    content: try await new.snapshots.text(run: manifest.run, epoch: manifest.epoch), connectors: .shared
-                )
-                try await new.publish(founding.cut, CopyMark(.founded))
-                return (manifest, founding)
+                let store: SnapshotStore = try await store(scratch)
+                if settings.snapshots == nil, store.address.hasPrefix(source + "/"),
+                    !["state", NodeSettings.snapshotsName].contains((store.address as NSString).lastPathComponent)
+                {
+                    settings.snapshots = source
+                }
+                let (manifest, founding) = try await Self.found(from: store, at: epoch, settings, as: .founded)
+                KnownLog(settings.data).forget(settings)
+                show(manifest, founding, settings.log.place)
             }
-            KnownLog(settings.data).forget(settings)
-            show(manifest, founding, directory)
+        }
+
+        static func found(from store: SnapshotStore, at epoch: Epoch?, _ settings: NodeSettings, as kind: CopyMark.Kind)
+            async throws -> (SnapshotManifest, SnapshotOrigin.Founding)
+        {
+            try await NewLog.make(settings, as: kind) { directory in
+                let new = try NewLog(in: directory)
+                let origin: SnapshotOrigin = try await take(from: store, at: epoch, to: new.snapshots)
+                let content: String = try await new.snapshots.text(
+                    run: origin.manifest.run, epoch: origin.manifest.epoch)
+                let founding: SnapshotOrigin.Founding = try origin.found(content: content, connectors: .shared)
+                try await new.publish(founding.cut, CopyMark(kind))
+                return (origin.manifest, founding)
+            }
         }
 
         /// The files that the source names. They may be in a folder below it.
@@ -113,7 +129,9 @@ extension SnapshotCommand {
         }
 
         /// Copies the newest snapshot that is whole.
-        private func take(from store: SnapshotStore, to target: SnapshotStore) async throws -> SnapshotOrigin {
+        private static func take(from store: SnapshotStore, at epoch: Epoch?, to target: SnapshotStore) async throws
+            -> SnapshotOrigin
+        {
             let owners = try await store.names().compactMap(SnapshotFile.Owner.init(file:))
             for owner in owners.filter({ $0.worker < 0 && $0.epoch == epoch ?? $0.epoch }).sorted(by: {
                 $0.epoch > $1.epoch
@@ -136,7 +154,7 @@ extension SnapshotCommand {
                 _ = try await target.delete(Array(try await target.sizes().keys))
             }
             throw CommandFailure(
-                "\(source) has no snapshot \(epoch.map { "of epoch \($0) " } ?? "")that can bootstrap a log. It must be whole, and made by a release that has this command"
+                "\(store.address) has no snapshot \(epoch.map { "of epoch \($0) " } ?? "")that can bootstrap a log. It must be whole, and made by a release that has this command"
             )
         }
 

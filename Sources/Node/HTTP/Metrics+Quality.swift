@@ -1,3 +1,4 @@
+internal import SQL
 internal import Dataflow
 internal import Session
 

@@ -5,7 +5,7 @@ internal import Session
 /// Answers 503 while a node that has just started does not know the pipeline yet. Otherwise it would say that existing
 /// views do not exist.
 struct StartMiddleware: RouterMiddleware {
-    let coordinator: Coordinator
+    let coordinator: any Readiness
     /// Whether the pipeline that the node was started with is deployed.
     let isDeployed = Mutexed(false)
 

@@ -16,6 +16,7 @@ struct ReplaceFlags: ParsableArguments {
 
     @Flag(help: "With --replace, also drop what cannot be computed again because its records were deleted.")
     var force = false
+    @OptionGroup var accept: AcceptFlag
 }
 
 /// A pipeline file or a project. Deploying it is a release without a gate.
@@ -33,7 +34,7 @@ struct Pipeline: Sendable {
             draft = try ReleaseDraft(text: text.text, file: text.name, own: SQLSession.ownStatements)
             let connectors: [ConnectorDescription] = ConnectorRegistry.shared.descriptions
             var (catalog, checked): (Catalog, ReleaseDraft) = (.forFiles, draft)
-            catalog.numbersIDs = true
+            catalog.state.numbersIDs = true
             // Only a node asks sources for their columns. So the check ends before the first source that must be asked.
             var last: SQLError?
             for (place, statement) in draft.lackingColumns.sorted(by: { $0.key < $1.key }) {
@@ -55,7 +56,7 @@ struct Pipeline: Sendable {
         } catch {
             throw CommandFailure(text.describe(PipelineText.Problem(error)))
         }
-        if let whole { try text.grants.check(against: whole) }
+        if let whole { try text.checkRights(against: whole) }
     }
 
     /// - Throws: ``CommandFailure`` with the difference, if a relation was changed or removed.
@@ -68,13 +69,13 @@ struct Pipeline: Sendable {
             return "  \"\(line.name)\" is deployed as\n\(indent(old, "-"))\n  the file has\n\(indent(new, "+"))"
         }
         guard !differences.isEmpty else { return }
-        let notes: String = forecast.notes.map { "\n  note: \($0)" }.joined()
+        let notes: String = (forecast.notes + (forecast.effects?.warnings ?? [])).map { "\n  note: \($0)" }.joined()
         throw CommandFailure(
             "the data directory runs another pipeline:\n\(differences.joined(separator: "\n"))\(notes)\n  hint: use --replace to release these changes; to run the deployed pipeline as it is, use dataprism node, or cluster up without a file"
         )
     }
 
-    /// Deploys the file on the node of this process. Returns nil if it changes nothing.
+    /// Deploys the file on the node of this process. Returns no release if it changes nothing.
     ///
     /// - Parameters:
     ///   - atStart: whether it may leave a release open that waits for a database.
@@ -83,16 +84,19 @@ struct Pipeline: Sendable {
     func deploy(
         to node: NodeAssembly, replacing: Bool, force: Bool = false, atStart: Bool = false, edited: Set<String> = []
     ) async throws
-        -> Release?
+        -> (release: Release?, notes: [String])
     {
         let releaser: Releaser = Releaser(node.sessions, for: .node)
+        let news: News = node.coordinator.news(of: .catalog)
         // The last process has begun it, and the driver completes it.
         while let open: Release = await node.coordinator.catalog().0.releases.open.first(where: \.isAutomatic) {
-            if atStart, try await releaser.mayStart(draft, beside: open) { return open }
-            try await Task.sleep(for: .milliseconds(100))
+            if atStart, try await releaser.mayStart(draft, beside: open) { return (open, []) }
+            try await news.wait(within: .seconds(1))
         }
         var draft: ReleaseDraft = draft
         draft.acceptsLoss = force
+        text.options.setTerms(of: &draft)
+        draft.terms?.isForced = force
         let callers: [Relation] = await node.coordinator.catalog().0.relations(with: .plugins)
         draft.rebuilt = Set(
             callers.filter { $0.standby == nil && $0.schema == nil && !edited.isDisjoint(with: $0.plugins ?? []) }.map(
@@ -106,11 +110,7 @@ struct Pipeline: Sendable {
             if !replacing, await !node.coordinator.catalog().0.ordered.isEmpty {
                 try Self.refuseChanges(try await releaser.plan(draft, measuring: false))
             }
-            let release: Release? = try await releaser.run(draft, atStart: atStart)
-            if await !node.coordinator.catalog().0.releases.open.contains(where: { $0.number == release?.number }) {
-                try await text.grants.run(in: node.sessions)
-            }
-            return release
+            return try await releaser.runWithNotes(draft, atStart: atStart)
         } catch let error as SessionError where text.name.isProject && !Task.isCancelled {
             throw CommandFailure(text.describe(PipelineText.Problem(error)))
         }
@@ -124,8 +124,8 @@ struct Pipeline: Sendable {
         }
         if !replacing { try Self.refuseChanges(try await client.post("plan", ["measure": "false"], text: text).value) }
         let options: [String: String?] = ["gate": "false", "force": "\(force)", "keep": "1 minute"]
-        let _: ReleaseOutcome = try await client.post("apply", options, text: text).value
-        try await text.grants.run(on: node)
+        let outcome: ReleaseOutcome = try await client.post("apply", options, text: text).value
+        for note in outcome.notes { complain("note: \(note)") }
     }
 
     private static func indent(_ text: String, _ mark: String) -> String {

@@ -10,19 +10,34 @@ struct VariableFlags: ParsableArguments {
     var assignments: [String] = []
 }
 
+struct AcceptFlag: ParsableArguments {
+    @Option(
+        name: .customLong("accept"),
+        help: ArgumentHelp(
+            "Agrees to an effect that the plan names, such as drop:orders.email; may be repeated.", valueName: "effect")
+    )
+    var given: [String] = []
+
+    var ids: [String] { given.flatMap { $0.split(separator: ",").map(String.init) } }
+}
+
 /// Where a command gets its pipeline from: a file, or a project in one environment.
 struct PipelineSource: Sendable {
     let path: String
     let isProject: Bool
     let environment: String?
     private(set) var variables: [String: String] = [:]
+    let accepted: [String]
 
     static var help: ArgumentHelp {
         ArgumentHelp(
             "A project's folder, or a file of CREATE statements (default: this project).", valueName: "pipeline")
     }
 
-    init(_ given: String?, _ environment: EnvironmentFlag, _ flags: VariableFlags) throws(ConfigurationFailure) {
+    init(_ given: String?, _ environment: EnvironmentFlag, _ flags: VariableFlags, accepting accepted: [String] = [])
+        throws(ConfigurationFailure)
+    {
+        self.accepted = accepted
         guard var path: String = given ?? Project.folder(around: ".") else {
             throw ConfigurationFailure(
                 "this folder is in no project; name a project or an SQL file, or begin with: dataprism new project NAME"

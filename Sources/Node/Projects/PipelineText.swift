@@ -64,14 +64,36 @@ struct PipelineText: Sendable {
     let path: String
     var name: PipelineName
     private(set) var text: String = ""
-    /// The statements about rights, which are not in the text.
-    private(set) var grants: ProjectGrants = ProjectGrants()
+    /// What its project and the flags agree to.
+    var options = ReleaseOptions()
+    /// The statements about rights. They end the text, except in tests.
+    private(set) var rights: [Statement] = []
     /// A project's statements, and where each begins in the text.
     private var parts: [(start: Int, statement: Statement)] = []
+
+    /// For a request. It has only what is set, so that nodes of earlier releases take it.
+    var parameters: [String: String?] {
+        [
+            "file": name.name, "consent": options.consent ? "true" : nil,
+            "all_grants": options.allGrants ? "true" : nil,
+            "accept": options.accepted.isEmpty ? nil : options.accepted.joined(separator: ","),
+            "schema": options.schema,
+        ]
+    }
+
+    /// Checks the names of relations and columns in the statements about rights.
+    func checkRights(against catalog: Catalog) throws(CommandFailure) {
+        for statement in rights {
+            _ = try statement.file.reading { () throws(SQLError) in
+                try SQLCompiler.bind(statement.parsed, catalog: catalog)
+            }
+        }
+    }
 
     /// - Parameter forTests: whether a project's stand-ins count.
     init(_ source: PipelineSource, forTests: Bool = false) throws {
         path = source.path
+        options.accepted = source.accepted
         let url: URL = URL(fileURLWithPath: path)
         let place: URL = (source.isProject ? url : url.deletingLastPathComponent()).resolvingSymlinksInPath()
         let folder: String = String(Ingest.hash(Array(place.path.utf8)), radix: 16)
@@ -80,12 +102,18 @@ struct PipelineText: Sendable {
             return
         }
         name = PipelineName(project: project.name, folder: folder)
+        options.consent = project.needsConsent
+        options.allGrants = project.hasAllGrants
+        options.accepted += project.accepted
         var statements: [Statement] = []
-        for statement in try Self.statements(of: project, source, forTests: forTests) where try !grants.add(statement) {
-            statements.append(statement)
+        for statement in try Self.statements(of: project, source, forTests: forTests) {
+            let isAboutRights: Bool = try statement.file.reading { () throws(SQLError) in
+                try statement.parsed.isAboutRights
+            }
+            if isAboutRights { rights.append(statement) } else { statements.append(statement) }
         }
         var start: Int = 1
-        for statement in try Self.ordered(statements) {
+        for statement in try Self.ordered(statements) + (forTests ? [] : rights) {
             parts.append((start, statement))
             text += statement.parsed.text + ";\n"
             start += statement.parsed.text.unicodeScalars.count + 2

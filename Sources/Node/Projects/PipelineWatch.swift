@@ -1,3 +1,4 @@
+internal import Session
 internal import Actors
 internal import Commands
 internal import Coordination
@@ -71,7 +72,7 @@ struct PipelineWatch: Sendable {
     }
 
     private static func callers(of gone: Set<String>, _ catalog: Catalog) -> String {
-        catalog.relations(with: .plugins).filter { $0.standby == nil }.map { relation in
+        catalog.entries(with: .plugins).map { relation in
             let keys: Set<String> = gone.intersection(relation.plugins ?? [])
             return keys.isEmpty
                 ? ""
@@ -90,13 +91,17 @@ struct PipelineWatch: Sendable {
     private func release(_ node: NodeAssembly, force: Bool, edited: Set<String>) async throws -> String {
         let pipeline: Pipeline = try Pipeline(PipelineText(source))
         let title: String = source.isProject ? pipeline.text.name.name : source.path
-        guard let release: Release = try await pipeline.deploy(to: node, replacing: true, force: force, edited: edited)
+        guard
+            case (let release?, let notes) = try await pipeline.deploy(
+                to: node, replacing: true, force: force, edited: edited)
         else {
             return "\(title): \(source.isProject ? "no relation" : "nothing") changes"
         }
         let changes: [String] = release.members.map {
             "\($0.change == .follows ? "rebuilt" : $0.change.rawValue) \($0.name)"
         }
-        return "\(title): release \(release.number) is switched: \(changes.joined(separator: ", "))"
+        return
+            "\(title): release \(release.number) is switched: \(changes.isEmpty ? "no relation changes" : changes.joined(separator: ", "))"
+            + notes.map { "\nnote: \($0)" }.joined()
     }
 }

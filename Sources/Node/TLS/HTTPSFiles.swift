@@ -1,3 +1,4 @@
+internal import Coordination
 internal import Commands
 internal import Glibc
 internal import Logging
@@ -86,16 +87,14 @@ final class HTTPSFiles: Sendable {
         }
     }
 
-    /// Follows the files until the task is cancelled.
-    func watch(_ logger: Logger) async throws {
-        var before: Result<Content, ConfigurationFailure>?
-        while true {
-            try await Task.sleep(for: Self.interval)
+    /// Follows the files.
+    func job(_ logger: Logger) -> some Job {
+        Routine<Result<Content, ConfigurationFailure>?>(nil) { [self] before in
             let found: Result<Content, ConfigurationFailure> = Result { () throws(ConfigurationFailure) in
                 try Content(paths)
             }
             // A look may catch a file half written, or the new key beside the old certificate.
-            guard found == exchange(&before, with: found) else { continue }
+            guard found == exchange(&before, with: found) else { return .after(Self.interval) }
             do throws(ConfigurationFailure) {
                 let content: Content = try found.get()
                 if content != loaded.withLock({ $0.content }) {
@@ -108,6 +107,7 @@ final class HTTPSFiles: Sendable {
                 let text: String = "\(error); the node goes on with the certificates that it has"
                 if refusal.withLock({ exchange(&$0, with: text) }) != text { logger.error("\(text)") }
             }
+            return .after(Self.interval)
         }
     }
 }

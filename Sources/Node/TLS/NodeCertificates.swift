@@ -1,3 +1,4 @@
+internal import Coordination
 internal import Cluster
 internal import Commands
 internal import Glibc
@@ -40,16 +41,13 @@ struct NodeCertificates: Sendable {
             lives.map { ("setting=\"\($0.option)\"", "\($0.valid.upperBound)") })
     }
 
-    /// Follows the files for clients, and writes to the log what expires soon, until the task is cancelled.
-    func watch(_ logger: Logger) async {
-        await withThrowingTaskGroup(of: Void.self) { group in
-            group.addTask { try await https?.watch(logger) }
-            group.addTask {
-                while true {
-                    for warning in endings { logger.warning("\(warning)") }
-                    try await Task.sleep(for: Self.warningInterval)
-                }
-            }
+    /// They follow the files for clients, and write to the log what expires soon.
+    func orders(_ logger: Logger) -> [JobOrder] {
+        let warning = Chore {
+            for text in endings { logger.warning("\(text)") }
+            return .after(Self.warningInterval)
         }
+        return [JobOrder("expiry of certificates", warning)]
+            + (https.map { [JobOrder("certificates", $0.job(logger))] } ?? [])
     }
 }

@@ -234,6 +234,11 @@ package struct SortKey: Hashable, Sendable, Codable {
     package var column: Int
     package var descending: Bool
     package var nullsFirst: Bool
+    /// Set for the only key of an index for `@@`.
+    package var words: Words?
+
+    /// Where the words come from: a `tsvector`, or a text in this language.
+    package enum Words: String, Sendable, Codable { case stored, english, simple }
 
     package init(column: Int, descending: Bool, nullsFirst: Bool) {
         self.column = column

@@ -47,6 +47,11 @@ extension BinaryFormat {
             withUnsafeBytes(of: value, take)
         }
         switch wire.type {
+        case .array where wire.isVector:
+            var words: [UInt32] = [try reader.number(UInt32.self) >> 16]
+            guard reader.left == 4 * words[0] else { throw malformed }
+            while reader.left > 0 { words.append(try reader.number(UInt32.self)) }
+            words.withUnsafeBytes(take)
         case .text where wire.address != nil:
             guard bytes.count >= 8, bytes.count == (bytes[0] == 2 ? 8 : 20), Int(bytes[1]) <= 8 * (bytes.count - 4)
             else { throw malformed }

@@ -12,9 +12,11 @@ package struct WireType: Sendable {
     var isRowID: Bool = false
     /// Set if its texts are values of `inet` or `cidr`.
     private(set) var address: TypeModifier?
+    private(set) var isVector: Bool = false
 
     package init(_ column: ColumnSchema) {
         type = column.type
+        isVector = column.modifier?.isVector == true
         if column.modifier?.isAddress == true { address = column.modifier }
         isRowID = column.alias == PostgresType[named: "tid"]?.oid
         isOID = column.alias.flatMap { PostgresType[oid: $0] }?.length == 4 && (type.element ?? type) == .bigint
@@ -66,6 +68,9 @@ package enum BinaryFormat {
         case .bigint where wire.isOID: out.put(UInt32(truncatingIfNeeded: ValueBytes.load(raw, as: Int64.self)))
         case .bigint, .double, .time: out.put(ValueBytes.load(raw, as: Int64.self))
         case .numeric: append(ValueBytes.load(raw, as: Decimal.self), to: &out)
+        case .array where wire.isVector:
+            out.put(UInt32(raw.count / 4 - 1) << 16)
+            for place in 1..<raw.count / 4 { out.put(raw.loadUnaligned(fromByteOffset: 4 * place, as: UInt32.self)) }
         case .text where wire.address != nil:
             do {
                 let address = try NetworkAddress(parsing: raw)

@@ -64,6 +64,7 @@ struct CopyWriter {
                     }
                     value.removeAll(keepingCapacity: true)
                     TextFormat.append(batch.columns[index], row: row, to: &value)
+                    if layout.fields[index].type.isVector { VectorBytes.bracket(&value) }
                     appendValue(isQuoted: isQuoted[index], to: &line)
                 }
                 line.append(10)

@@ -46,7 +46,9 @@ struct RowLayout {
                         if formats.isBinary(index) {
                             BinaryFormat.append(type, raw, to: &body)
                         } else {
+                            let first: Int = body.count
                             TextFormat.append(type.type, raw, to: &body)
+                            if type.isVector { VectorBytes.bracket(&body, from: first) }
                         }
                     }
                     body.setLength(at: start, includesItself: false)

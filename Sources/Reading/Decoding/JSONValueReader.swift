@@ -99,7 +99,8 @@ final class JSONValueReader {
         }
         if isString {
             do throws(RowError) {
-                return try ArrayText.parse(text, element: element, isRecord: true, isFlat: lenient == nil)
+                return try ArrayText.parse(
+                    text, element: element, isRecord: modifier?.isVector != true, isFlat: lenient == nil)
             } catch {
                 throw RowFailure(error.code, error.message)
             }

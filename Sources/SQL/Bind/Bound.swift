@@ -16,7 +16,7 @@ struct Bound {
     var typeName: String {
         if ownType?.recordFields != nil { return expression.type.element == nil ? "record" : "record[]" }
         guard let own: PostgresType = ownType?.postgresType else { return isUnknown ? "unknown" : expression.type.name }
-        return SQLText.typed(own.name) + (expression.type.element == nil ? "" : "[]")
+        return SQLText.typed(own.name) + (expression.type == own.type ? "" : "[]")
     }
 
     static func unknown(_ text: String?, at location: Int) -> Bound {
@@ -101,6 +101,10 @@ enum Coercion {
             case .enumeration(let own): own.checking(expression)
             case .inet, .cidr: .network(modifier == .inet ? "inet" : "cidr", [expression], type: type)
             case .record: expression
+            case .vector(let count):
+                .call(
+                    "\(VectorFunctions.prefix)check(\(type.name),integer)", [expression, integer(count ?? 0)],
+                    type: type)
             case .searchVector: .search("vector", [expression])
             case .searchQuery: .search("query", [expression])
             case .length(let length):

@@ -35,12 +35,15 @@ enum TypeNames {
         (1 << 2, .year), (1 << 1, .month), (1 << 3, .day), (1 << 10, .hour), (1 << 11, .minute), (1 << 12, .second),
     ]
 
-    static func isBuiltIn(_ name: String) -> Bool { supported[name] != nil || PostgresType[named: name] != nil }
+    static func isBuiltIn(_ name: String) -> Bool {
+        supported[name] != nil || PostgresType[named: name] != nil && name != "vector"
+    }
 
     /// `enums` is nil where no enum can stand.
     static func resolve(_ syntax: TypeSyntax, enums: ((NameSyntax) -> EnumType?)? = nil) throws(Failure) -> SQLType {
         guard let type = supported[syntax.name] else {
             if let enums, let own: SQLType = try ownType(syntax, enums) { return own }
+            if let own: SQLType = try vector(syntax) { return own }
             if let instead = refused[syntax.name] {
                 throw .unsupported(
                     "type \(printed[syntax.name] ?? syntax.name)", at: syntax.location,

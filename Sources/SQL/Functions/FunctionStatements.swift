@@ -45,9 +45,9 @@ struct CreateFunction: OwnStatement {
             throw Failure(
                 .duplicateFunction, "function \"\(plain)\" already exists with same argument types", at: name.location)
         }
-        guard catalog.relations.count < Catalog.relationsMax else {
+        guard catalog.state.relations.count < CatalogState.relationsMax else {
             throw Failure(
-                .programLimitExceeded, "a pipeline has \(Catalog.relationsMax) relations and functions at most")
+                .programLimitExceeded, "a pipeline has \(CatalogState.relationsMax) relations and functions at most")
         }
         guard inputs.count <= Self.parametersMax else {
             throw Failure(.tooManyArguments, "functions cannot have more than \(Self.parametersMax) arguments")
@@ -213,7 +213,7 @@ struct AlterFunction: OwnStatement {
 extension Catalog {
     /// The functions in SQL that this name may mean, in the order of the search path.
     func functions(_ name: NameSyntax) -> [Relation] {
-        (name.qualifier.map { [$0] } ?? searchPath).flatMap { functions(named: name.name, in: $0) }
+        (name.qualifier.map { [$0] } ?? searchPath).flatMap { state.functions(named: name.name, in: $0) }
     }
 
     /// The function in SQL, or the recorded one, that a statement names.

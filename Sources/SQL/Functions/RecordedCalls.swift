@@ -17,10 +17,22 @@ extension ExpressionBinder {
         let version: Expression = .literal(.integer(Int32(table.recorded?.version ?? 0)), type: .integer)
         let isOwn: Expression = Unnested.equal(answers.columns[table.columns.count - 1], version, isStrict: true)
         let hides: Bool = queries.mode == .adHoc && queries.catalog.refusal?(.read, table.id) != nil
-        let value: Expression = try Self.result(of: table, hidesFailures: hides)
+        var value: Expression = try Self.result(of: table, hidesFailures: hides)
+        let arguments: [Expression] = try converted(operands, to: types)
+        searchTypes[call.name] = TypeLabel(table.columns[types.count]).ownType
+        for (given, answer) in queries.catalog.answers[table.id] ?? [] {
+            let result: Expression = .literal(answer, type: table.resultType)
+            if arguments.map(\.literalValue) == given { return result }
+            let same: [Expression] = types.enumerated().map {
+                Unnested.equal(.column($0, type: $1), .literal(given[$0], type: $1), isStrict: true)
+            }
+            value = .branches(
+                [Expression.Branch(condition: Plan.conjunction(same) ?? same[0], value: result)], otherwise: value,
+                type: result.type)
+        }
         return add(
             SubqueryUse(
-                kind: .answer(try converted(operands, to: types), value: value),
+                kind: .answer(arguments, value: value),
                 plan: .filter(answers, isOwn), correlations: [], type: table.resultType, isNullable: true,
                 location: location))
     }
@@ -61,6 +73,9 @@ extension ExpressionBinder {
 }
 
 extension QueryBinder {
+    /// See ``Relation/onlyCalls``.
+    var onlyCalls: Bool? { recordedCalls > 0 && recordedCalls == answerReads && catalog.olderNode == nil ? true : nil }
+
     /// The recorded function that a call means. The statement then depends on it.
     fileprivate func recorded(_ call: CallSyntax, _ location: Int) throws(Failure) -> Relation? {
         let name: NameSyntax = Self.name(of: call)
@@ -76,7 +91,8 @@ extension QueryBinder {
                 .undefinedFunction, "function \(call.name) is not pure, so its answers must be recorded", at: location,
                 hint: "Write this first: \(code.recordingStatement)")
         }
-        if readsAsClient { try catalog.check(.read, found.id, at: location) }
+        if readsAsClient { try catalog.check(.call, found.id, at: location) }
+        recordedCalls += 1
         note(found.id, as: name.text)
         return found
     }
@@ -96,6 +112,7 @@ extension Expression {
 
     /// The places in it at which rows wait for an answer.
     var waits: [Expression] {
+        if case .call(Self.attemptKey, _, _) = self { return [] }
         guard case .call(Self.checkKey, let operands, _) = self,
             operands[1].literalValue == .text(RecordedFunction.waiting.text)
         else { return children.flatMap(\.waits) }
@@ -111,6 +128,13 @@ extension Catalog {
             if seen.insert(id).inserted, self[id]?.isInlined == true { open += readers(of: id) }
         }
         return relations(among: seen).filter { !$0.isInlined }
+    }
+
+    /// The view that makes each call on the way to this one, the first call first.
+    package func calls(below view: Relation) -> [Relation] {
+        nodes(upTo: Set([view.node].compactMap(\.self))).flatMap { node in
+            Set(node.kind.expressions.flatMap(\.waits)).compactMap { _ in self[node.owner] }
+        }
     }
 
     /// A graph whose row errors are the questions of these relations: those that are open, or else all.

@@ -12,11 +12,16 @@ extension RecordedFunction {
         ConnectorOption("concurrency", .integer(1...1000), "Calls at once. By default 8, or 1 for code."),
         ConnectorOption("rate_limit", .number(0.0001...1_000_000), "Calls per second."),
         ConnectorOption("retries", .integer(0...20), "How often a call that fails is repeated.", standard: "3"),
+        ConnectorOption("daily_calls", .integer(1...1_000_000_000), "The most calls on one day of UTC."),
+        ConnectorOption(
+            "record_queries", .boolean, "Whether the arguments and answers of queries are stored.", standard: "true"),
         ConnectorOption("max_age", .interval(orNone: false), "An older answer is asked anew."),
     ]
 
     package static let serviceOptions: [ConnectorOption] = [
         ConnectorOption(Connection.option, .text, "A connection of the connector `api`."),
+        ConnectorOption("model", .text, "The model of a service that speaks OpenAI's API."),
+        ConnectorOption("prompt", .text, "What a chat model is told before the arguments."),
         ConnectorOption("url", .text, "What follows its `base_url`. `{name}` stands for an argument.", standard: ""),
         ConnectorOption("body", .text, "The JSON to post. `{name}` stands for an argument, or for a batch of them."),
         ConnectorOption("records", .text, "The path to the array with the answers of a batch.", standard: ""),
@@ -42,7 +47,13 @@ extension RecordedFunction {
             try OptionCheck.check(
                 option, among: Self.commonOptions + Self.serviceOptions + [Self.codeOption], [:], connector: "")
         }
-        let options: [String: String] = given.mapValues(\.value)
+        var options: [String: String] = given.mapValues(\.value)
+        for option in ["model", "daily_calls", "record_queries"] {
+            try need(catalog.olderNode == nil, option, "needs all nodes to be upgraded")
+        }
+        try need(
+            options["daily_calls"] == nil, "record_queries",
+            "does not go with daily_calls, which counts the stored answers")
         try need(
             options["max_age"].flatMap(OptionType.microseconds) ?? 0 >= 1_000_000, "max_age", "must be a second or more"
         )
@@ -61,6 +72,18 @@ extension RecordedFunction {
             "must name a connection of the connector \"api\" that has a base_url")
         try need(false, "code", "does not go with a connection")
         let names: [String] = name.inputs.compactMap(\.name)
+        let embeds: Bool = result == .array(of: .real)
+        try need(
+            options["model"] != nil && !embeds, "prompt", "needs the option \"model\", and a result that is no vector")
+        if let model: String = options["model"] {
+            try need(
+                name.inputs.allSatisfy { $0.type == .text } && (!embeds || names.count == 1), "model",
+                "needs parameters of type text, and just one for an embedding")
+            for option in ["body", "records", "result", "position"] + (embeds ? [] : ["batch"]) {
+                try need(false, option, "does not go with this model")
+            }
+            options.merge(Self.request(to: model, names, options, embeds: embeds)) { own, _ in own }
+        }
         let isBatch: Bool = options["batch"].flatMap { Int($0) } ?? 1 > 1
         for option in ["records", "position"] { try need(isBatch, option, "needs a batch of more than 1") }
         try need(!isBatch || options["url"]?.contains("{") != true, "url", "cannot name an argument in a batch")
@@ -83,12 +106,29 @@ extension RecordedFunction {
         self.init(version: options["version"].flatMap { Int($0) } ?? 1, code: nil, options: options)
     }
 
-    /// An option by which it asks a service something else within one version. Batches need other requests for the same question.
-    func change(from old: RecordedFunction) -> String? {
-        guard version == old.version, (options["batch"] ?? "1" == "1") == (old.options["batch"] ?? "1" == "1") else {
-            return nil
+    /// The options for OpenAI's API.
+    private static func request(to model: String, _ names: [String], _ options: [String: String], embeds: Bool)
+        -> [String: String]
+    {
+        func quoted(_ text: String) -> String {
+            var bytes: [UInt8] = []
+            JSONFormat.append(.repeating(.text(text), type: .text, count: 1), row: 0, to: &bytes)
+            return String(decoding: bytes, as: UTF8.self).replacing("{", with: #"\u007b"#)
         }
-        return ["url", "body", "records", "result"].first { options[$0] ?? "" != old.options[$0] ?? "" }
+        guard embeds else {
+            let messages: [String] =
+                (options["prompt"].map { [#"{"role":"system","content":\#(quoted($0))}"#] } ?? [])
+                + names.map { #"{"role":"user","content":{\#($0)}}"# }
+            return [
+                "url": "/chat/completions", "result": "choices[0].message.content",
+                "body": #"{"model":\#(quoted(model)),"messages":[\#(messages.joined(separator: ","))]}"#,
+            ]
+        }
+        return [
+            "url": "/embeddings", "body": #"{"model":\#(quoted(model)),"input":{\#(names[0])}}"#, "batch": "32",
+            "records": "data",
+            "result": options["batch"] == "1" ? "data[0].embedding" : "embedding",
+        ]
     }
 
     private static func code(named code: String, for name: FunctionName, _ result: DataType) throws(Failure)

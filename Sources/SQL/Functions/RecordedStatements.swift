@@ -31,7 +31,9 @@ extension StatementBinder {
         }
         for input in inputs { try Resolution.checkEquality(of: input.type, at: input.location) }
         let result: DataType = try FunctionName.resolve(returned)
-        let function: RecordedFunction = try RecordedFunction(options, of: syntax.name, result: result, catalog)
+        let declared: String = ColumnSchema(name: "", type: result, modifier: try TypeNames.vector(returned)?.modifier)
+            .declaredType
+        let function = try RecordedFunction(options, of: syntax.name, result: result, catalog)
         let columns: [String] = inputs.map { SQLText.typed($0.name ?? "") }
         // Answers to other parameters, or of another type, are of no use.
         let old: Relation? = catalog.replaced.flatMap { catalog[$0] }
@@ -40,15 +42,8 @@ extension StatementBinder {
                 $0.columns.dropLast(3).map(\.type) != inputs.map(\.type) + [result]
                     || $0.parameters.map(\.name) != inputs.map(\.name)
             } == true
-        if !isOther, let before: RecordedFunction = old?.recorded, let option: String = function.change(from: before) {
-            throw Failure(
-                .invalidFunctionDefinition,
-                "option \"\(option)\" of \(name.name) has changed, so its stored answers no longer fit",
-                at: options.first { $0.name == option }?.location ?? name.location,
-                hint: "Set version = \(function.version + 1) to ask everything anew.")
-        }
         let definition: String = """
-            CREATE TABLE t (\(zip(columns, inputs).map { "\($0) \($1.type.name), " }.joined()) result \(result.name),
+            CREATE TABLE t (\(zip(columns, inputs).map { "\($0) \($1.type.name), " }.joined()) result \(declared),
             error text, asked_at timestamptz, version integer DEFAULT \(function.version),
             PRIMARY KEY (\(columns.joined(separator: ", ")), version))
             WITH (partitions = 1\(isOther ? ", topic = '\(TopicName.valid(name.text))-\(catalog.nextOperator)'" : ""))
@@ -65,9 +60,24 @@ extension StatementBinder {
                 made.0.relation.kind = .recordedFunction(function, answers: answers)
             }
             made.0.relation.constraints = nil
+            if let old { try check(made.0.relation, after: old, at: name.location) }
             made.0.relation.plugins = function.code.map { [$0] }
             return made
         }
+    }
+
+    /// Refuses a version whose number has stood for another question.
+    private func check(_ new: Relation, after old: Relation, at location: Int) throws(Failure) {
+        guard let (key, digest) = new.questionDigests?.first else { return }
+        let earlier: [[String: String]?] = catalog.releases.all.flatMap(\.members).flatMap {
+            [$0.old?.questions, $0.new?.questions]
+        }
+        guard (earlier + [old.questionDigests]).compactMap({ $0?[key] }).last ?? digest != digest else { return }
+        let number: Int = new.recorded?.version ?? 0
+        throw Failure(
+            .invalidFunctionDefinition,
+            "version \(number) of \(old.name) has had another url, body, prompt, model or path, so its stored answers do not fit",
+            at: location, hint: "Set version = \(max(number, old.recorded?.version ?? 0) + 1) to ask everything anew.")
     }
 }
 
@@ -76,6 +86,18 @@ extension Relation {
     package var parameters: [ColumnSchema] { columns.dropLast(RecordedFunction.ownColumns.count) }
 
     package var resultType: DataType { columns[parameters.count].type }
+
+    /// A digest of what it asks its service, by the topic and the version of the answers. Batches need other requests for the same
+    /// question, so they count apart. It is a stored format.
+    var questionDigests: [String: String]? {
+        guard let own: RecordedFunction = recorded, own.code == nil else { return nil }
+        let parts: [String] = own.options["model"] == nil ? ["url", "body", "records", "result"] : ["model", "prompt"]
+        let hash: UInt64 = parts.flatMap { (own.options[$0] ?? "").utf8 + [0] }.reduce(0xCBF2_9CE4_8422_2325) {
+            ($0 ^ UInt64($1)) &* 0x100_0000_01B3
+        }
+        let isBatch: Bool = own.options["batch"] ?? "1" != "1" && own.options["model"] == nil
+        return ["\(schema?.topic ?? "") \(own.version)\(isBatch ? " batch" : "")": String(hash, radix: 16)]
+    }
 
     /// What stands before the arguments in the error of a row that waits. It is a stored format.
     package var questionPrefix: String {

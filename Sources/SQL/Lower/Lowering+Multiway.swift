@@ -60,8 +60,8 @@ extension Lowering {
         guard let first: RelationID = tree.inputs[0].table, let second: RelationID = tree.inputs[1].table,
             first != second
         else { return false }
-        return catalog.relations(with: .reads(first)).contains {
-            $0.isQueryable && $0.standby == nil && $0.dependencies.contains(second)
+        return catalog.entries(with: .reads(first)).contains {
+            $0.isQueryable && $0.dependencies.contains(second)
         }
     }
 

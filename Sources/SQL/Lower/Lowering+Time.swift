@@ -77,13 +77,6 @@ extension Lowering {
     /// The proofs that say when a row's window is closed. Without a window, those of the event time.
     func closings(of input: Lowered, for clause: String, at location: Int) throws(Failure) -> [EventTimeColumn] {
         let bounds: [EventTimeColumn] = input.eventTimes.filter { input.windowBounds.contains($0.column) }
-        if input.eventTimes.isEmpty, nodes.flatMap(\.kind.expressions).contains(where: { !$0.waits.isEmpty }) {
-            throw .unsupported(
-                "\(clause) over a recorded function", at: location,
-                hint:
-                    "An answer can change any window. Close the windows in one view, and call the function in another one on top of it."
-            )
-        }
         guard !input.eventTimes.isEmpty else {
             throw Failure(
                 .invalidTableDefinition, "\(clause) needs a column that tells when a row's window is closed",

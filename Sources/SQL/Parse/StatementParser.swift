@@ -180,6 +180,8 @@ package struct StatementParser {
         }
     }
 
+    package mutating func skipBrackets() throws(Failure) { rest = rest.dropFirst(try bracketCount()) }
+
     /// The tokens from the bracket that comes next to the one that closes it.
     func bracketCount() throws(Failure) -> Int {
         guard sees("(") else { throw unexpected() }

@@ -44,6 +44,8 @@ indirect enum Plan: Hashable {
         var versions: OperatorKind.Versions?
         /// Whether it is the rows of a recursion, within that one's step.
         var isRecursive: Bool = false
+        /// Whether it is the table of a recorded function.
+        var isAnswers: Bool = false
     }
 
     /// A join like ``OperatorKind/Join``, before it is known how long its state is kept. Until the join rules have run,

@@ -21,6 +21,7 @@ package struct OtherVersion: Sendable {
         var draft: ReleaseDraft = ReleaseDraft(source: release.source, tag: "")
         draft.addsAtOnce = false
         draft.number = release.number
+        if release.state != .switched { draft.terms = release.terms }
         draft.schema = members.first?.relation.schemaName
         draft.role = release.state == .switched ? .previous : .staged
         for (_, version, relation, serving) in members {

@@ -5,10 +5,15 @@ package struct PipelineName: Sendable {
     package let folder: String?
 
     private static let projectMark: String = "project "
+    private static let copyMark: String = "copy in schema "
 
     package init(_ name: String, folder: String? = nil) { (self.name, self.folder) = (name, folder) }
 
     package init(project: String, folder: String?) { self.init(Self.projectMark + project, folder: folder) }
+
+    package init(copyIn schema: String) { self.init(Self.copyMark + schema) }
+
+    package var isCopy: Bool { name.hasPrefix(Self.copyMark) && folder == nil }
 
     package init(stored: String) {
         let parts: [Substring] = stored.split(separator: "\n", maxSplits: 1)

@@ -18,9 +18,11 @@ struct ReleaseChanges {
     private(set) var notes: [String] = []
     private var written: [(statement: ReleaseDraft.Statement, text: CreateText, name: NameSyntax, old: Relation?)] = []
     private let catalog: Catalog
+    private let terms: Release.Terms
 
     init(_ draft: ReleaseDraft, _ catalog: Catalog, _ connectors: [ConnectorDescription]) throws(SQLError) {
         self.catalog = catalog
+        terms = draft.terms ?? Release.Terms()
         try read(draft)
         writeOutLikes(connectors)
         findSwaps()
@@ -35,6 +37,16 @@ struct ReleaseChanges {
         }
         try compare(draft, dropped)
         noteLookAlikes()
+    }
+
+    /// The ids of the renames that statements say themselves, by naming a table's topic.
+    var saidRenames: [String] {
+        written.compactMap { new in
+            guard let old: Relation = new.old, old.name != new.name.text, let topic: String = old.schema?.topic,
+                new.text.option("topic") == topic
+            else { return nil }
+            return "rename:\(old.name)=\(new.name.text)"
+        }
     }
 
     private mutating func read(_ draft: ReleaseDraft) throws(SQLError) {
@@ -172,6 +184,8 @@ struct ReleaseChanges {
                     let was: CreateText = CreateText(old.statement),
                     was.kind == new.text.kind
                 else { return false }
+                if let fate: String = terms.fate(of: old.name) { return fate == new.name.text }
+                if gone.contains(where: { terms.fate(of: $0.name) == new.name.text }) { return false }
                 if let topic: String = old.schema?.topic, new.text.option("topic") == topic { return true }
                 // The name of such a table says what it reads.
                 if old.schema?.connector == "kafka", new.text.option("topic") == nil { return false }
@@ -241,7 +255,7 @@ struct ReleaseChanges {
         for gone in items where gone.change == .dropped {
             guard let old: Relation = gone.old, let topic: String = old.schema?.topic else { continue }
             for new in written where new.old == nil && new.text.kind == "TABLE" {
-                guard Self.hasMostColumns(new.text, of: old) else { continue }
+                guard terms.fate(of: old.name) == nil, Self.hasMostColumns(new.text, of: old) else { continue }
                 notes.append(
                     "\"\(old.name)\" is dropped, and \"\(new.name.text)\" does not get its records. If that is a rename, add WITH (topic = '\(topic)')"
                 )
@@ -280,7 +294,10 @@ struct ReleaseChanges {
         var (changes, others): ([Int: Release.Member.Change], [Item]) = ([:], [])
         var renewed: Set<RelationID> = []
         let refiltered: Set<RelationID> = refiltered(named, dropped.union(draft.rebuilt))
-        for old in inputsFirst where old.standby == nil {
+        // Developers' copies hold up no project. The switch drops what would have to follow.
+        let copies: Set<String> =
+            draft.file == nil && draft.number == nil ? [] : catalog.copiedNames(besides: draft.file)
+        for old in inputsFirst where old.standby == nil && (places[old.id] != nil || !copies.contains(old.name)) {
             let input: RelationID? = old.dependencies.first {
                 renewed.contains($0) || refiltered.contains($0) && old.takesExclusions
             }
@@ -288,7 +305,8 @@ struct ReleaseChanges {
             if let place: Int = places[old.id] {
                 let (text, isRenamed): (CreateText, Bool) = (written[place].text, old.name != written[place].name.text)
                 let isSame: Bool =
-                    text.describes(old, in: named) && written[place].statement.style.map { $0 == old.style } != false
+                    (text.describes(old, in: named) || isUnchangedCopy(text, old, draft))
+                    && written[place].statement.style.map { $0 == old.style } != false
                 let updates: [String] = written[place].statement.position == nil ? [] : old.pluginUpdates
                 notes += updates
                 if !updates.isEmpty
@@ -337,6 +355,16 @@ struct ReleaseChanges {
         }
         let rules: [Expectation] = going.compactMap { catalog[$0]?.expectation }.filter { $0.action == .exclude }
         return ids.union(rules.flatMap(\.targets))
+    }
+
+    /// In a copy, a name stands for the copy's own relation if there is one.
+    private func isUnchangedCopy(_ text: CreateText, _ old: Relation, _ draft: ReleaseDraft) -> Bool {
+        guard let schema: String = draft.copySchema, let was = CreateText(old.statement) else { return false }
+        return was.kind == text.kind && was.body == text.body
+            && old.dependencies.compactMap { catalog[$0] }.allSatisfy { input in
+                input.schemaName == schema || input.localName == old.localName
+                    || !written.contains { $0.name.name == input.localName }
+            }
     }
 
     /// Whether the statement differs from the relation's own only by the new names of its inputs.

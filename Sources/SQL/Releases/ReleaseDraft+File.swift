@@ -14,6 +14,8 @@ extension ReleaseDraft {
             } else if CreateText(parsed.text) != nil, !parsed.isWrite {
                 if parsed.lacksColumns { lackingColumns[statements.count] = parsed }
                 statements.append(statement)
+            } else if try parsed.isAboutRights {
+                rights.append(parsed)
             } else if parsed.isPrelude {
                 schemas.append(statement)
             } else if words.first == "comment" || words == ["create", "index"] || words == ["create", "unique"] {
@@ -22,10 +24,16 @@ extension ReleaseDraft {
                 throw SQLError(
                     code: .featureNotSupported,
                     message:
-                        "a pipeline file may hold only CREATE statements of tables, views, sinks, functions, enums, expectations, alerts, indexes, schemas and connections, comments, and GATE rules",
+                        "a pipeline file may hold only CREATE statements of tables, views, sinks, functions, enums, expectations, alerts, indexes, schemas and connections, comments, roles, grants, policies, and GATE rules",
                     position: parsed.position, hint: "Run other statements with: dataprism sql")
             }
         }
+        // Files may come in any order.
+        rights =
+            rights.filter { $0.words(2) == ["create", "role"] } + rights.filter { $0.words(1) == ["drop"] }
+            + rights.filter { $0.words(2) != ["create", "role"] && $0.words(1) != ["drop"] }
+        terms = Release.Terms()
+        terms?.rights = rights.map(\.text)
         guard statements.isEmpty else { return }
         throw SQLError(code: .syntaxError, message: "the file has no statements that create a table, a view or a sink")
     }
@@ -57,6 +65,24 @@ extension ReleaseDraft {
         let hash: UInt64 = CreateText.words(Lexer.tokens(bytes)[...], in: bytes).joined(separator: " ").utf8
             .reduce(14_695_981_039_346_656_037) { ($0 ^ UInt64($1)) &* 1_099_511_628_211 }
         return String(hash, radix: 16)
+    }
+}
+
+extension ParsedStatement {
+    /// Whether it is one of ``Release/Terms/rights``.
+    package var isAboutRights: Bool {
+        get throws(SQLError) {
+            let words: [String] = words(32)
+            switch (words.first, words.dropFirst().first) {
+            case ("grant", _), ("revoke", _), ("drop", "policy"), ("create", "policy"): return true
+            case ("create", "role") where !words.contains("password") && !words.contains("login"): return true
+            case ("create", "role"), ("create", "user"):
+                throw SQLError(
+                    code: .featureNotSupported, message: "users and passwords do not belong in a project",
+                    position: position, hint: "Grant to a role here, and create its users with: dataprism sql")
+            default: return words.first == "alter" && words.suffix(3) == ["row", "level", "security"]
+            }
+        }
     }
 }
 

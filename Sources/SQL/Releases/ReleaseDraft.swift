@@ -52,8 +52,11 @@ package struct ReleaseDraft: StatementAction {
     package var keep: Int64 = 60_000_000
     /// Whether new versions may lack rows of deleted records that the old ones have.
     package var acceptsLoss: Bool = false
-    /// See ``Release/grants``.
-    package var grants: String?
+    package var terms: Release.Terms?
+    /// Those of ``Release/Terms/rights``, with their places.
+    package var rights: [ParsedStatement] = []
+    /// If it is a developer's copy of a project, its schema.
+    package var copySchema: String?
     /// Whether it needs no staging if it only adds relations.
     package var addsAtOnce: Bool = true
 

@@ -5,10 +5,12 @@ package struct ReleaseExchange: Sendable {
     package private(set) var operations: [CatalogOperation] = []
     /// Those of them that are the comments and indexes of its file.
     package private(set) var additions: [CatalogOperation] = []
-    private var release: Release
+    package private(set) var release: Release
     /// With the operations so far.
-    private var catalog: Catalog
-    private let before: Catalog
+    package private(set) var catalog: Catalog
+    package let before: Catalog
+    /// The relations of developers' copies that go, because they read a version that stops serving.
+    private(set) var droppedCopies: [String] = []
     private let connectors: [ConnectorDescription]
 
     private typealias Pair = (from: Release.Version?, to: Release.Version?, isRename: Bool)
@@ -30,9 +32,11 @@ package struct ReleaseExchange: Sendable {
         let pairs: [Pair] = release.members.map {
             (toNew ? $0.old : $0.new, toNew ? $0.new : $0.old, $0.change == .renamed)
         }
+        dropCopies(of: pairs.filter { !$0.isRename }.compactMap(\.from?.id))
         try check(pairs, toNew: toNew, created: Set(creating?.map(\.relation.id) ?? []))
         add(catalog.makingWay(for: release))
         if !toNew { dropAddedIndexes() }
+        exchangeConnections()
         let role: Standby.Role = toNew ? .previous : .staged
         let schema: String = catalog.free(
             schema: catalog.schema(for: role), for: pairs.compactMap(\.from?.name), release: release.number)
@@ -49,6 +53,9 @@ package struct ReleaseExchange: Sendable {
                 if creating != nil { add([.bind(old.id, name: aside, statement: old.statement)]) }
                 leaving.append((old, to?.id))
             } else if to == nil {
+                keep(
+                    stopped: Deployment(relation: old, graph: Graph(nodes: catalog.state.nodes(ownedBy: [old.id]))),
+                    as: from.name)
                 add([.drop([old.id])])
             }
         }
@@ -95,6 +102,43 @@ package struct ReleaseExchange: Sendable {
         release.state = toNew ? .switched : .rolledBack
         if toNew { (release.switched, release.note) = (act, note) } else { release.rolledBack = act }
         add([.release(release)])
+    }
+
+    /// Stores what a rollback must run.
+    package mutating func set(formerRights: [String]) {
+        release.terms?.formerRights = formerRights
+        operations[operations.count - 1] = .release(release)
+    }
+
+    private mutating func dropCopies(of leaving: [RelationID]) {
+        let names: Set<String> = catalog.copiedNames(besides: release.file?.name).subtracting(
+            release.members.map(\.name))
+        let readers: [RelationID] = Set(leaving.flatMap(catalog.readers)).sorted().filter {
+            names.contains(catalog.name(of: $0))
+        }
+        guard !readers.isEmpty else { return }
+        let ids: [RelationID] = DropBinder.withDependents(readers, catalog)
+        // What somebody has built on a copy is not part of it, and stops the release.
+        guard ids.allSatisfy({ catalog.standsBy($0) || names.contains(catalog.name(of: $0)) }) else { return }
+        droppedCopies = catalog.names(of: ids.filter { !catalog.standsBy($0) })
+        add([.drop(ids)])
+    }
+
+    private mutating func exchangeConnections() {
+        for (place, other) in (release.terms?.connections ?? []).enumerated() {
+            guard var own: Connection = catalog.connections[other.name], own.number == other.number else { continue }
+            release.terms?.connections[place] = own
+            own.options = other.options
+            add([.connection(own.name, own)])
+        }
+    }
+
+    private mutating func keep(stopped sink: Deployment?, as name: String) {
+        guard release.terms != nil, let place: Int = release.members.firstIndex(where: { $0.name == name }) else {
+            return
+        }
+        release.members[place].old?.stopped = sink
+        release.members[place].new?.stopped = sink
     }
 
     /// Others may drop what they have built on the release's relations. It goes on without that.
@@ -222,7 +266,7 @@ package struct ReleaseExchange: Sendable {
                 "a foreign key of \"\(table.name)\" refers to \"\(from.name)\", which would go",
                 hint: "Drop that key first.")
         }
-        for reader in catalog.ordered where reader.standby == nil && !leaving.contains(reader.id) {
+        for reader in catalog.entries where !leaving.contains(reader.id) {
             guard let input: RelationID = reader.dependencies.first(where: leaving.contains) else { continue }
             throw refusal(
                 "\"\(reader.name)\" has begun to read \"\(catalog.name(of: input))\" meanwhile, and has no other version",
@@ -270,6 +314,10 @@ package struct ReleaseExchange: Sendable {
         new.relation.owner = old == nil ? sink.owner : old?.owner
         do throws(Failure) {
             if let old { try new.succeed(sink: old, in: former) }
+            if let last: Deployment = sink.stopped, let known: CatalogState = former.state.with(stopped: last) {
+                try new.succeed(sink: last.relation, in: Catalog(known))
+            }
+            keep(stopped: nil, as: sink.name)
         } catch { throw SQLError(code: error.code, message: error.message, hint: error.hint) }
         add([.create(new)])
     }
@@ -309,7 +357,7 @@ extension Catalog {
 
     /// Versions that stand by come and go with their release, so nothing else may be built on them.
     func checkApart(_ relation: Relation, at location: Int) throws(Failure) {
-        if let id: RelationID = relation.dependencies.first(where: { self[$0]?.standby != nil }) {
+        if let id: RelationID = relation.dependencies.first(where: { standsBy($0) }) {
             throw Failure(.wrongObjectType, Standby.refusal(of: name(of: id)), at: location)
         }
         guard isForStandby(schema: relation.schemaName) else { return }
@@ -352,7 +400,10 @@ extension Catalog {
             record.members[place].new?.statement = ""
             record.members[place].old?.outdated = nil
             record.members[place].new?.outdated = nil
+            record.members[place].old?.stopped = nil
+            record.members[place].new?.stopped = nil
         }
+        record.terms = nil
         record.failure = failure
         return dropping(release.ids.filter { self[$0]?.standby?.role == role }) + [.release(record)]
     }

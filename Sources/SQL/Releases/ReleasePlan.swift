@@ -43,13 +43,16 @@ package struct ReleasePlan: Sendable {
         (self.draft, self.connectors, before, after) = (draft, connectors, catalog, catalog)
         release = Release(number: draft.number ?? catalog.releases.nextNumber, source: draft.source, staged: act)
         (release.digest, release.keep, release.rules) = (draft.digest, draft.keep, draft.rules)
-        release.grants = draft.grants
+        release.terms = draft.terms
         for statement in draft.schemas { try addPrelude(statement) }
         for operation in draft.operations { after.apply(operation) }
         before = after
         let changes: ReleaseChanges = try ReleaseChanges(draft, after, connectors)
         (release.file, release.formerFile, notes) = (changes.file, changes.formerFile, changes.notes)
-        isDirect = draft.addsAtOnce && draft.operations.isEmpty && changes.items.allSatisfy { $0.change == .added }
+        release.terms?.accepted += changes.saidRenames
+        isDirect =
+            draft.addsAtOnce && draft.operations.isEmpty && !changesConnections
+            && changes.items.allSatisfy { $0.change == .added && returning($0) == nil }
         schema = after.free(
             schema: draft.schema ?? after.schema(for: draft.role), for: changes.items.map(\.name.text),
             release: release.number)
@@ -93,7 +96,23 @@ package struct ReleasePlan: Sendable {
     /// Whether it changes no relation, and adds nothing.
     package var isEmpty: Bool {
         release.members.isEmpty && additions.isEmpty && prelude.isEmpty && draft.operations.isEmpty
+            && !changesConnections
     }
+
+    private var changesConnections: Bool { release.terms?.connections.isEmpty == false }
+
+    /// A source that an earlier release has dropped and still keeps. The same statement brings it back.
+    private func returning(_ item: ReleaseChanges.Item) -> Relation? {
+        guard item.old == nil, let text = item.statement.flatMap({ CreateText($0.text) }) else { return nil }
+        return before.releases.kept.filter { $0.state == .switched }.flatMap(\.members)
+            .filter { $0.change == .dropped && $0.name == item.name.text }.compactMap {
+                $0.old?.id.flatMap { before[$0] }
+            }
+            .last { $0.traits.contains(.connector) && CreateText($0.statement)?.body == text.body }
+    }
+
+    /// Nodes of the release before cannot read a record that has terms.
+    package mutating func dropTerms() { release.terms = nil }
 
     /// Where to query the staged versions, if that is not the usual place.
     package var schemaNote: String? {
@@ -123,20 +142,28 @@ package struct ReleasePlan: Sendable {
         prelude += operations
     }
 
-    /// Both versions would use a connection, so a release cannot change one.
+    /// Both versions use one connection, so it changes with the switch.
     private mutating func compareConnection(_ statement: ReleaseDraft.Statement) throws(SQLError) {
         guard case .change(let found, _) = try statement.bind(Catalog(), connectors),
             case .connection(let name, let new?)? = found.first, let old: Connection = after.connections[name],
             old.options != new.options || old.connector != new.connector
         else { return }
-        var error: SQLError = statement.error(.duplicateObject, "connection \"\(name)\" exists with other options")
-        error.hint = "A release does not change a connection. Use ALTER CONNECTION first."
+        if old.connector == new.connector {
+            var next: Connection = old
+            next.options = new.options
+            release.terms?.connections.append(next)
+            return
+        }
+        var error: SQLError = statement.error(.duplicateObject, "connection \"\(name)\" exists with another connector")
+        error.hint = "Give this one another name."
         throw error
     }
 
     private func version(_ relation: Relation) -> Release.Version {
         let text: String = relation.kind == .sink ? relation.statementForRelease(in: before) : relation.statement
-        return Release.Version(relation, kind: relation.kind.word.uppercased(), statement: text)
+        var own = Release.Version(relation, kind: relation.kind.word.uppercased(), statement: text)
+        if before.olderNode == nil { own.questions = relation.questionDigests }
+        return own
     }
 
     /// Frees the name of an old version.
@@ -164,7 +191,11 @@ package struct ReleasePlan: Sendable {
         var own: Catalog = after
         if let old, old.kind == .sink { own.apply(.drop([old.id])) }
         if !isSame { own = limit(own) }
-        (own.replaced, own.sharing) = (old?.id, .withState)
+        own.replaced = (old ?? returning(item))?.id
+        own.sharing = .withState
+        for column in old?.columns ?? [] {
+            own.columnFates[column.name] = draft.terms?.fate(of: "\(item.name.text).\(column.name)")
+        }
         own.keepsPlugins = statement.position == nil || isSame
         draft.prepare?(old, &own)
         let subject: String = "\"\(item.name.text)\" \(isSame ? "cannot follow" : "cannot be changed so")"
@@ -183,13 +214,12 @@ package struct ReleasePlan: Sendable {
                 throw statement.error(
                     .dependentObjectsStillExist, "\(subject): unique index \"\(name)\" no longer fits; drop it first")
             }
-            if statement.position != nil { notes += new.relation.fates(ofColumnsOf: old) }
         }
         if new.relation.kind != .sink { try draft.adjust?(&new, old, after) }
         if let notice: String = new.notice, old != nil, new.relation.kind == .sink { notes.append(notice) }
         if let old, old.kind == .sink { after.apply(.drop([old.id])) }
-        versions.append(Version(new: new, old: old, change: item.change, outlook: after.outlook(of: new)))
-        new.relation.since = after.since(new)
+        versions.append(Version(new: new, old: old, change: item.change, outlook: after.state.outlook(of: new)))
+        new.relation.since = after.state.since(new)
         after.apply(new)
         var made: Release.Version = version(new.relation)
         if new.relation.kind == .sink { made.statement = new.relation.statementForRelease(in: after) }
@@ -237,6 +267,19 @@ package struct ReleasePlan: Sendable {
         return new
     }
 
+    /// The switch as it would follow the staging now.
+    package func exchange() throws(SQLError) -> ReleaseExchange {
+        let created: [CatalogOperation] = versions.filter { $0.new.relation.kind != .sink }.map { version in
+            var new: Deployment = standing(version)
+            new.relation.since = after[new.relation.id]?.since
+            return .create(new)
+        }
+        let schemas: [CatalogOperation] = isDirect ? before.opening(schema: schema) : opening
+        var exchange = ReleaseExchange(release, before.applying(schemas + created + [.release(release)]), connectors)
+        try exchange.run(toNew: true, by: release.staged)
+        return exchange
+    }
+
     /// Staging and switch as one change. Queries get the old versions until the new ones have their rows.
     package func atOnce() throws(SQLError) -> [CatalogOperation] {
         var catalog: Catalog = before
@@ -254,7 +297,7 @@ extension Release {
         members.filter { member in
             guard let old: Relation = member.old?.id.flatMap({ catalog[$0] }), old.hasShards else { return false }
             let new: Relation? = member.new?.id.flatMap { catalog[$0] }
-            let since: Int64? = if let new { new.since } else { old.cut?.time ?? catalog.since(old) }
+            let since: Int64? = if let new { new.since } else { old.cut?.time ?? catalog.state.since(old) }
             return since ?? .min > old.since ?? .min
         }.map(\.name)
     }
@@ -281,17 +324,6 @@ extension Relation {
         guard schema != nil, let indexes else { return nil }
         let lost: Set<String> = Set(old.uniqueKeys.map(\.name)).subtracting(uniqueKeys.map(\.name))
         return indexes.map(\.name).first(where: lost.contains)
-    }
-
-    /// A file does not say what has become of the columns that a table no longer has.
-    fileprivate func fates(ofColumnsOf old: Relation) -> [String] {
-        guard let lineage: Lineage = schema?.lineage else { return [] }
-        return old.columns.map(\.name).filter { former in !columns.contains { $0.name == former } }.map { former in
-            let subject: String = "column \"\(former)\" of \"\(name)\""
-            guard let new: String = lineage.renamed[former] else { return "\(subject) is dropped" }
-            return
-                "\(subject) is renamed to \"\(new)\", which gets its values. If that is another column, drop \"\(former)\" first"
-        }
     }
 
     /// Takes over what was added to the old version after its CREATE statement. Returns what it cannot take.
@@ -336,7 +368,8 @@ extension RelationIndex {
             let former: String = old.columns[key.column].name
             let name: String = names[former] ?? former
             guard let column: Int = new.columns.firstIndex(where: { $0.name == name }),
-                (new.columns[column].type.element ?? new.columns[column].type) != .json
+                (new.columns[column].type.element ?? new.columns[column].type) != .json,
+                key.words == nil || new.columns[column].type == .text
             else { return nil }
             index.keys[place].column = column
         }

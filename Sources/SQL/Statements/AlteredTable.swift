@@ -158,7 +158,7 @@ struct AlteredTable {
     }
 
     private var readers: [ReadingView] {
-        binder.catalog.ordered.filter { $0.standby == nil && $0.kind != .sink && $0.dependencies.contains(table.id) }
+        binder.catalog.entries.filter { $0.kind != .sink && $0.dependencies.contains(table.id) }
             .filter { $0.function == nil && !$0.isTemporary }.map { ReadingView($0, of: table, binder.catalog) }
     }
 

@@ -115,7 +115,7 @@ struct DropConnection: OwnStatement {
             return .nothing(notice: "connection \"\(name)\" does not exist, skipping")
         }
         _ = try catalog.connection(name, at: location)
-        let users: [Relation] = catalog.users(ofConnection: name)
+        let users: [Relation] = catalog.state.users(ofConnection: name)
         var dropped: Set<RelationID> = Set(users.map(\.id))
         if let kept: Relation = users.first(where: { $0.standby != nil }), !cascades,
             users.allSatisfy({ $0.standby != nil }),
@@ -170,7 +170,7 @@ extension StatementBinder {
                 at: location, hint: missing.example)
         }
         if connection.options != catalog.connections[connection.name]?.options,
-            let table: Relation = catalog.users(ofConnection: connection.name).first(where: {
+            let table: Relation = catalog.state.users(ofConnection: connection.name).first(where: {
                 $0.schema?.options["storage"] == "virtual"
             })
         {

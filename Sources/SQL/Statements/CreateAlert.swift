@@ -135,12 +135,12 @@ extension Catalog {
     }
 
     fileprivate func input(_ id: RelationID, named name: String) -> Relation? {
-        heir(of: id) ?? self[named: name] ?? ordered.last { $0.firstName == id.label && $0.standby == nil }
+        heir(of: id) ?? self[named: name] ?? entries.last { $0.firstName == id.label }
     }
 
     /// The relation itself, or the version that releases have put in its place.
     private func heir(of first: RelationID) -> Relation? {
-        if let own: Relation = self[first], own.standby == nil { return own }
+        if let own: Relation = entry(first) { return own }
         var id: RelationID = first
         for release in releases.all where release.state == .switched || release.state == .rolledBack {
             for member in release.members {
@@ -148,9 +148,9 @@ extension Catalog {
                 if id == old || id == new { id = release.state == .switched ? new : old }
             }
         }
-        if let last: Relation = self[id], last.standby == nil { return last }
+        if let last: Relation = entry(id) { return last }
         // Old releases are forgotten, but a table knows its first version.
         return self[id]?.standby?.serving.flatMap { self[$0] }
-            ?? ordered.last { $0.standby == nil && $0.schema?.lineage?.first == first }
+            ?? entries.last { $0.schema?.lineage?.first == first }
     }
 }

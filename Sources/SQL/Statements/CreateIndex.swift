@@ -78,7 +78,8 @@ struct CreateIndex: OwnStatement {
         let stem: String = ([relation.name] + parts.map { $0.column ?? "expr" } + ["idx"]).joined(separator: "_")
         var (chosen, number): (String, Int) = (name ?? stem, 1)
         while isTaken(chosen) { (chosen, number) = ("\(stem)\(number)", number + 1) }
-        let keys: [SortKey] = try self.keys(of: target)
+        var keys: [SortKey] = try self.keys(of: target)
+        if binder.catalog.olderNode == nil, let key: SortKey = words(of: target) { keys = [key] }
         let list: String = parts.map { part in
             part.text + (part.descending ? " DESC" : "")
                 + (part.nullsFirst == part.descending ? "" : part.nullsFirst ? " NULLS FIRST" : " NULLS LAST")
@@ -97,9 +98,18 @@ struct CreateIndex: OwnStatement {
         return .change([.index(target.id, name: chosen, index)], tag: "CREATE INDEX")
     }
 
+    /// nil unless it is an index for `@@` that shards can keep.
+    private func words(of target: Relation) -> SortKey? {
+        guard method == "gin" || method == "gist", parts.count == 1, !isUnique else { return nil }
+        do {
+            let key = SortKey(wordsOf: try target.value(inKey: try ExpressionSyntax(stored: parts[0].text)))
+            return key.flatMap { $0.words != .stored || target.columns[$0.column].modifier == .searchVector ? $0 : nil }
+        } catch { return nil }
+    }
+
     /// Empty if shards cannot keep such an index.
     private func keys(of target: Relation) throws(Failure) -> [SortKey] {
-        guard ["btree", "hash", "gist", "spgist", "gin", "brin"].contains(method) else {
+        guard ["btree", "hash", "gist", "spgist", "gin", "brin", "hnsw", "ivfflat"].contains(method) else {
             throw Failure(.undefinedObject, "access method \"\(method)\" does not exist", at: location)
         }
         guard parts.count <= RelationIndex.keysMax else {

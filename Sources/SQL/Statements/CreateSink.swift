@@ -75,7 +75,7 @@ struct CreateSink: OwnStatement {
         var relation = Relation(
             id: id, name: name, kind: .sink, columns: source.columns, node: node, key: source.key,
             isAppendOnly: source.isAppendOnly, dependencies: source.dependencies, statement: statement)
-        let exclusions: [RelationID] = source.dependencies.flatMap(catalog.exclusions(on:)).map(\.id)
+        let exclusions: [RelationID] = source.dependencies.flatMap(catalog.state.exclusions(on:)).map(\.id)
         if source.deadLetters == nil, !exclusions.isEmpty { relation.exclusions = exclusions }
         return (Deployment(relation: relation, graph: Graph(nodes: lowering.nodes)), lowering)
     }
@@ -84,9 +84,9 @@ struct CreateSink: OwnStatement {
         let binder = QueryBinder(catalog: lowering.catalog, mode: .maintained)
         let (plan, columns) = try binder.relation(input)
         let visible = columns.indices.filter { !columns[$0].isHidden || columns[$0].isKey }
-        let result = try lowering.lower(
-            try Optimiser.optimise(
-                ArrivalOrder(mode: .maintained).apply(.selecting(plan, visible)), for: .maintained))
+        let optimised: Plan = try Optimiser.optimise(
+            ArrivalOrder(mode: .maintained).apply(.selecting(plan, visible)), for: .maintained)
+        let result: Lowered = try lowering.lower(try UnknownRows(lowering.catalog)?.guarded(optimised) ?? optimised)
         if lowering.usesClock {
             throw .unsupported("a sink of a view with this use of now()", at: nil, hint: TemporalFilters.hint)
         }

@@ -123,6 +123,11 @@ struct Definition {
         var options: [(String, String)] = written.filter {
             $0.name != "topic" && $0.name != "dead_letters" && !StorageParameters.has($0)
         }.map { ($0.name, $0.value) }
+        if let name: String = relation.schema?.options["kafka_topic"],
+            !options.contains(where: { $0.0 == "kafka_topic" })
+        {
+            options.append(("kafka_topic", name))
+        }
         if let topic: String = other ?? relation.schema?.topic, !relation.isTemporary,
             topic != TopicName.valid(relation.name) || written.contains(where: { $0.name == "topic" })
         {
@@ -165,7 +170,7 @@ struct Definition {
     /// A view's query. It names its inputs by their present names, and their former ones become aliases.
     func query() throws(Failure) -> String {
         if let check: String = relation.expectation?.check,
-            let on: Relation = catalog.inputs(of: relation).first.flatMap({ catalog[$0] })
+            let on: Relation = catalog.state.inputs(of: relation).first.flatMap({ catalog[$0] })
         {
             return "SELECT * FROM \(SQLText.typed(on)) WHERE (\(check)) IS FALSE"
         }

@@ -1,11 +1,6 @@
 package import Dataflow
 
 extension Relation {
-    /// Whether it goes with the table whose default uses it.
-    package var isOwnedSequence: Bool { isSequence && statement.hasSuffix(Self.ownedMark) }
-
-    package static let ownedMark: String = " -- owned by its column"
-
     package var sequenceStatement: String {
         "CREATE SEQUENCE \(SQLText.typed(self)) AS \(columns[0].typeName) START WITH \(columns[0].identity?.start ?? 1) INCREMENT BY \(columns[0].identity?.step ?? 1)"
     }
@@ -30,7 +25,7 @@ extension Catalog {
     }
 
     package func tables(using sequence: RelationID) -> [Relation] {
-        ordered.filter { $0.standby == nil && $0.columns.contains { $0.sequence == sequence } }
+        entries.filter { $0.columns.contains { $0.sequence == sequence } }
     }
 
     /// What a column stores for `DEFAULT nextval('name')`. nil for other defaults.
@@ -144,11 +139,12 @@ package struct CreateSequence: OwnStatement {
         let name: NameSyntax = try binder.catalog.placed(name)
         return try binder.create(name, ifNotExists: ifNotExists) { () throws(Failure) in
             var sequence: Relation = Relation(
-                id: binder.catalog.newID(for: name.text), name: name.text, kind: .sequence, columns: [column],
+                id: binder.catalog.newID(for: name.text), name: name.text, kind: .sequence(isOwned: isOwned),
+                columns: [column],
                 node: nil,
                 dependencies: [], statement: "")
             sequence.schemaName = name.qualifier ?? Namespace.standard
-            sequence.statement = sequence.sequenceStatement + (isOwned ? Relation.ownedMark : "")
+            sequence.statement = sequence.sequenceStatement + (isOwned ? Relation.Kind.ownedMark : "")
             return (
                 Deployment(relation: sequence, graph: Graph()),
                 Lowering(mode: .maintained, owner: sequence.id, catalog: binder.catalog)

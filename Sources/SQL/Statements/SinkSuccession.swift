@@ -88,7 +88,7 @@ extension Deployment {
 
     /// This new sink goes on where `old` stops, and has its key. If it `beginsAnew`, it writes all its rows.
     mutating func follow(_ old: Relation, beginsAnew: Bool, _ before: Catalog) {
-        relation.follow(old, beginsAnew: beginsAnew, before)
+        relation.follow(old, beginsAnew: beginsAnew, before.state)
         relation.keepPromise(of: old)
         guard var node: GraphNode = graph.nodes.popLast(), case .sink(var sink) = node.kind,
             case .sink(let former)? = before.nodes.first(where: { $0.id == old.node })?.kind

@@ -150,7 +150,8 @@ package struct KeyedCopy: Sendable {
                 try definition.table(named: SQLText.typed(table), key: clause, topic: topic), replaces: table.id)
         ]
         release =
-            catalog.readers(of: table.id).isEmpty && catalog.relations(with: .refers(table.id)).isEmpty ? nil : draft
+            catalog.state.readers(of: table.id).isEmpty && catalog.relations(with: .refers(table.id)).isEmpty
+            ? nil : draft
         let renaming: [String] = [
             "DROP TABLE \(SQLText.typed(table))", "ALTER TABLE \(name) RENAME TO \(SQLText.typed(table.localName))",
         ]

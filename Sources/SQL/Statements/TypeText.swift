@@ -14,7 +14,7 @@ extension ColumnSchema {
     /// Its type as our own statements name it.
     package var declaredType: String {
         guard let name: String = modifier?.enumType?.qualified ?? modifier?.postgresType?.name else { return typeName }
-        return type.element == nil ? name : name + "[]"
+        return modifier?.vectorName ?? (type.element == nil ? name : name + "[]")
     }
 }
 
@@ -57,7 +57,7 @@ extension Catalog {
     /// A column that a session has kept, with the labels that its enum has now.
     package func withPresentLabels(_ given: ColumnSchema) -> ColumnSchema {
         guard let oid: UInt32 = given.modifier?.enumType?.oid,
-            let type: Relation = relations(with: .type).first(where: { $0.enumType?.oid == oid && $0.standby == nil })
+            let type: Relation = entries(with: .type).first(where: { $0.enumType?.oid == oid })
         else { return given }
         var column: ColumnSchema = given
         column.modifier = type.columns[0].modifier
@@ -88,7 +88,9 @@ extension Deployment {
     /// Whether it has anything that nodes of the last release lack.
     var needsUpgrade: Bool {
         calls(Set(FunctionRegistry.newest.map(\.key)))
-            || relation.columns.contains { $0.modifier?.isAddress == true || $0.modifier?.recordFields != nil }
+            || relation.columns.contains {
+                $0.modifier?.isAddress == true || $0.modifier?.isVector == true || $0.modifier?.recordFields != nil
+            }
             || graph.nodes.contains { node in
                 switch node.kind {
                 case .recursion: true

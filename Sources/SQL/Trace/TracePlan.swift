@@ -28,17 +28,17 @@ package struct TracePlan: Sendable {
     /// may read all that these operators read. Which records reach a row would tell of the rest.
     fileprivate mutating func add(_ last: GraphNode, of view: Relation, unstored: [GraphNode] = []) -> Bool {
         var read: Set<RelationID> = [view.id]
-        var names: [RelationID] = catalog.inputs(of: view)
+        var names: [RelationID] = catalog.state.inputs(of: view)
         while let id: RelationID = names.popLast() {
             guard read.insert(id).inserted, let input: Relation = catalog[id], input.isInlined else { continue }
-            names += catalog.inputs(of: input)
+            names += catalog.state.inputs(of: input)
         }
         var own: [OperatorID: GraphNode] = [last.id: last]
         var below: [(node: GraphNode, view: RelationID)] = []
         var open: [OperatorID] = last.inputs
         while let id: OperatorID = open.popLast() {
             guard own[id] == nil,
-                let node: GraphNode = (unstored.first { $0.id == id } ?? catalog.node(id))?.withPlainJoins
+                let node: GraphNode = (unstored.first { $0.id == id } ?? catalog.state.node(id))?.withPlainJoins
             else { continue }
             if case .view(let input) = node.kind {
                 read.insert(input.id)
@@ -73,7 +73,7 @@ extension StatementBinder {
             .enumerated().map { SliceNeeds.Term(term: $1.term, root: $0) }
         guard catalog.refusal?(.read, relation.id) == nil else { return plan }
         let unstored: [GraphNode] = relation.isInlined ? try operators(ofPlainView: name) : []
-        if let last: GraphNode = unstored.last ?? catalog.node(relation.node),
+        if let last: GraphNode = unstored.last ?? catalog.state.node(relation.node),
             plan.add(last, of: relation, unstored: unstored)
         {
             plan.root = last.id

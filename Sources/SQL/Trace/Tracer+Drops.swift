@@ -194,6 +194,15 @@ extension Tracer {
                 .having(types[side].indices, in: passed, false)
             let others: String = plan.catalog.names(of: Self.relations(step.inputs[1 - side], under: step.relation))
                 .joined(separator: ", ")
+            if case .or(let tests)? = join.condition, join.keys[0].isEmpty, on.contains("> 0 THEN 1 ELSE 0 END"),
+                tests.count > 1
+            {
+                // The planner has made counts of NOT IN, and the row of these is no record.
+                let reason: String =
+                    "the comparison with the sub-query over \(others) is not true. For NOT IN and ALL, a NULL on either side is enough"
+                if side == 0 { try note(.filtered, reason, lost, of: step.inputs[side], in: step) }
+                continue
+            }
             let detail: String =
                 "\(join.kind == .anti ? "a" : "no") row of \(others.isEmpty ? "the other side" : others) matches\(on)"
                 + Self.values(Set(join.keys[side]), of: lost, text.names(of: step.node.inputs[side]))

@@ -1,6 +1,6 @@
 package import Coordination
 package import Dataflow
-internal import SQL
+package import SQL
 
 extension Access {
     /// For each relation, the statements that give it its policies and then its grants. All grants become the owner's.
@@ -31,7 +31,7 @@ extension RowPolicy {
     package var kindText: String { isRestrictive ? "RESTRICTIVE" : "PERMISSIVE" }
     package var commandText: String { command?.rawValue.uppercased() ?? "ALL" }
 
-    fileprivate func statement(on relation: String) -> String {
+    func statement(on relation: String) -> String {
         let head: String = "CREATE POLICY \(SQLText.identifier(name)) ON \(relation) AS \(kindText) FOR \(commandText)"
         let parts: [String?] = [
             head, "TO " + roles.map { SQLText.identifier($0) }.joined(separator: ", "),

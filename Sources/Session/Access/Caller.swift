@@ -1,22 +1,41 @@
+internal import Synchronization
+package import SQL
 package import Coordination
-package import Dataflow
+internal import Dataflow
 internal import Log
 
 /// A client as the node's rules see it. It asks ``Rights`` before each act, and writes the audit log.
 package struct Caller: Sendable {
-    package let client: Client
+    private final class State: Sendable {
+        let client: Mutex<Client>
+
+        init(_ client: Client) { self.client = Mutex(client) }
+    }
+
+    private let state: State
     let coordinator: Coordinator
 
     package init(_ client: Client, _ coordinator: Coordinator) {
-        (self.client, self.coordinator) = (client, coordinator)
+        state = State(client)
+        self.coordinator = coordinator
     }
+
+    package var client: Client { state.client.withLock { $0 } }
+
+    func follow(_ session: SessionFacts) { state.client.withLock { $0.session = session } }
 
     /// What it may do now. nil if no rule holds for it.
     package func rights() async throws(SessionError) -> Rights? {
-        if [.node, .anyone, .keeper].contains(client.identity) { return nil }
+        let client: Client = client
+        if [.node, .anyone, .keeper].contains(client.identity), client.session.role == nil { return nil }
         let policy: Policy
         do throws(CoordinationError) { policy = try await coordinator.policy() } catch { throw SessionError(error) }
         guard let rights: Rights = policy.rights(ofClient: client, now: WallClock.microseconds) else {
+            if let role: String = client.session.role {
+                throw SessionError(
+                    .statement, .insufficientPrivilege, "permission denied: you no longer have the role \"\(role)\"",
+                    hint: "Run RESET ROLE.")
+            }
             throw SessionError(
                 .statement, .invalidAuthorizationSpecification, "this log-in has expired or was revoked",
                 hint: "Log in again.")
@@ -26,10 +45,13 @@ package struct Caller: Sendable {
 
     /// Whether ``rights()`` would give these again. It does not wait.
     func stillHas(_ known: Rights?) -> Bool {
-        switch client.identity {
-        case .node, .anyone, .keeper: true
-        default: known.map { $0.policy === coordinator.currentPolicy && WallClock.microseconds < $0.expires } ?? false
+        let client: Client = client
+        guard let known else {
+            return [.node, .anyone, .keeper].contains(client.identity) && client.session.role == nil
         }
+        return known.policy === coordinator.currentPolicy && WallClock.microseconds < known.expires
+            && (known.policy.access.rowSecurity == nil
+                ? known.session.role == client.session.role : known.session == client.session)
     }
 
     /// `action` names the attempt in the audit log.
@@ -45,7 +67,8 @@ package struct Caller: Sendable {
     /// Writes a refusal to the audit log, and returns it.
     package func refused(_ error: SessionError, _ rights: Rights, _ action: String) async -> SessionError {
         await coordinator.audit(
-            often: AuditEntry(client, user: rights.user, action, outcome: AuditEntry.refused, reason: error.message))
+            often: AuditEntry(
+                client, user: rights.login.user, action, outcome: AuditEntry.refused, reason: error.message))
         var error: SessionError = error
         if error.code == .insufficientPrivilege {
             error.hint = error.hint ?? "SHOW ACCESS shows your roles. An owner or an administrator can GRANT more."
@@ -60,7 +83,7 @@ package struct Caller: Sendable {
     package func record(_ action: String, _ rights: Rights?, failure: String?) async {
         await coordinator.audit(
             AuditEntry(
-                client, user: rights?.user ?? Access.admin, action,
+                client, user: rights?.login.user ?? Access.admin, action,
                 outcome: failure == nil ? AuditEntry.done : "failed",
                 reason: failure))
     }
@@ -96,13 +119,14 @@ extension Catalog {
                 switch use {
                 case .see: .see(id)
                 case .read: .read(id)
+                case .call: .call(id)
                 case .readDeadLetters: .readDeadLetters(id)
                 // Any of them will do here. The bound statement says which it needs.
                 case .write: .anyChange(id)
                 }
             return rights.refusal(of: demand, in: self)
         }
-        limited.restriction = { rights.restriction(on: $0, in: self) }
+        limited.restriction = { rights.restriction(on: $0, in: state) }
         return limited
     }
 }
@@ -113,7 +137,7 @@ extension StatementResult {
         guard let rights, !rights.mayDoAll else { return }
         frontier = frontier.map { rights.part(of: $0, below: relations) }
         guard !stoppedTables.isEmpty else { return }
-        let catalog: Catalog = rights.policy.catalog.limited(to: rights)
+        let catalog = Catalog(rights.policy.catalog).limited(to: rights)
         stoppedTables = stoppedTables.map { name in catalog[named: name].map { catalog.name(of: $0.id) } ?? name }
     }
 }

@@ -23,7 +23,7 @@ struct RevokeStatement: OwnStatement {
 private struct Granting: Sendable {
     static let form: String =
         "{role, … | {SELECT | INSERT | UPDATE | DELETE | ALL} [(column, …)], … ON relation, … | CREATE ON SCHEMA name"
-        + " | USAGE ON {FILES | ADDRESSES | SECRETS | SECRET '…' | CONNECTION name}}"
+        + " | EXECUTE ON FUNCTION name, … | USAGE ON {FILES | ADDRESSES | SECRETS | SECRET '…' | CONNECTION name}}"
 
     private enum Subject {
         case roles([String])
@@ -71,6 +71,12 @@ private struct Granting: Sendable {
         }
     }
 
+    private static func onlyRecorded(at location: Int) -> Failure {
+        .unsupported(
+            "a right on a function that is not recorded", at: location,
+            hint: "Everybody may call it. It reads with its caller's rights, so grant these on the relations.")
+    }
+
     private static func subject(
         _ items: [(word: String, columns: [String]?)], at location: Int, _ parser: inout StatementParser
     ) throws(Failure) -> Subject {
@@ -102,11 +108,13 @@ private struct Granting: Sendable {
             return .others(rights.map { Grant($0) })
         }
         if words == ["execute"] || parser.sees("ALL FUNCTIONS") || parser.sees("FUNCTION") && words == ["all"] {
-            throw .unsupported(
-                "a right on a function", at: location,
-                hint:
-                    "Everybody may call a function. It reads with its caller's rights, so grant these on the relations. For a recorded function, GRANT SELECT ON its name."
-            )
+            guard parser.take("FUNCTION") else { throw onlyRecorded(at: location) }
+            var names: [NameSyntax] = []
+            repeat {
+                names.append(try parser.name())
+                if parser.sees("(") { try parser.skipBrackets() }
+            } while parser.take(",")
+            return .relations([Grant(.execute)], names)
         }
         var ahead: StatementParser = parser
         if ahead.take("DATABASE"), !ahead.sees("TO"), !ahead.sees("FROM"), !ahead.sees(",") {
@@ -120,12 +128,12 @@ private struct Granting: Sendable {
             try check(["create", "usage"], "a schema")
             return .schemas(try parser.roles(), hasCreate: words != ["usage"])
         }
-        try check(Right.ofRelations.map(\.rawValue), "a relation")
+        try check(Right.ofRows.map(\.rawValue), "a relation")
         if items.contains(where: { $0.word == "delete" && $0.columns != nil }) {
             throw Failure(.invalidParameterValue, "there is no right DELETE on a column", at: location)
         }
         var rights: [Grant] = []
-        for right in Right.ofRelations {
+        for right in Right.ofRows {
             for (word, columns) in items where word == right.rawValue || word == "all" {
                 if columns != nil, right == .delete { continue }
                 rights += columns?.map { Grant(right, column: $0) } ?? [Grant(right)]
@@ -167,6 +175,9 @@ private struct Granting: Sendable {
         case .connection(let name):
             wanted = [(Grant(using: try binder.catalog.connection(name, at: nil)), .ownConnection(name))]
         case .relations(let grants, let names):
+            for name in names where grants.first?.right == .execute && binder.catalog[name]?.recorded == nil {
+                throw Self.onlyRecorded(at: name.location)
+            }
             try give(grants, on: try names.map { name throws(Failure) in try binder.relation(name) })
         case .members(let grants, let schemas):
             for name in schemas { _ = try binder.catalog.namespace(name, at: nil) }
@@ -216,7 +227,7 @@ private struct Granting: Sendable {
     /// What a REVOKE has not ended.
     private func remark(_ context: Action.Context, _ named: [Grant], _ before: Policy) -> String? {
         guard let policy: Policy = context.coordinator.lastPolicy else { return nil }
-        let catalog: Catalog = policy.catalog.limited(to: context.rights)
+        let catalog = Catalog(policy.catalog).limited(to: context.rights)
         if let sinks: String = context.sinksThatGoOn(since: before) { return sinks }
         if case .schemas(_, hasCreate: false) = subject {
             return "everybody may use every schema; revoke the rights on its relations"
@@ -254,6 +265,6 @@ extension Action.Context {
         }.map(\.id)
         guard !sinks.isEmpty else { return nil }
         return "these sinks go on, although their owners may not read their inputs: "
-            + policy.catalog.limited(to: rights).names(of: sinks).joined(separator: ", ")
+            + Catalog(policy.catalog).limited(to: rights).names(of: sinks).joined(separator: ", ")
     }
 }

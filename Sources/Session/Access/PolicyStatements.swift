@@ -14,16 +14,17 @@ struct CreatePolicy: OwnStatement {
         relation = try parser.name()
         policy.isRestrictive = !parser.take("AS PERMISSIVE") && parser.take("AS RESTRICTIVE")
         if !parser.take("FOR ALL"), parser.take("FOR") {
-            policy.command = Right.ofRelations.first { parser.take($0.rawValue) }
+            policy.command = Right.ofRows.first { parser.take($0.rawValue) }
             if policy.command == nil { throw parser.unexpected() }
         }
         clauses = try PolicyClauses(&parser)
     }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
-        try binder.secure(relation, tag: "CREATE POLICY") { (relation, policies) throws(Failure) in
+        try binder.secure(relation, tag: "CREATE POLICY") {
+            [catalog = binder.catalog] (relation, policies) throws(Failure) in
             try policies.checkFree(policy.name, on: relation)
-            return [.policy(relation.id, name: policy.name, try clauses.applied(to: policy, on: relation))]
+            return [.policy(relation.id, name: policy.name, try clauses.applied(to: policy, on: relation, catalog))]
         }
     }
 }
@@ -44,11 +45,12 @@ struct AlterPolicy: OwnStatement {
     }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
-        try binder.secure(relation, tag: "ALTER POLICY") { (relation, policies) throws(Failure) in
+        try binder.secure(relation, tag: "ALTER POLICY") {
+            [catalog = binder.catalog] (relation, policies) throws(Failure) in
             var policy: RowPolicy = try policies.named(name, on: relation)
             if let newName { try policies.checkFree(newName, on: relation) }
             policy.name = newName ?? name
-            return [.policy(relation.id, name: name, try clauses?.applied(to: policy, on: relation) ?? policy)]
+            return [.policy(relation.id, name: name, try clauses?.applied(to: policy, on: relation, catalog) ?? policy)]
         }
     }
 }
@@ -128,11 +130,11 @@ private struct PolicyClauses: Sendable {
         throw Failure(.programLimitExceeded, "the conditions of a policy can have \(Self.bytesMax) bytes at most")
     }
 
-    func applied(to given: RowPolicy, on relation: Relation) throws(Failure) -> RowPolicy {
+    func applied(to given: RowPolicy, on relation: Relation, _ catalog: Catalog) throws(Failure) -> RowPolicy {
         var policy: RowPolicy = given
         policy.roles = roles ?? given.roles
-        if let using { policy.using = try RowCondition(using, on: relation) }
-        if let check { policy.check = try RowCondition(check, on: relation) }
+        if let using { policy.using = try RowCondition(using, on: relation, catalog) }
+        if let check { policy.check = try RowCondition(check, on: relation, catalog) }
         if check != nil, policy.command == .select || policy.command == .delete {
             throw Failure(.syntaxError, "WITH CHECK cannot be applied to SELECT or DELETE")
         }
@@ -169,15 +171,19 @@ extension StatementBinder {
         _ make: @escaping @Sendable (Relation, [RowPolicy]) throws(Failure) -> [AccessOperation]
     ) throws(Failure) -> BoundStatement {
         let relation: Relation = try self.relation(name, "table or view") { $0.kind != .sink && !$0.isDefinition }
-        return .access(tag) { context in
-            try await context.caller.require([.own(relation.id)], context.rights, for: "\(tag): \(relation.name)")
+        return .access(tag) { [catalog] context in
+            try await context.caller.require(
+                [.own(relation.id)], context.rights, in: catalog, for: "\(tag): \(relation.name)")
             await context.coordinator.readAccessNews()
             let before: Policy = try context.coordinator.lastPolicy ?? context.policy
-            let security: RowSecurity? = before.access.rowSecurity?[relation.id.rawValue]
+            let security: RowSecurity? = (context.held?.access ?? before.access).rowSecurity?[relation.id.rawValue]
+            // In a release, a policy replaces the one of its name.
+            let policies: [RowPolicy] =
+                context.held?.access != nil && tag == "CREATE POLICY" ? [] : security?.policies ?? []
             let operations: [AccessOperation]
             do throws(SQLError) {
                 operations = try await SQLCompiler.binding { () throws(Failure) -> [AccessOperation] in
-                    try make(relation, security?.policies ?? [])
+                    try make(relation, policies)
                 }
             } catch { throw SessionError(error) }
             var result: StatementResult = try await context.change(operations, needs: [.own(relation.id)], tag: tag)

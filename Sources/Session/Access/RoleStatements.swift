@@ -217,7 +217,7 @@ struct ReassignOwned: OwnStatement {
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         var operations: [CatalogOperation] =
-            (binder.catalog.shown + binder.catalog.functions + binder.catalog.relations(with: .type)).filter {
+            (binder.catalog.shown + binder.catalog.state.functions + binder.catalog.relations(with: .type)).filter {
                 former.contains($0.owner ?? Access.admin)
             }
             .map { .own($0.id, owner: owner == Access.admin ? nil : owner) }

@@ -7,6 +7,10 @@ internal import Synchronization
 /// Takes what a GRANT or a REVOKE would do, for its transaction.
 final class HeldGrant: Sendable {
     let change: Mutex<(operations: [AccessOperation], needs: [Demand])> = Mutex(([], []))
+    /// For a release: the rights as its earlier statements have left them.
+    let access: Access?
+
+    init(after access: Access? = nil) { self.access = access }
 }
 
 /// In a transaction, GRANT and REVOKE are checked at once. COMMIT makes them behind its change of the catalog, and before its rows.
@@ -59,7 +63,7 @@ extension Action.Context {
         await coordinator.readAccessNews()
         var access: Access = try policy.access
         if let last: Policy = coordinator.lastPolicy { access = last.access }
-        do throws(AccessError) { try access.apply(operations, catalog, time: WallClock.microseconds) } catch {
+        do throws(AccessError) { try access.apply(operations, catalog.state, time: WallClock.microseconds) } catch {
             throw SessionError(error)
         }
     }

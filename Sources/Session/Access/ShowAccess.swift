@@ -108,7 +108,7 @@ extension Policy {
 
     /// Pairs of a role and a right: what the client's roles have, and who has what on the client's relations and schemas.
     package func grants(shownTo rights: Rights?) -> [[String]] {
-        let catalog: Catalog = catalog.limited(to: rights)
+        let catalog = Catalog(self.catalog).limited(to: rights)
         let own: Set<String> = Set(roles(shownTo: rights).map(\.name))
         var rows: [[String]] = catalog.shown.map { [$0.owner ?? Access.admin, "OWNER OF \($0.name)"] }
         for name in access.roleNames {

@@ -1,7 +1,7 @@
 internal import Actors
 internal import Coordination
-package import Dataflow
-internal import SQL
+internal import Dataflow
+package import SQL
 
 /// What each kind of statement needs. The binder has asked for the relations that it reads or inserts into.
 extension Caller {
@@ -237,7 +237,7 @@ extension [CatalogOperation] {
     /// of existing ones, and the other versions of the releases that give way.
     fileprivate func carriedByRelease(_ catalog: Catalog) -> Set<RelationID> {
         guard case .release(let release)? = last else { return [] }
-        var ids: [RelationID?] = dropped.filter { catalog[$0]?.standby != nil }
+        var ids: [RelationID?] = dropped.filter { catalog.standsBy($0) }
         for member in release.members where member.old != nil && member.change != .renamed {
             ids.append(member.new?.id)
             if member.change == .follows { ids.append(catalog[named: member.name]?.id) }

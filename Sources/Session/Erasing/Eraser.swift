@@ -54,7 +54,7 @@ struct Eraser: Sendable {
         var texts: Set<String> = []
         let records: OffsetSet = OffsetSet(joining: [erasure.records, try await deleteRows(of: table, &texts)])
         try await coordinator.catchUp(with: schema)
-        var rows: [Int: [Int64]] = [:]
+        var rows: [Int: [Int64]] = try await coordinator.erasedElsewhere(schema)
         var tombstones: [Int: [Int64]] = [:]
         try await coordinator.forEachRow(of: table.id, at: records) { found in
             texts.formUnion(found.texts)
@@ -71,6 +71,8 @@ struct Eraser: Sendable {
     }
 
     private func replaceSnapshots(_ attempt: inout ErasureWorkflow.Attempt) async throws {
+        // With it the amendment has taken effect, so the sinks have got its deletions.
+        if !catalog.sinks(over: erasure.topic).isEmpty { try await coordinator.settleChanges() }
         attempt.reasons += await laggingSinks().map { "sink \"\($0)\" has not written the deletions" }
         for sink in catalog.sinks(over: erasure.topic) {
             // Nothing says which record a sink's dead letter came of, so its text decides.

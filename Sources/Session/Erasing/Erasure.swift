@@ -112,7 +112,7 @@ struct Erasure: Sendable {
                     .text("unfinished"), .null, .text("release \(release.number) goes on by itself: \(note)"),
                 ])
             }
-            copies += otherCopies(catalog, embedded: await coordinator.canOverwrite)
+            copies += await otherCopies(catalog, embedded: await coordinator.canOverwrite)
         }
         return answer + copies.map { [.text("copies remain"), .null, .text($0)] }
     }
@@ -166,10 +166,18 @@ struct Erasure: Sendable {
         return copies
     }
 
-    private func otherCopies(_ catalog: Catalog, embedded: Bool) -> [String] {
+    private func otherCopies(_ catalog: Catalog, embedded: Bool) async -> [String] {
         var copies: [String] = []
         for topic in embedded ? [] : [schema.topic, schema.formerTopic].compactMap({ $0 }) {
-            copies.append("topic \"\(topic)\" of the log in Kafka, until its retention; no table reads them")
+            let remedy: String =
+                await coordinator.reasonToKeep(topic: topic)
+                ?? (topic == schema.topic
+                    ? "To delete them now, start the nodes with --archive, give the table archive = true, and erase again"
+                    : "DROP TOPIC deletes them")
+            copies.append(
+                await coordinator.erasesByArchiving(topic)
+                    ? "the brokers' files of topic \"\(topic)\", until its segment.ms has passed; no client can read them"
+                    : "topic \"\(topic)\" of the log in Kafka, until its retention; no table reads them. \(remedy)")
         }
         let sinks: [SinkDefinition] = catalog.sinks(over: schema.topic)
         for sink in sinks {

@@ -72,6 +72,8 @@ struct RecordSearch: Sendable {
         }
         try await addVersions(of: keys.union(deleted), deleted: deleted, to: &found, coordinator, below: frontier)
         try await addRefused(to: &found, live: live, coordinator, below: frontier)
+
+        found.rows.merge(try await coordinator.erasedElsewhere(table), uniquingKeysWith: +)
         return found
     }
 
@@ -345,5 +347,21 @@ extension Datum {
                 }
             } catch { return [TextFormat.string(self)] }
         }
+    }
+}
+
+extension Coordinator {
+    /// A restored log reads its original's files. If that has erased records since, the restored views still have their rows.
+    nonisolated func erasedElsewhere(_ table: TableSchema) async throws -> [Int: [Int64]] {
+        guard table.isArchived else { return [:] }
+        let known: OffsetSet = table.erased
+        var found: [Int: [Int64]] = [:]
+        try await forEachBatch(of: table) { batch, partition in
+            for (offset, record) in zip(batch.firstOffset..., batch.records.records)
+            where record.key?.withUnsafeBytes(RecordMark.isErased) == true && !known.contains(offset, in: partition) {
+                found[partition, default: []].append(offset)
+            }
+        }
+        return found
     }
 }

@@ -44,7 +44,7 @@ package struct Diagnosis {
 
     package init(_ survey: Survey) {
         (self.survey, text) = (survey, OperatorText(survey.catalog, nodes: survey.wiring.nodes))
-        waits = survey.measures.waits(survey.catalog)
+        waits = survey.measures.waits(survey.catalog.state)
         for sink in survey.catalog.ordered where sink.kind == .sink {
             guard var cause: Cause = target(of: sink) else { continue }
             cause.finding += " No view waits for it."
@@ -90,7 +90,9 @@ package struct Diagnosis {
         let flow: Measures.Flow = survey.flow(relation.id)
         var finding: String = "\(survey.quoted(relation.id)) keeps up."
         if let latency: Int64 = flow.latency { finding += " Its newest records took \(Figure.time(latency))." }
-        if let count: Int64 = flow.lag, count > 0, let sink: SinkDefinition = SinkDefinition(relation, survey.catalog) {
+        if let count: Int64 = flow.lag, count > 0,
+            let sink = SinkDefinition(relation, survey.catalog.state)
+        {
             let interval: String = Figure.time(seconds: survey.connectors.interval(of: sink) / .seconds(1))
             finding += " Changes wait for its next batch. Its option \"interval\" is \(interval)."
         }
@@ -424,7 +426,9 @@ package struct Diagnosis {
         // While batches follow each other, what the last one took holds for the next.
         let last: Int64 = status.lag == 0 ? 0 : (flow.latency ?? 0) - (flow.slowest ?? 0)
         let (delay, limit): (Int64, Int64) = (max(status.lag ?? 0, last), Self.limit(of: sink))
-        guard delay > limit, let definition: SinkDefinition = SinkDefinition(sink, survey.catalog) else { return nil }
+        guard delay > limit, let definition = SinkDefinition(sink, survey.catalog.state) else {
+            return nil
+        }
         let interval: Int64 = Int64(survey.connectors.interval(of: definition) / .microseconds(1))
         guard delay > limit + interval else {
             guard measures.isBroken(sink) == true else { return nil }

@@ -134,7 +134,7 @@ struct ExplainStop: OwnStatement {
     ) async -> [(table: Relation, keeping: Keeping)] {
         var (tables, seen): ([(Relation, TableSchema)], Set<[String]>) = ([], [])
         for table in stopped where table.alert == nil {
-            guard let schema: TableSchema = table.schema.map(survey.catalog.connected) else { continue }
+            guard let schema: TableSchema = table.schema.map(survey.catalog.state.connected) else { continue }
             let group: String? = await coordinator.sourceGroup(of: table.id)?.id
             if seen.insert([group ?? "", group == nil ? schema.topic : ""]).inserted { tables.append((table, schema)) }
         }

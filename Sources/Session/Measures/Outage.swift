@@ -60,7 +60,9 @@ struct Outage {
 
     /// Sinks with the same answer write to one server or place.
     private static func target(of sink: Relation, _ survey: Survey) -> [String]? {
-        guard sink.kind == .sink, let own: SinkDefinition = SinkDefinition(sink, survey.catalog) else { return nil }
+        guard sink.kind == .sink, let own = SinkDefinition(sink, survey.catalog.state) else {
+            return nil
+        }
         let place: [String] = ["url", "brokers", "host", "port", "endpoint", "bucket", "path"].map {
             own.options[$0] ?? ""
         }

@@ -1,7 +1,7 @@
 internal import Actors
 package import Coordination
 package import Dataflow
-internal import SQL
+package import SQL
 
 /// The measures and the catalog, as one client may be told of them.
 package struct Survey {
@@ -13,7 +13,10 @@ package struct Survey {
 
     package init(_ coordinator: Coordinator, _ catalog: Catalog, _ rights: Rights?) async {
         measures = await coordinator.measures(Measures.Wanted(operators: true))
-        (self.catalog, self.rights, wiring, connectors) = (catalog, rights, Wiring(catalog), coordinator.connectors)
+        self.catalog = catalog
+        self.rights = rights
+        wiring = Wiring(catalog.state)
+        connectors = coordinator.connectors
     }
 
     func allows(_ demand: Demand) -> Bool { rights?.allows(demand, in: catalog) ?? true }

@@ -57,7 +57,7 @@ extension Action.Context {
         let emptied: [RelationID] = tables.filter { $0.changed.kind == .truncate }.map(\.table.id)
         for own in tables {
             let table: Relation = own.table
-            guard catalog[table.id]?.kind == table.kind, catalog[table.id]?.standby == nil else {
+            guard catalog.entry(table.id)?.kind == table.kind else {
                 throw Self.changedMeanwhile("\"\(table.name)\"")
             }
             try checkLosses(below: [table.id], catalog, accepted: acceptsLoss, emptied: emptied)
@@ -97,7 +97,7 @@ extension Action.Context {
             ("Sinks that get the difference", plan.whole.filter { catalog[$0]?.kind == .sink }),
         ]
         return lists.compactMap { title, ids in
-            let serving: [RelationID] = ids.filter { catalog[$0]?.standby == nil }
+            let serving: [RelationID] = ids.filter { !catalog.standsBy($0) }
             return serving.isEmpty
                 ? nil : "\(title): \(catalog.limited(to: rights).names(of: serving).joined(separator: ", "))."
         }

@@ -12,7 +12,7 @@ extension LetterOrder {
 
     func bind(_ relation: Relation, withoutRecords binder: StatementBinder) throws(Failure) -> BoundStatement {
         let tag: String = kind.rawValue.uppercased()
-        guard let sink: SinkDefinition = SinkDefinition(relation, binder.catalog) else {
+        guard let sink = SinkDefinition(relation, binder.catalog.state) else {
             throw Failure(
                 .wrongObjectType,
                 "the dead letters of \"\(relation.name)\" are errors of its query, so \(tag) cannot close them",

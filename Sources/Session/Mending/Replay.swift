@@ -139,6 +139,6 @@ struct Replay: OwnStatement {
 extension Catalog {
     /// What reads a view and serves. nil unless the view serves itself.
     fileprivate func readers(ofServing id: RelationID) -> [RelationID]? {
-        self[id] == nil || self[id]?.standby != nil ? nil : dependents(of: id).filter { $0.standby == nil }.map(\.id)
+        entry(id) == nil ? nil : dependents(of: id).filter { $0.standby == nil }.map(\.id)
     }
 }

@@ -39,7 +39,7 @@ package struct AlertRun {
         do throws(SessionError) {
             try await session.execute("BEGIN; LOCK TABLE \(SQLText.typed(table))")
             // A release may have put another version in its place meanwhile.
-            let present: Relation? = await sessions.coordinator.currentCatalog()[table.id]
+            let present: Relation? = Catalog(await sessions.coordinator.currentCatalog())[table.id]
             if let present, present.standby == nil, try await session.rows(of: statesQuery) == states {
                 for statement in statements { try await session.execute(statement) }
             }
@@ -116,7 +116,7 @@ package struct AlertRun {
     /// Whether it may read counts of violations that are not known now, as after a restart.
     private func buildsExpectations() async -> Bool {
         guard alert.query.lowercased().contains("expectations") else { return false }
-        for own in catalog.ordered where own.expectation != nil && own.standby == nil {
+        for own in catalog.entries where own.expectation != nil {
             do throws(CoordinationError) {
                 if try await sessions.coordinator.isBeingBuilt(own.id) { return true }
             } catch { continue }

@@ -1,5 +1,5 @@
 package import Dataflow
-internal import SQL
+package import SQL
 
 /// What one run of an alert changes in its table. Nodes and test cases both decide with it.
 package struct AlertStep {

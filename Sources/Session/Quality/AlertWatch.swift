@@ -10,8 +10,8 @@ struct AlertWatch: Job {
 
     func step() async throws -> Wake {
         let began: ContinuousClock.Instant = .now
-        let catalog: Catalog = await sessions.coordinator.currentCatalog()
-        guard let table: Relation = catalog[id], table.standby == nil, let alert: Alert = table.alert,
+        let catalog = Catalog(await sessions.coordinator.currentCatalog())
+        guard let table: Relation = catalog.entry(id), let alert: Alert = table.alert,
             await sessions.coordinator.findsRows
         else { return .after(.milliseconds(500)) }
         try await AlertRun(table: table, alert: alert, catalog: catalog, sessions: sessions).run()

@@ -17,8 +17,8 @@ actor Asker {
         var seen: Int64
         var failures: Int = 0
         var outages: Int = 0
-        /// Whether its batch has failed as a whole.
-        var goesAlone: Bool = false
+        /// Half of its last batch, if that has failed as a whole.
+        var batchMax: Int = .max
         /// Whether it has an answer that is too old.
         var isRenewal: Bool = false
 
@@ -44,6 +44,13 @@ actor Asker {
     private var unstored: [(Question, Recording.Outcome)] = []
     private var nextAppend: Task<Void, Never>?
     private var workers: Int = 0
+    /// It shrinks when batches fail, and grows when they succeed.
+    private var batchMax: Int = .max
+    /// Calls since the last good answer.
+    private var streak: Int = 0
+    private var probe: Task<Bool, Never>?
+    /// The calls of one day, and when the stored answers are counted again.
+    private var spent: (day: Int64, calls: Int, due: ContinuousClock.Instant) = (0, 0, .now)
     private var nextCall: ContinuousClock.Instant = .now
     private var pausedUntil: ContinuousClock.Instant = .now
     private var backoff: Backoff = Backoff(first: .milliseconds(250), most: .seconds(5))
@@ -52,6 +59,7 @@ actor Asker {
     private static let questionsMax: Int = 10_000
     private static let bytesMax: Int = 32 << 20
     private static let outagesMax: Int = 5
+    private static let streakMax: Int = 4
     /// A view keeps up if no row waits for longer, in microseconds.
     static let shortWait: Int64 = 5_000_000
 
@@ -98,7 +106,7 @@ actor Asker {
         .sorted { $0.standby == nil && $1.standby != nil }
         versions = versions.filter { catalog[$0.key] != nil }
         for table in all {
-            let options: [String: String] = catalog.connected(table.recorded?.options ?? [:])
+            let options: [String: String] = catalog.state.connected(table.recorded?.options ?? [:])
             if versions[table.id]?.options != options {
                 versions[table.id] = Recording(table, catalog, coordinator).map { ($0, options) }
             }
@@ -240,8 +248,9 @@ actor Asker {
             guard !Task.isCancelled, pausedUntil <= .now, let first: Question = queue.popLast() else { continue }
             var batch: [Question] = [first]
             let own: Recording = open[first].flatMap { versions[$0.table]?.recording } ?? recording
-            while batch.count < own.batch, open[first]?.goesAlone == false,
-                let next: Open = queue.last.flatMap({ open[$0] }), !next.goesAlone, next.table == open[first]?.table
+            while batch.count < min(own.batch, batchMax, open[first]?.batchMax ?? 1),
+                let next: Open = queue.last.flatMap({ open[$0] }), batch.count < next.batchMax,
+                next.table == open[first]?.table
             {
                 batch.append(queue.removeLast())
             }
@@ -256,11 +265,13 @@ actor Asker {
     /// Returns the outcomes that are final.
     private func call(_ batch: [Question], _ recording: Recording) async -> [(Question, Recording.Outcome)] {
         let outcomes: [Recording.Outcome]
-        status.made += 1
+        guard await maySpend(recording) else {
+            pausedUntil = .now + .seconds(1)
+            return []
+        }
         do throws(CallFailure) {
             outcomes = try await recording.call(batch)
-            status.isDown = false
-            backoff.reset()
+            if batch.count >= batchMax { batchMax += batchMax / 4 + 1 }
         } catch {
             status.failed += 1
             status.lastError = error.message
@@ -270,11 +281,20 @@ actor Asker {
                 return []
             }
             guard batch.count == 1 else {
-                for question in batch { open[question]?.goesAlone = true }
+                for question in batch { open[question]?.batchMax = batch.count / 2 }
+                batchMax = max(batch.count, min(batchMax, recording.batch) + 1) / 2
                 return []
             }
             outcomes = [.failure(error)]
         }
+        streak = outcomes.contains { if case .success = $0 { true } else { false } } ? 0 : streak + 1
+        status.isDown = streak >= Self.streakMax ? await failsForAll(recording) : false
+        if status.isDown, case .failure(let failure) = outcomes[0] {
+            status.lastError = failure.message
+            postpone(batch, for: failure.wait ?? (pausedUntil > .now ? .zero : backoff.next()))
+            return []
+        }
+        backoff.reset()
         var former: [Question: Recording.Outcome] = [:]
         for case (let question, .failure(let failure)) in zip(batch, outcomes)
         where failure.kind == .lasting && open[question]?.isRenewal == true {
@@ -298,6 +318,46 @@ actor Asker {
         }
     }
 
+    /// Counts a call, if the day's budget has room for it.
+    private func maySpend(_ recording: Recording) async -> Bool {
+        if spent.day != Recording.today { spent = (Recording.today, 0, .now) }
+        if recording.dailyCalls != nil, spent.due <= .now {
+            do {
+                let stored: Int = try await recording.callsToday(sessions)
+                spent = (spent.day, max(spent.calls, stored), .now + .seconds(10))
+            } catch { return false }
+        }
+        guard spent.calls < recording.dailyCalls ?? .max else {
+            status.lastError = recording.spent.message
+            status.isDown = true
+            return false
+        }
+        spent.calls += 1
+        status.made += 1
+        return true
+    }
+
+    /// Whether an argument that once got an answer fails too. Then the rows are not at fault.
+    private func failsForAll(_ recording: Recording) async -> Bool {
+        let task: Task<Bool, Never> =
+            probe
+            ?? Task {
+                defer { probe = nil }
+                do {
+                    // Without one, only many failures show it.
+                    guard let good: Question = try await recording.goodQuestion(sessions) else {
+                        return streak > 8 * Self.streakMax
+                    }
+                    guard await maySpend(recording) else { return true }
+                    _ = try await recording.call([good])[0].get()
+                    streak = 0
+                    return false
+                } catch { return true }
+            }
+        probe = task
+        return await task.value
+    }
+
     /// After an outage, all calls pause. But a question that meets one again and again may be its cause, so it waits alone.
     private func postpone(_ batch: [Question], for asked: Duration?) {
         var pauses: Bool = asked != nil
@@ -305,7 +365,7 @@ actor Asker {
             guard var own: Open = open[question] else { continue }
             own.outages += 1
             let isSuspect: Bool = own.outages > Self.outagesMax
-            own.goesAlone = own.goesAlone || isSuspect && asked == nil
+            if isSuspect, asked == nil { own.batchMax = max(batch.count / 2, 1) }
             own.due = .now + .seconds(isSuspect ? min(own.outages, 30) : 0)
             pauses = pauses || !isSuspect
             open[question] = own.isRenewal ? nil : own

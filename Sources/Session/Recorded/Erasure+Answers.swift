@@ -9,14 +9,14 @@ extension Catalog {
     func recordedFunctions(over topic: String) -> [Relation] {
         let tables: [Relation] = relations(with: .topic(topic))
         guard tables.allSatisfy({ $0.recorded == nil }) else { return [] }
-        let behind: Set<RelationID> = dependents(of: Set(tables.map(\.id)))
+        let behind: Set<RelationID> = state.dependents(of: Set(tables.map(\.id)))
         return relations(with: .recorded).filter { !behind.isDisjoint(with: readers(of: $0.id)) }
     }
 
     /// What an erasure from a table cannot remove.
     func remainingAnswers(after table: Relation) -> [String] {
         let reached: Set<RelationID> = Set(recordedFunctions(over: table.schema?.topic ?? "").map(\.id))
-        return relations(with: .recorded).filter { $0.standby == nil && table.recorded == nil }.flatMap { own in
+        return entries(with: .recorded).filter { _ in table.recorded == nil }.flatMap { own in
             let isReached: Bool = reached.contains(own.id)
             let sent: String = "what function \"\(own.name)\" has sent to its service"
             let kept: String =

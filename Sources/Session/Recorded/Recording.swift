@@ -50,7 +50,7 @@ struct Recording: Sendable {
         self.coordinator = coordinator
         prefix = table.questionPrefix
         options = OptionValues(
-            table.name, catalog.connected(function.options).merging(["max_bytes": "\(16 << 20)"]) { $1 },
+            table.name, catalog.state.connected(function.options).merging(["max_bytes": "\(16 << 20)"]) { $1 },
             RecordedFunction.commonOptions + RecordedFunction.serviceOptions)
         service = (coordinator.connectors.kind(named: RecordedFunction.connector) as? any ServiceConnector)?
             .answerer(parameters: table.parameters.map(\.name), result: table.resultType, options)
@@ -59,6 +59,7 @@ struct Recording: Sendable {
     var batch: Int { options.text("batch").flatMap { Int($0) } ?? 1 }
     var retries: Int { options.text("retries").flatMap { Int($0) } ?? 0 }
     var concurrency: Int { options.text("concurrency").flatMap { Int($0) } ?? (function.code == nil ? 8 : 1) }
+    var dailyCalls: Int? { options.text("daily_calls").flatMap { Int($0) } }
     /// Between two calls.
     var spacing: Duration { options.text("rate_limit").flatMap { Double($0) }.map { .seconds(1 / $0) } ?? .zero }
     /// In microseconds.
@@ -90,7 +91,13 @@ struct Recording: Sendable {
                 "the node that makes the calls lacks \(PluginSignature.titles(table.plugins ?? [])); start all nodes with the plug-in"
             )
         }
-        return try await answerer.answer(columns(of: questions.map(\.arguments)))
+        let modifier: TypeModifier? = table.columns[table.parameters.count].modifier
+        return try await answerer.answer(columns(of: questions.map(\.arguments))).map { outcome in
+            outcome.flatMap { value in
+                Result { () throws(RowFailure) in try modifier?.applied(to: value, isExplicit: false) ?? value }
+                    .mapError { CallFailure(.lasting, $0.message) }
+            }
+        }
     }
 
     private func columns(of rows: [[Datum]]) -> [Column] {
@@ -135,6 +142,35 @@ struct Recording: Sendable {
         }
     }
 
+    private func select(_ list: String, _ rest: String, _ sessions: Sessions) async throws(SessionError) -> [Datum]? {
+        let name: String = SQLText.typed(await coordinator.catalogForQueries()[table.id] ?? table)
+        return try await sessions.open().rows(of: "SELECT \(list) FROM \(name) WHERE \(rest)").first
+    }
+
+    /// One that has got an answer.
+    func goodQuestion(_ sessions: Sessions) async throws(SessionError) -> Question? {
+        let list: String = table.parameters.map { SQLText.typed($0.name) }.joined(separator: ", ")
+        return try await select(
+            list, "error IS NULL AND asked_at IS NOT NULL AND version = \(function.version) LIMIT 1", sessions
+        ).map { Question($0, of: table.columns) }
+    }
+
+    static var today: Int64 { WallClock.microseconds / 86_400_000_000 * 86_400_000_000 }
+
+    /// The least number of calls that today's answers have taken.
+    func callsToday(_ sessions: Sessions) async throws(SessionError) -> Int {
+        try await select(
+            "greatest(count(DISTINCT asked_at), (count(*) + \(batch - 1)) / \(batch))",
+            "asked_at >= '\(TextFormat.string(.timestamptz(Self.today)))'", sessions
+        )
+        .flatMap { Int(TextFormat.string($0[0])) } ?? 0
+    }
+
+    var spent: CallFailure {
+        CallFailure(
+            .outage, "today's \(dailyCalls ?? 0) calls are used up; raise daily_calls, or wait for midnight of UTC")
+    }
+
     /// Whether the table has an answer, at the epoch that queries see.
     func hasAnswer(to question: Question, _ sessions: Sessions) async throws(SessionError) -> Bool {
         try await answer(to: question, sessions) != nil
@@ -144,10 +180,9 @@ struct Recording: Sendable {
         let tests: [String] = zip(table.columns, question.arguments).map {
             "\(SQLText.typed($0.name)) = \(SQLText.literal(TextFormat.string($1))) AND "
         }
-        let name: String = SQLText.typed(await coordinator.catalogForQueries()[table.id] ?? table)
-        return try await sessions.open().rows(
-            of: "SELECT result, error FROM \(name) WHERE \(tests.joined()) version = \(function.version)"
-        ).first.map { $0[1].isNull ? .success($0[0]) : .failure(CallFailure(.lasting, TextFormat.string($0[1]))) }
+        return try await select("result, error", "\(tests.joined()) version = \(function.version)", sessions).map {
+            $0[1].isNull ? .success($0[0]) : .failure(CallFailure(.lasting, TextFormat.string($0[1])))
+        }
     }
 
     /// The arguments that views and sinks have now, for any version. A replay finds them.
@@ -157,7 +192,7 @@ struct Recording: Sendable {
         }
         let graph: [GraphNode] = catalog.questionGraph(
             of: versions.flatMap { catalog.callers(of: $0.table.id) }, withAnswered: true)
-        let messages: [String] = try await coordinator.questions(of: graph, in: catalog)
+        let messages: [String] = try await coordinator.questions(of: graph, in: catalog.state)
         return Set(versions.flatMap { messages.compactMap($0.question) })
     }
 }

@@ -15,7 +15,7 @@ extension Releaser {
         }
         let graph: [GraphNode] = plan.after.questionGraph(of: functions.flatMap(\.1), withAnswered: false)
         let messages: [String]
-        do { messages = try await coordinator.questions(of: graph, in: plan.after) } catch {
+        do { messages = try await coordinator.questions(of: graph, in: plan.after.state) } catch {
             return ["the calls of recorded functions cannot be counted: \(error.message)"]
         }
         // A row that waits at one call does not get to the next.

@@ -11,7 +11,7 @@ extension SQLSession {
         "Call it in a materialized view. Only a plain query of the present rows makes calls itself, and up to \(callsMax)."
 
     /// - Parameter asked: the messages of the query's earlier tries.
-    func ask(for error: SessionError, _ asked: inout Set<[UInt8]>, among read: [RelationID], _ catalog: Catalog)
+    func ask(for error: SessionError, _ asked: inout Set<[UInt8]>, among read: [RelationID], _ catalog: inout Catalog)
         async throws(SessionError)
     {
         let all: [Recording] = read.compactMap { catalog[$0] }.compactMap {
@@ -23,6 +23,12 @@ extension SQLSession {
             let question: Question = own.question(in: message)
         else { throw error }
         do {
+            guard own.options.isOn("record_queries") else {
+                let turn: TableTurn? = own.spacing > .zero ? try await turn(for: question, own) : nil
+                defer { withExtendedLifetime(turn) {} }
+                return catalog.answers[own.table.id, default: []].append(
+                    (question.arguments, try await result(of: question, own)))
+            }
             try await answer(question, message, own, catalog)
             seen = seen.merging(try await platform.coordinator.end(of: own.schema))
         } catch let failure as CallFailure {
@@ -41,22 +47,35 @@ extension SQLSession {
         for caller in catalog.callers(of: own.table.id) where await !coordinator.isSuspended(caller.id) {
             let query: String =
                 "SELECT 1 FROM \(caller.waitingRows) WHERE message = \(SQLText.literal(message)) LIMIT 1"
+            let news: News = coordinator.news(of: .epochs)
             while try await !coordinator.isBeingBuilt(caller.id), try await !sessions.open().rows(of: query).isEmpty {
                 guard .now < deadline else { throw SessionError.late }
-                try await Task.sleep(for: .milliseconds(100))
+                try await news.wait(within: min(deadline - .now, .seconds(1)))
             }
         }
-        let lock: String = "\(own.schema.topic) \(question.slot(among: own.spacing > .zero ? 1 : own.concurrency))"
-        let turn: TableTurn = coordinator.makeTurn()
+        let turn: TableTurn = try await turn(for: question, own)
         defer { withExtendedLifetime(turn) {} }
-        guard
-            case .taken = try await turn.take(lock, waits: true, until: min(deadline, .now + .seconds(600)))
-        else {
-            throw SessionError.late
-        }
         try await coordinator.catchUp(with: own.schema)
         guard try await !own.hasAnswer(to: question, sessions) else { return }
+        if let most: Int = own.dailyCalls, try await own.callsToday(sessions) >= most { throw own.spent }
+        do { try await own.record([(question, .success(try await result(of: question, own)))]) } catch let failure
+            as CallFailure where failure.kind == .lasting && own.dailyCalls != nil
+        {
+            try await own.record([(question, .failure(failure))])
+        }
+    }
+
+    private func turn(for question: Question, _ own: Recording) async throws -> TableTurn {
+        let lock: String = "\(own.schema.topic) \(question.slot(among: own.spacing > .zero ? 1 : own.concurrency))"
+        let turn: TableTurn = platform.coordinator.makeTurn()
+        guard case .taken = try await turn.take(lock, waits: true, until: min(deadline, .now + .seconds(600))) else {
+            throw SessionError.late
+        }
+        return turn
+    }
+
+    private func result(of question: Question, _ own: Recording) async throws -> Datum {
         try await Task.sleep(for: own.spacing)
-        try await own.record([(question, .success(try await own.call([question])[0].get()))])
+        return try await own.call([question])[0].get()
     }
 }

@@ -15,7 +15,7 @@ extension SQLSession {
         transaction.firstCatalog = first
         let kept: [RelationID] = newest.releases.kept.flatMap(\.ids)
         let hasSwitched: Bool = kept.contains {
-            newest[$0]?.standby != nil && first[$0] != nil && first[$0]?.standby == nil
+            newest.standsBy($0) && first[$0] != nil && !first.standsBy($0)
         }
         return hasSwitched ? first : newest
     }

@@ -99,7 +99,8 @@ struct BuildMeter {
             line.records += topics[schema.topic]?.records ?? 0
             reading += topics[schema.topic]?.seconds ?? 0
         }
-        let shared: Set<OperatorID> = Set(plan.after.feeders(of: Set(version.new.graph.nodes.map(\.id))).map(\.id))
+        let shared: Set<OperatorID> = Set(
+            plan.after.state.feeders(of: Set(version.new.graph.nodes.map(\.id))).map(\.id))
         let all: [OperatorStatistics] = version.old.flatMap { facts.views[$0.id] } ?? []
         line.bytesKept = Set(facts.views.values.joined().filter { kept.contains($0.id) }).reduce(0) {
             $0 + $1.stateBytes

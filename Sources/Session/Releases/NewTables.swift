@@ -30,7 +30,7 @@ struct NewTables: Job {
         where source.standby == nil {
             guard let text: String = source.schema?.options[TableFamily.option.name],
                 seen.insert("\(source.owner ?? "") \(text)").inserted,
-                let table: TableSchema = source.schema.map(catalog.connected),
+                let table: TableSchema = source.schema.map(catalog.state.connected),
                 let family: Family = Family(of: table.options),
                 let positions: [String: [UInt8]] = await coordinator.positions(of: source.id),
                 let list: [UInt8] = positions[TableFamily.listPosition]
@@ -64,7 +64,7 @@ struct NewTables: Job {
         let catalog: Catalog = await coordinator.catalog().0
         let sinks: [(relation: Relation, connector: String, options: [String: String])] = catalog.ordered.compactMap {
             relation in
-            SinkDefinition(relation, catalog).map { (relation, $0.connector, $0.options) }
+            SinkDefinition(relation, catalog.state).map { (relation, $0.connector, $0.options) }
         }
         // A source of a sink's table could get a sink in turn, without end. A server has many names, so that is not compared.
         let written: Set<String> = Set(

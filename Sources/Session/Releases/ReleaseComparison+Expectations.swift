@@ -7,7 +7,7 @@ extension Release.Rule {
         after release: Release, _ catalog: Catalog, _ session: SQLSession
     ) async throws(SessionError) -> [(text: String, holds: Bool)] {
         let replaced: Set<RelationID> = Set(release.members.compactMap(\.old?.id))
-        var all: [(name: String, Relation)] = catalog.ordered.filter { $0.standby == nil }.map { ($0.name, $0) }
+        var all: [(name: String, Relation)] = catalog.entries.map { ($0.name, $0) }
         let own: [(name: String, Relation)] = release.members.compactMap { member in
             member.new?.id.flatMap { catalog[$0] }.map { (member.name, $0) }
         }

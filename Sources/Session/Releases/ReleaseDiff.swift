@@ -1,3 +1,4 @@
+package import SQL
 internal import Dataflow
 package import Log
 
@@ -56,6 +57,8 @@ package struct ReleaseDiff: Sendable, Codable {
     package var relations: [Relation] = []
     package var rules: [Verdict] = []
     package var isBlocked: Bool = false
+    /// What a switch would do, or else a rollback. nil if neither is possible.
+    package var effects: [ReleaseEffect]?
 
     package static let standardSamples: Int = 10
     package static let samplesMax: Int = 100_000

@@ -44,6 +44,7 @@ package struct ReleaseForecast: Sendable, Codable {
     /// Relations that serve, and that the file does not have.
     package var leftAlone: [String] = []
     package var rules: [String] = []
+    package var effects: [ReleaseEffect]?
     package var notes: [String] = []
     /// The sums of what is known. Relations that read one table are built together.
     package var seconds: Double = 0
@@ -64,8 +65,8 @@ extension Releaser {
         forecast.others = (plan.prelude + plan.additions).map { $0.text(plan.after) }
         if let file: Release.File = plan.release.file {
             let touched: Set<String> = Set(file.relations + plan.release.members.compactMap(\.old?.name))
-            forecast.leftAlone = catalog.limited(to: rights).shown.filter {
-                $0.standby == nil && !touched.contains($0.name)
+            forecast.leftAlone = catalog.limited(to: rights).listed.filter {
+                !touched.contains($0.name)
             }.map(\.name)
         }
         for other in catalog.rivals(of: plan.release) where other.state == .staged {
@@ -92,7 +93,7 @@ extension Releaser {
             if lost.contains(member.name) {
                 let since: Int64? =
                     member.new?.id.flatMap { plan.after[$0]?.since }
-                    ?? old.flatMap { $0.cut?.time ?? catalog.since($0) }
+                    ?? old.flatMap { $0.cut?.time ?? catalog.state.since($0) }
                 line.missingBefore = since.map { TextFormat.string(.timestamptz($0)) }
             }
             if let version: ReleasePlan.Version = versions[member.name], member.new != nil {
@@ -107,6 +108,13 @@ extension Releaser {
             }
             forecast.relations.append(line)
         }
+        let refusals: [ReleaseEffect] = forecast.relations.compactMap { line in
+            guard let trial = line.trial, let before: Int64 = trial.refusedBefore, trial.refused > before else {
+                return nil
+            }
+            return ReleaseEffect("rows:\(line.name)", "\"\(line.name)\" refuses records that it has accepted", .blocked)
+        }
+        forecast.effects = try await step(of: plan, draft).map { $0.effects + judged(refusals, plan.release) }
         (forecast.seconds, forecast.bytes) = (
             meter?.seconds ?? 0, forecast.relations.reduce(0) { $0 + ($1.bytes ?? 0) }
         )

@@ -153,7 +153,7 @@ extension Platform {
         guard !tables.isEmpty else { return }
         var (catalog, silent): (Catalog, Set<[String?]>) = (before, [])
         for case .connection(let name, let connection) in operations { catalog.apply(.connection(name, connection)) }
-        for table in tables.map(catalog.connected) {
+        for table in tables.map(catalog.state.connected) {
             let server: [String?] = [table.options["host"], table.options["port"]]
             let missing: [String]
             guard !silent.contains(server) else { continue }

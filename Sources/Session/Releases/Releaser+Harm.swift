@@ -3,20 +3,22 @@ internal import Coordination
 internal import Dataflow
 internal import SQL
 
-/// What stops a switch or a rollback without any rule of the gate.
+/// The effects that only show once both versions have their rows.
 extension Releaser {
-    /// The broken rules for tables that would refuse rows which they have accepted, and for seeds that lack rows.
-    func refusedRows(of release: Release) async throws(SessionError) -> [ReleaseDiff.Verdict] {
+    /// The tables that would refuse rows which they have accepted, and the seeds that lack rows.
+    func refusedRows(of release: Release) async throws(SessionError) -> [ReleaseEffect] {
         let catalog: Catalog = await platform.catalogForQueries()
         // Missing history has a refusal of its own.
-        guard release.state != .switched, release.losses(in: catalog).isEmpty else { return [] }
-        var verdicts: [ReleaseDiff.Verdict] = []
-        for member in release.members where member.change == .changed || member.change == .added {
-            guard let new: Relation = member.new?.id.flatMap({ catalog[$0] }) else { continue }
+        guard release.state != .switched || release.terms?.needsConsent == true, release.losses(in: catalog).isEmpty
+        else { return [] }
+        var effects: [ReleaseEffect] = []
+        for member in release.members where [.changed, .added, .follows].contains(member.change) {
+            guard let new: Relation = release.sides(of: member).standing?.id.flatMap({ catalog[$0] }) else { continue }
             let query: String
             let session: SQLSession = platform.sessions.open(.patient)
             if let table: TableSchema = new.schema {
-                guard let old: Relation = member.old?.id.flatMap({ catalog[$0] }), old.schema?.topic == table.topic,
+                guard let old: Relation = release.sides(of: member).serving?.id.flatMap({ catalog[$0] }),
+                    old.schema?.topic == table.topic,
                     isStored(table)
                 else { continue }
                 // Mostly both have the same records, and to see that takes no memory.
@@ -26,7 +28,8 @@ extension Releaser {
                 guard try await session.rows(of: sums.joined(separator: " UNION ")).count > 1 else { continue }
                 query = "SELECT count(*), 'release plan and release diff say more' \(Self.lostRows(of: old, in: new))"
             } else {
-                guard new.hasShards,
+                guard member.change != .follows, new.hasShards, release.state != .switched,
+                    new.dependencies.isEmpty || !release.isAutomatic,
                     !new.dependencies.contains(where: {
                         catalog[$0]?.isQueryable == true || catalog[$0]?.isInlined == true
                     })
@@ -37,14 +40,12 @@ extension Releaser {
                 TextFormat.string($0)
             }
             guard found[0] != "0" else { continue }
-            verdicts.append(
-                ReleaseDiff.Verdict(
-                    rule: "\(member.name) keeps its rows", holds: false,
-                    finding:
-                        "it would lose \(found[0]) of them (\(found[1])); --force accepts that"
-                ))
+            effects.append(
+                ReleaseEffect(
+                    "rows:\(member.name)",
+                    "\"\(member.name)\" refuses rows: it would lose \(found[0]) of them (\(found[1]))", .blocked))
         }
-        return verdicts
+        return judged(effects, release)
     }
 
     /// The old version's rows whose records the new one does not show, unless their keys have later ones there.
@@ -62,18 +63,6 @@ extension Releaser {
 
     private func isStored(_ table: TableSchema) -> Bool {
         do { return try coordinator.connectors.plan(of: table).origin.isStored } catch { return false }
-    }
-
-    /// A sink that was dropped no longer knows what it has written.
-    static func checkSinks(returning versions: [Release.Version]) throws(SessionError) {
-        guard
-            let sink: Release.Version = versions.first(where: {
-                $0.kind.lowercased() == "sink" && !$0.statement.contains("'blackhole'")
-            })
-        else { return }
-        throw refusal(
-            "sink \"\(sink.name)\" was dropped, so it would write all its rows again, and miss the deletions since",
-            hint: "Empty its target. Then add --force, or WITH (force = true).")
     }
 }
 

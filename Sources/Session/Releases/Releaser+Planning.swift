@@ -38,7 +38,10 @@ extension Releaser {
         do throws(SQLError) {
             return try await SQLCompiler.inBackground(bytes: bytes, budget: budget) {
                 [whole, draft] () throws(SQLError) in
-                try ReleasePlan(draft, whole, connectors, by: act, owner: rights?.owner) { $0.limited(to: rights) }
+                let own: ReleaseDraft =
+                    try draft.copySchema.map { schema throws(SQLError) in try draft.copy(in: schema, whole, connectors)
+                    } ?? draft
+                return try ReleasePlan(own, whole, connectors, by: act, owner: rights?.owner) { $0.limited(to: rights) }
             }
         } catch { throw SessionError(error) }
     }
@@ -77,6 +80,16 @@ extension Releaser {
         return (plan, prelude)
     }
 
+    /// The switch that a plan comes to. nil for a single statement.
+    func step(of plan: ReleasePlan, _ draft: ReleaseDraft) async throws(SessionError) -> ReleaseStep? {
+        guard draft.terms != nil else { return nil }
+        let exchange: ReleaseExchange
+        do throws(SQLError) {
+            exchange = try await SQLCompiler.inBackground(bytes: 0) { () throws(SQLError) in try plan.exchange() }
+        } catch { throw SessionError(error) }
+        return try await step(exchange, written: draft.rights)
+    }
+
     /// Staging and switch as one change, for a transaction. nil if nothing changes.
     func atOnce(_ draft: ReleaseDraft, _ catalog: Catalog) async throws(SessionError) -> [CatalogOperation]? {
         var plan: ReleasePlan = try await compile(draft, catalog)
@@ -89,14 +102,16 @@ extension Releaser {
             for operation in way { rest.apply(operation) }
             plan = try await compile(draft, rest)
         }
-        try Self.checkLosses(of: plan.release, plan.after, accepted: draft.acceptsLoss)
+        try checkLosses(of: plan.release, plan.after, accepted: draft.acceptsLoss)
         do throws(SQLError) { return try way + plan.atOnce() } catch { throw SessionError(error) }
     }
 
-    static func checkLosses(of release: Release, _ catalog: Catalog, accepted: Bool) throws(SessionError) {
-        let lost: [String] = release.losses(in: catalog).map { "\"\($0)\"" }
+    func checkLosses(of release: Release, _ catalog: Catalog, accepted: Bool) throws(SessionError) {
+        let lost: [String] = release.losses(in: catalog).filter {
+            !(self.accepted + (release.terms?.accepted ?? [])).contains("history:\($0)")
+        }.map { "\"\($0)\"" }
         guard !accepted, !lost.isEmpty else { return }
-        throw refusal(
+        throw Self.refusal(
             "\(lost.joined(separator: ", ")) cannot be computed again, because records were deleted",
             hint: "To begin with the records that are left, add --force, or use APPLY RELEASE '…' WITH (force = true).")
     }

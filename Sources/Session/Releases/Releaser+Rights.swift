@@ -13,7 +13,7 @@ extension Releaser {
     }
 
     private static func ownership(of release: Release, _ rights: Rights, _ catalog: Catalog) -> [Demand] {
-        let own: [Demand] = release.ownership(in: catalog)
+        let own: [Demand] = release.ownership(in: catalog.state)
         return own.isEmpty && rights.user != release.staged.user ? [.right(.admin)] : own
     }
 
@@ -38,6 +38,9 @@ extension Releaser {
             demands += platform.caller.reach(of: new, after: from?.id.flatMap { catalog[$0] })
             demands += Caller.sway(of: new, catalog) + Self.reading(of: new, besides: own, catalog)
         }
+        for case .connection(let name, let own?) in exchange.operations {
+            demands += [.ownConnection(name)] + platform.caller.reach(own.connector, own.options)
+        }
         for addition in exchange.additions {
             switch addition {
             case .index(let id, _, _), .comment(let id, _, _): if catalog[id] != nil { demands.append(.own(id)) }
@@ -54,8 +57,11 @@ extension Releaser {
     private static func reading(of new: Deployment, besides own: Set<RelationID>, _ catalog: Catalog) -> [Demand] {
         // A function reads with its caller's rights.
         guard new.relation.function == nil else { return [] }
-        let inputs: [RelationID] = catalog.inputs(of: new.relation)
-        var demands: [Demand] = inputs.filter { !own.contains($0) }.map { .read(catalog.serving(for: $0)) }
+        let inputs: [RelationID] = catalog.state.inputs(of: new.relation)
+        var demands: [Demand] = inputs.filter { !own.contains($0) }.map {
+            new.relation.onlyCalls == true && catalog[$0]?.recorded != nil
+                ? .call(catalog.serving(for: $0)) : .read(catalog.serving(for: $0))
+        }
         for node in new.graph.nodes {
             guard case .sink(let sink) = node.kind, sink.deadLetters != nil,
                 let last: Relation = catalog.ordered.last(where: { inputs.contains($0.id) })
@@ -71,7 +77,7 @@ extension Releaser {
     }
 
     /// The driver switches with the rights of the user who has staged the release. nil if no rule holds.
-    private func rights(toExchange release: Release) async throws(SessionError) -> Rights? {
+    func rights(toExchange release: Release) async throws(SessionError) -> Rights? {
         let user: String = release.staged.user
         guard platform.caller.client.identity == .node, user != Access.admin else {
             return try await platform.caller.rights()

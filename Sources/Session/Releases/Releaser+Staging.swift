@@ -21,13 +21,21 @@ extension Releaser {
             // Its client has lost the connection, and asks again.
             if let same: Release = catalog.releases.open.last(where: {
                 $0.digest == draft.digest && $0.staged.user == user && $0.isAutomatic == isAutomatic
-                    && $0.isOf(draft) && $0.grants == draft.grants
+                    && $0.isOf(draft) && $0.agrees(with: draft)
             }), !draft.statements.isEmpty, draft.rebuilt.isEmpty, draft.operations.isEmpty, !replacing {
                 return (same, [])
             }
             try draft.checkVersions(in: catalog)
-            let (plan, prelude): (ReleasePlan, [CatalogOperation]) = try await permitted(draft, catalog)
-            guard !plan.isEmpty else {
+            let (planned, prelude) = try await permitted(draft, catalog)
+            var plan: ReleasePlan = planned
+            let step: ReleaseStep? = try await step(of: plan, draft)
+            let access: [AccessOperation] = step?.access ?? []
+            let warnings: [String] = isAutomatic ? step?.effects.warnings ?? [] : []
+            if catalog.olderNode != nil, access.isEmpty, plan.release.terms?.connections == [] {
+                if draft.terms?.needsConsent == true { try Self.check(step?.effects ?? []) }
+                plan.dropTerms()
+            }
+            guard !plan.isEmpty || !access.isEmpty else {
                 let open: [Release] = catalog.releases.open.filter {
                     $0.isOf(draft) && $0.formerFile?.name == plan.release.formerFile?.name
                 }
@@ -41,11 +49,15 @@ extension Releaser {
                 return (nil, [])
             }
             if isAutomatic, await coordinator.pluginPause != nil {
-                try Self.checkLosses(of: plan.release, plan.after, accepted: draft.acceptsLoss)
+                try checkLosses(of: plan.release, plan.after, accepted: draft.acceptsLoss)
                 do throws(CoordinationError) {
                     let replaced: Set<RelationID> = Set(plan.release.members.compactMap(\.old?.id))
                     if try await coordinator.giveUp(withoutPlugins: replaced) { return nil }
                 } catch { throw SessionError(error) }
+            }
+            if isAutomatic {
+                try checkLosses(of: plan.release, plan.after, accepted: draft.acceptsLoss)
+                try Self.check(step?.effects ?? [])
             }
             if let running: Release = plan.after.running(beside: plan.release), !replacing || !running.isOpen {
                 try await awaitEnd(of: running)
@@ -59,16 +71,18 @@ extension Releaser {
             }
             if plan.isDirect {
                 try await checkingRows(of: plan.release, plan.additions, catalog) { () async throws(SessionError) in
-                    try await add(plan, prelude, after: version)
+                    try await add(plan, prelude, draft, after: version)
                 }
-                return (await platform.catalog().0.releases[plan.release.number] ?? plan.release, plan.notes)
+                return (await platform.catalog().0.releases[plan.release.number] ?? plan.release, plan.notes + warnings)
             }
-            if isAutomatic { try Self.checkLosses(of: plan.release, plan.after, accepted: draft.acceptsLoss) }
+
             let fates: [String] =
                 isAutomatic ? catalog.fates(ofRivalsOf: plan.release) : [plan.schemaNote].compactMap { $0 }
             try checkLimits(isAutomatic: isAutomatic, catalog)
             try await stage(plan, prelude, isAutomatic: isAutomatic, after: version)
-            return (await platform.catalog().0.releases[plan.release.number] ?? plan.release, plan.notes + fates)
+            return (
+                await platform.catalog().0.releases[plan.release.number] ?? plan.release, plan.notes + warnings + fates
+            )
         }
     }
 
@@ -111,7 +125,7 @@ extension Releaser {
     }
 
     /// Creates relations under their own names, as their statements would.
-    private func add(_ plan: ReleasePlan, _ prelude: [CatalogOperation], after version: Int64)
+    private func add(_ plan: ReleasePlan, _ prelude: [CatalogOperation], _ draft: ReleaseDraft, after version: Int64)
         async throws(SessionError)
     {
         var steps: [[CatalogOperation]] = [prelude]
@@ -125,11 +139,18 @@ extension Releaser {
             try await change(step, after: version)
             version = await platform.catalog().version
         }
-        try await record(plan, after: version)
+        // Sinks have got other ids than in the plan's switch.
+        let rest: ReleaseStep? =
+            draft.copySchema != nil || draft.rights.isEmpty && draft.terms?.hasAllRights != true
+            ? nil
+            : try await step(of: try await compile(draft, await platform.catalog().0), draft)
+        try await record(plan, access: rest?.access ?? [], after: version)
     }
 
     /// Notes a release that needed no staging.
-    private func record(_ plan: ReleasePlan, after version: Int64) async throws(SessionError) {
+    private func record(_ plan: ReleasePlan, access: [AccessOperation] = [], after version: Int64)
+        async throws(SessionError)
+    {
         var release: Release = plan.release.stored
         (release.state, release.switched, release.isKept) = (.switched, release.staged, false)
         release.members = release.members.prefix(Release.keptMax).map { member in
@@ -137,7 +158,9 @@ extension Releaser {
             member.new?.statement = ""
             return member
         }
-        try await change([.release(release)], after: version)
+        // With terms, no older node takes it without its rights.
+        release.terms = access.isEmpty ? nil : Release.Terms()
+        try await change([.release(release)], access: access, after: version)
     }
 
     /// A table that was added and rolled back may have rows whose records are gone. Added again, it would lack them.
@@ -158,6 +181,15 @@ extension Releaser {
 }
 
 extension Release {
+    /// Whether both have the same rights, and say the same of renames.
+    fileprivate func agrees(with draft: ReleaseDraft) -> Bool {
+        guard let own: Terms = terms, let other: Terms = draft.terms else { return true }
+        return own.rights == other.rights && own.hasAllRights == other.hasAllRights
+            && own.needsConsent == other.needsConsent
+            && Set(own.accepted).isSuperset(of: other.accepted)
+            && own.accepted.allSatisfy { other.accepted.contains($0) || $0.hasPrefix("rename:") }
+    }
+
     /// Whether its file has the draft's name, in whichever folder.
     fileprivate func isOf(_ draft: ReleaseDraft) -> Bool {
         file.map { PipelineName(stored: $0.name).name } == draft.file.map { PipelineName(stored: $0).name }
@@ -168,7 +200,7 @@ extension ReleaseDraft {
     /// Checks that the versions for which it was bound still serve.
     func checkVersions(in catalog: Catalog) throws(SessionError) {
         let ids: [RelationID] = statements.compactMap(\.replaces) + rebuilt.sorted()
-        guard let id: RelationID = ids.first(where: { catalog[$0] == nil || catalog[$0]?.standby != nil }) else {
+        guard let id: RelationID = ids.first(where: { catalog.entry($0) == nil }) else {
             return
         }
         throw Action.Context.changedMeanwhile("\"\(id.label)\"")
@@ -184,7 +216,7 @@ extension Catalog {
             if let obstacle: String = obstacle(toRebuilding: other) {
                 return "Release \(other.number) \(loss): \(obstacle)."
             }
-            let stands: Bool = other.isOutdated || other.ids.contains { self[$0]?.standby != nil }
+            let stands: Bool = other.isOutdated || other.ids.contains { standsBy($0) }
             return stands ? "The other version of release \(other.number) is being built again." : nil
         }
     }

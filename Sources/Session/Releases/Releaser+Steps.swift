@@ -22,12 +22,10 @@ package struct ReleaseLine: Sendable, Codable {
     /// In records, while it is building.
     package var progress: Progress?
     package var note: String?
-    /// See ``Release/grants``.
-    package var grants: String?
 
     init(_ release: Release, progress: Progress? = nil) {
         (number, source, note, self.progress) = (release.number, release.source, release.note, progress)
-        grants = release.grants
+
         state = progress == nil ? release.state.rawValue : "building"
         changes = release.members.map { member in
             let former: String? = member.old.flatMap { $0.name == member.name ? nil : " (was \($0.name))" }
@@ -50,6 +48,8 @@ package struct ReleaseOutcome: Sendable, Codable {
     package var notes: [String] = []
     /// What the gate has found, if it was asked.
     package var diff: ReleaseDiff?
+    /// What the step has done, or what a switch would do.
+    package var effects: [ReleaseEffect]?
 
     package var isBlocked: Bool { result == Release.State.blocked.rawValue }
 }
@@ -99,7 +99,10 @@ extension Releaser {
         var all: [Release] = catalog.releases.all.filter { number == nil || $0.number == number }
         if number == nil, let project {
             let own: [Release] = all.filter { $0.source == PipelineName(project: project, folder: nil).name }
-            all = own.isEmpty ? all.filter { $0.isOpen && !PipelineName($0.source).isProject } : own
+            all =
+                own.isEmpty
+                ? all.filter { $0.isOpen && !PipelineName($0.source).isProject && !PipelineName($0.source).isCopy }
+                : own
         }
         guard let release: Release = try await meant(among: all, where: fits) else {
             guard let last: Release = all.last(where: { $0.keep > 0 }) ?? all.last,
@@ -151,47 +154,54 @@ extension Releaser {
             asksGate ? try await begin(draft, isAutomatic: false, replacing: replacing) : try await runWithNotes(draft)
         guard let release else { return Self.nothingChanges }
         guard asksGate else { return try await outcome(release.number, notes: notes) }
-        var outcome: ReleaseOutcome = try await switchOver(
-            release.number, force: draft.acceptsLoss, grants: draft.grants)
+        var outcome: ReleaseOutcome = try await switchOver(release.number)
         outcome.notes = notes + outcome.notes
         return outcome
     }
 
     /// Compares the two versions. The gate's verdict is stored, so that a mended file can take a blocked one's place.
-    package func diff(_ number: Int?, samples: Int, onlyRuled: Bool = false) async throws(SessionError) -> ReleaseDiff {
+    ///
+    /// - Parameter known: its effects, if only the gate is asked.
+    package func diff(_ number: Int?, samples: Int, known: [ReleaseEffect]? = nil) async throws(SessionError)
+        -> ReleaseDiff
+    {
         let meant: Release = try await kept(number, lack: "there are no two versions to compare") { _ in true }.0
         try await wait(for: meant.number, withFormer: true)
         let catalog: Catalog = await platform.catalog().0
         let release: Release = catalog.releases[meant.number] ?? meant
         let comparison: ReleaseComparison = ReleaseComparison(release, catalog, platform)
-        var diff: ReleaseDiff = try await comparison.run(samples: samples, onlyRuled: onlyRuled)
-        diff.rules += try await refusedRows(of: release)
+        var diff: ReleaseDiff = try await comparison.run(samples: samples, onlyRuled: known != nil)
+        if isForced { diff.rules = [] }
+        diff.effects = known
+        do throws(SessionError) { if known == nil { diff.effects = try await effects(of: release) } } catch {
+            // The rows can be compared all the same.
+            guard error.isFinal else { throw error }
+        }
+        for effect in diff.effects ?? [] where effect.verdict == .blocked && release.state != .switched {
+            diff.rules.append(
+                ReleaseDiff.Verdict(rule: "\(effect.id) is not accepted", holds: false, finding: effect.text))
+        }
         diff.isBlocked = diff.rules.contains { !$0.holds }
         try await mark(release.number, blocked: diff.rules.first { !$0.holds }.map { "\($0.rule): \($0.finding)" })
         return diff
     }
 
-    /// With `force`, neither the gate nor missing history stops it.
-    ///
-    /// - Parameter grants: the digest of those that the client will run afterwards.
-    package func switchOver(_ number: Int?, force: Bool, grants: String? = nil) async throws(SessionError)
-        -> ReleaseOutcome
-    {
+    package func effects(_ number: Int?) async throws(SessionError) -> [ReleaseEffect] {
+        let release: Release = try await kept(number, lack: "there is no other version") { _ in true }.0
+        try await wait(for: release.number, withCopies: false, withFormer: true)
+        return try await effects(of: release)
+    }
+
+    /// If it is forced, the gate's rules do not count.
+    package func switchOver(_ number: Int?) async throws(SessionError) -> ReleaseOutcome {
         let release: Release = try await kept(number, lack: "no release is staged") { $0.state != .switched }.0
-        guard release.grants == nil || release.grants == grants else {
-            throw Self.refusal(
-                "release \(release.number) takes rights away, so it is switched together with the grants of \(release.source)",
-                hint:
-                    "Run dataprism release switch in the project's folder, with the files, --env and --var of the stage."
-            )
-        }
-        try await wait(for: release.number, withCopies: !force)
-        if !force, release.state == .rolledBack {
-            try Self.checkSinks(returning: release.members.filter { $0.old == nil }.compactMap(\.new))
-        }
-        let passes: Bool = force ? true : release.rules.isEmpty ? try await refusedRows(of: release).isEmpty : false
+        try await wait(for: release.number, withCopies: !isForced)
+        let effects: [ReleaseEffect] = try await effects(of: release)
+        let passes: Bool =
+            (isForced || release.rules.isEmpty)
+            && !effects.contains { $0.verdict == .blocked && !$0.id.hasPrefix("history:") }
         let diff: ReleaseDiff? =
-            passes ? nil : try await diff(release.number, samples: ReleaseDiff.standardSamples, onlyRuled: true)
+            passes ? nil : try await diff(release.number, samples: ReleaseDiff.standardSamples, known: effects)
         if let broken: ReleaseDiff.Verdict = diff?.rules.first(where: { !$0.holds }) {
             var outcome: ReleaseOutcome = try await outcome(release.number)
             (outcome.result, outcome.diff) = (Release.State.blocked.rawValue, diff)
@@ -200,22 +210,29 @@ extension Releaser {
             return outcome
         }
         let catalog: Catalog = await platform.catalog().0
-        try Self.checkLosses(of: catalog.releases[release.number] ?? release, catalog, accepted: force)
-        _ = try await exchange(release.number, toNew: true, note: force ? "it was forced" : nil)
+        try checkLosses(of: catalog.releases[release.number] ?? release, catalog, accepted: isForced)
+        _ = try await exchange(release.number, toNew: true, note: isForced ? "it was forced" : nil)
         var outcome: ReleaseOutcome = try await outcome(
             release.number, notes: await sinkNotes(of: release) + failureNotes(of: release))
         outcome.diff = diff
+        outcome.diff?.effects = nil
+        outcome.effects = effects
         return outcome
     }
 
-    package func rollBack(_ number: Int?, force: Bool) async throws(SessionError) -> ReleaseOutcome {
+    package func rollBack(_ number: Int?) async throws(SessionError) -> ReleaseOutcome {
         let (release, catalog): (Release, Catalog) = try await kept(number, lack: "there is nothing to roll back") {
             $0.state == .switched
         }
-        if !force { try Self.checkSinks(returning: release.members.filter { $0.new == nil }.compactMap(\.old)) }
+        try await wait(for: release.number, withCopies: false, withFormer: true)
+        let effects: [ReleaseEffect] = release.keep > 0 ? try await effects(of: release) : []
+        try Self.check(effects)
         let losses: RollbackLosses = await RollbackLosses(before: release, catalog, platform)
         _ = try await exchange(release.number, toNew: false)
-        return try await outcome(release.number, notes: await sinkNotes(of: release) + losses.notes())
+        var outcome: ReleaseOutcome = try await outcome(
+            release.number, notes: await sinkNotes(of: release) + losses.notes())
+        outcome.effects = effects
+        return outcome
     }
 
     /// Drops the new version, which does not serve.

@@ -29,10 +29,10 @@ extension Releaser {
                 try await makeWay(for: release, toNew: toNew, catalog, version)
                 return nil
             }
-            let operations: [CatalogOperation] = try await checked(release, toNew: toNew, note: note, catalog)
-                .operations
-            try await checkingRows(of: release, toNew ? operations : [], catalog) { () async throws(SessionError) in
-                try await change(operations, after: version)
+            let step: ReleaseStep = try await checked(release, toNew: toNew, note: note, catalog)
+            try await checkingRows(of: release, toNew ? step.exchange.operations : [], catalog) {
+                () async throws(SessionError) in
+                try await change(step.exchange.operations, access: step.access, after: version)
             }
             return await platform.catalog().0.releases[number] ?? release
         }
@@ -50,20 +50,39 @@ extension Releaser {
 
     /// The exchange, if it is possible and allowed now.
     private func checked(_ release: Release, toNew: Bool, note: String?, _ catalog: Catalog) async throws(SessionError)
-        -> ReleaseExchange
+        -> ReleaseStep
+    {
+        let exchange: ReleaseExchange = try await exchange(of: release, toNew: toNew, note: note, catalog)
+        try await require(exchange, of: release, toNew: toNew, catalog)
+        // A single statement says itself what it does.
+        guard release.terms != nil || release.file != nil && !release.isRunning else {
+            return ReleaseStep(exchange: exchange)
+        }
+        let step: ReleaseStep = try await step(exchange)
+        try Self.check(step.effects + (release.isRunning ? try await refusedRows(of: release) : []))
+        return step
+    }
+
+    /// What the next switch or rollback of a release would do.
+    func effects(of release: Release) async throws(SessionError) -> [ReleaseEffect] {
+        let catalog: Catalog = await platform.catalog().0
+        let own: Release = catalog.releases[release.number] ?? release
+        return try await step(try await exchange(of: own, toNew: own.state != .switched, note: nil, catalog)).effects
+            + refusedRows(of: own)
+    }
+
+    private func exchange(of release: Release, toNew: Bool, note: String?, _ catalog: Catalog)
+        async throws(SessionError) -> ReleaseExchange
     {
         var act: Release.Act = try await act()
         if platform.caller.client.identity == .node { act.user = release.staged.user }
-        let exchange: ReleaseExchange
         do throws(SQLError) {
-            exchange = try await SQLCompiler.inBackground(bytes: 0) { [act] () throws(SQLError) in
+            return try await SQLCompiler.inBackground(bytes: 0) { [act] () throws(SQLError) in
                 var exchange: ReleaseExchange = ReleaseExchange(release, catalog, coordinator.connectors.descriptions)
                 try exchange.run(toNew: toNew, by: act, note: note)
                 return exchange
             }
         } catch { throw SessionError(error) }
-        try await require(exchange, of: release, toNew: toNew, catalog)
-        return exchange
     }
 
     /// Stores the gate's verdict. `reason` is nil if it lets the release pass.

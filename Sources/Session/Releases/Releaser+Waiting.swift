@@ -15,7 +15,7 @@ extension Releaser {
     func progress(of release: Release) async throws(SessionError) -> Progress? {
         let catalog: Catalog = await platform.catalog().0
         var found: Progress? = release.isOutdated ? Progress(done: 0, total: 0) : nil
-        for id in release.ids where catalog[id]?.standby != nil && catalog[id]?.isInlined != true {
+        for id in release.ids where catalog.standsBy(id) && catalog[id]?.isInlined != true {
             do throws(CoordinationError) {
                 guard try await coordinator.isBeingBuilt(id) else { continue }
             } catch {
@@ -78,7 +78,9 @@ extension Releaser {
         try await runWithNotes(draft, atStart: atStart).0
     }
 
-    func runWithNotes(_ draft: ReleaseDraft, atStart: Bool = false) async throws(SessionError) -> (Release?, [String]) {
+    package func runWithNotes(_ draft: ReleaseDraft, atStart: Bool = false) async throws(SessionError) -> (
+        Release?, [String]
+    ) {
         let (begun, notes): (Release?, [String]) = try await begin(draft, isAutomatic: true)
         guard let begun, begun.isAutomatic else { return (begun, notes) }
         do throws(SessionError) { if atStart { try await awaitCopies(of: begun.number) } } catch {
@@ -148,7 +150,7 @@ extension Releaser {
 
     private func isUnseen(_ id: RelationID) async -> Bool {
         // Another release may have replaced it already.
-        guard let relation: Relation = await platform.catalog().0[id], relation.standby == nil else { return false }
+        guard let relation: Relation = await platform.catalog().0.entry(id) else { return false }
         if await platform.catalogForQueries()[named: relation.name]?.id != id { return true }
         guard relation.hasShards || relation.schema != nil || relation.kind == .sink else { return false }
         do throws(CoordinationError) { return try await coordinator.isBeingBuilt(id) } catch {

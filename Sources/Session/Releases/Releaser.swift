@@ -10,6 +10,9 @@ package struct Releaser: Sendable {
     let platform: Platform
     /// The one in whose folder the client is. Steps without a number mean its releases.
     package var project: String?
+    /// What the client agrees to with this step, besides what the release has.
+    var accepted: [String] = []
+    var isForced: Bool = false
     var coordinator: Coordinator { platform.coordinator }
 
     /// For how many microseconds the other version of a file's release runs on, unless the user says otherwise.
@@ -19,6 +22,13 @@ package struct Releaser: Sendable {
     init(_ platform: Platform) { self.platform = platform }
 
     package init(_ sessions: Sessions, for client: Client) { platform = Platform(sessions, for: client) }
+
+    package func agreeing(to options: ReleaseOptions) -> Releaser {
+        var releaser: Releaser = self
+        releaser.accepted = options.accepted
+        releaser.isForced = options.force
+        return releaser
+    }
 
     func act() async throws(SessionError) -> Release.Act {
         Release.Act(user: try await platform.caller.rights()?.user ?? Access.admin, time: WallClock.microseconds)
@@ -60,9 +70,11 @@ package struct Releaser: Sendable {
     }
 
     /// Returns once this node has the change.
-    func change(_ operations: [CatalogOperation], after version: Int64) async throws(SessionError) {
+    func change(_ operations: [CatalogOperation], access: [AccessOperation] = [], after version: Int64)
+        async throws(SessionError)
+    {
         guard !operations.isEmpty else { return }
-        try await platform.change(operations, after: version)
+        try await platform.change(operations, access: access, after: version)
         let news: News = coordinator.news(of: .catalog)
         while await platform.catalog().version == version { try await news.wait() }
     }

@@ -56,6 +56,7 @@ extension SQLSession {
             if let transaction { try Self.set(modes, of: transaction) }
             return
         }
+        if let role: String = changed.facts.role, role != settings.facts.role { try check(role: role) }
         let bytes: Int = changed.texts.reduce(0) { $0 + $1.key.utf8.count + $1.value.utf8.count }
         guard bytes <= Self.settingBytesMax, changed.texts.count <= Self.settingsMax else {
             throw SessionError(
@@ -67,6 +68,18 @@ extension SQLSession {
         willChangeSettings()
         swap(&settings, &changed)
         history.lasting = isLocal ? history.lasting ?? changed : try history.lasting?.setting(name, to: text)
+    }
+
+    private func check(role: String) throws(SessionError) {
+        var client: Client = platform.caller.client
+        client.session.role = role
+        guard let policy: Policy = platform.coordinator.lastPolicy, policy.access[role: role] != nil else {
+            throw SessionError(.statement, .invalidParameterValue, "role \"\(role.prefix(200))\" does not exist")
+        }
+        guard policy.rights(ofClient: client, now: WallClock.microseconds) == nil else { return }
+        throw SessionError(
+            .statement, .insufficientPrivilege, "permission denied to set role \"\(role)\"",
+            hint: "An administrator can GRANT it to you.")
     }
 
     func resetSettings() {
@@ -130,6 +143,7 @@ extension SessionSettings {
                     hint: "SHOW ALL lists the parameters. The name of one of your own has a point, as in app.tenant.")
             }
             changed.texts[name.lowercased()] = text
+            changed.facts.settings[name.lowercased()] = text
             return changed
         }
         guard let change = setting.change else {

@@ -77,10 +77,11 @@ extension Setting {
         } change: { settings, text in
             text == settings.user
         },
-        Setting(name: "role", summary: "A session always has the rights of all roles of its user.") { _ in
-            "none"
+        Setting(name: "role", summary: "The role whose rights the session has in the place of its user's.") {
+            $0.facts.role ?? "none"
         } change: { settings, text in
-            text == "none" || text == settings.user
+            settings.facts.role = text == "none" || text == settings.user ? nil : text
+            return true
         },
     ]
 

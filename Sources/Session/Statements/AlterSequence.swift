@@ -33,7 +33,7 @@ struct AlterSequence: OwnStatement {
             guard relation.isSequence else {
                 throw .unsupported("changing the owner of a column's own sequence", at: name.location)
             }
-            let statement: String = relation.sequenceStatement + (isOwned ? Relation.ownedMark : "")
+            let statement: String = relation.sequenceStatement + (isOwned ? Relation.Kind.ownedMark : "")
             // Only a new name brings a new statement.
             return .change(
                 [relation.id.rawValue, relation.name].map { .bind(relation.id, name: $0, statement: statement) },

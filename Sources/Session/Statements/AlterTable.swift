@@ -143,7 +143,7 @@ extension KeyedCopy {
 extension Policy {
     fileprivate func grantStatements(on relation: Relation) -> [String] {
         access.roleNames.flatMap { role in
-            Right.ofRelations.filter {
+            Right.ofRows.filter {
                 access[role: role]?.grants.contains(Grant($0, on: relation.id.rawValue)) == true
             }
             .map { "GRANT \($0.rawValue) ON TABLE \(SQLText.typed(relation)) TO \(SQLText.identifier(role))" }

@@ -134,12 +134,12 @@ struct CheckConnector: OwnStatement {
                 .connection, connection.connector, connection.options, needs: .useConnection(connection.name), catalog)
         }
         let relation: Relation = try binder.relation(name, "connection, source or sink") {
-            $0.schema != nil || SinkDefinition($0, catalog) != nil
+            $0.schema != nil || SinkDefinition($0, catalog.state) != nil
         }
-        if let sink: SinkDefinition = SinkDefinition(relation, catalog) {
+        if let sink = SinkDefinition(relation, catalog.state) {
             return check(.sink(sink), sink.connector, sink.options, needs: .steer(relation.id), catalog)
         }
-        guard let table: TableSchema = relation.schema.map(catalog.connected) else { return .nothing(notice: "") }
+        guard let table: TableSchema = relation.schema.map(catalog.state.connected) else { return .nothing(notice: "") }
         // It shows records.
         return check(.source(table), table.connector, table.options, needs: .own(relation.id), catalog)
     }
@@ -192,7 +192,7 @@ struct ShowConnections: OwnStatement {
         var action: Action = Action(name: "SHOW CONNECTIONS", needs: [.logIn], isReadOnly: true) {
             [catalog = binder.catalog] context in
             let rows: [[Datum]] = catalog.connections.values.sorted { $0.number < $1.number }.map { connection in
-                let users: [String] = catalog.names(of: catalog.users(ofConnection: connection.name).map(\.id))
+                let users: [String] = catalog.names(of: catalog.state.users(ofConnection: connection.name).map(\.id))
                 let mayUse: Bool = context.rights?.allows(.useConnection(connection.name)) != false
                 return [
                     .text(connection.name), .text(connection.connector), .text(connection.owner ?? Access.admin),

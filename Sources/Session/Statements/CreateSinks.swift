@@ -22,8 +22,8 @@ struct CreateSinks: OwnStatement {
         }
         return .action("CREATE SINKS", needs: [.useConnection(family.options[Connection.option] ?? "")]) {
             [catalog = binder.catalog] context in
-            let all: [Relation] = catalog.ordered.filter {
-                $0.standby == nil && $0.schemaName == family.schema && context.rights?.allows(.see($0.id)) != false
+            let all: [Relation] = catalog.entries.filter {
+                $0.schemaName == family.schema && context.rights?.allows(.see($0.id)) != false
             }
             let inputs: [String] = all.filter { $0.schema != nil || $0.hasShards }.map(\.localName).filter(family.takes)
             guard !inputs.isEmpty else {

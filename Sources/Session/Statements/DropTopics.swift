@@ -24,6 +24,22 @@ struct DropTopic: OwnStatement {
     }
 }
 
+/// Lets Dataprism trim and delete a topic in Kafka that it has not made.
+struct AdoptTopic: OwnStatement {
+    static let form: String = "ADOPT TOPIC name"
+
+    private let name: String
+
+    init(_ parser: inout StatementParser) throws(Failure) { name = try parser.identifier() }
+
+    func bind(_ binder: StatementBinder) -> BoundStatement {
+        .action("ADOPT TOPIC \(name)") { context in
+            try await context.coordinator.adopt(topic: name)
+            return StatementResult(.session("ADOPT TOPIC"))
+        }
+    }
+}
+
 struct DropUnreadTopics: OwnStatement {
     static let form: String = "DROP UNREAD TOPICS"
 

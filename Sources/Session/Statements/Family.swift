@@ -49,8 +49,8 @@ struct Family: Sendable, Codable {
     /// The tables that no source in this schema reads through the connection.
     func unread(_ tables: [ListedTable], in schema: String, _ catalog: Catalog) -> [ListedTable] {
         let read: Set<String> = Set(
-            catalog.relations(with: .connector).filter {
-                $0.standby == nil && $0.schemaName == schema
+            catalog.entries(with: .connector).filter {
+                $0.schemaName == schema
                     && $0.schema?.options[Connection.option] == options[Connection.option]
             }.compactMap { $0.schema?.options["table"] })
         return tables.filter { read.isDisjoint(with: $0.spellings) }

@@ -64,7 +64,8 @@ extension SQLSession {
         }
         var options: Subscription.Options = Subscription.Options()
         options.start = .nothing
-        let subscription: Subscription = try await Subscription(to: view, options, for: platform.caller)
+        let subscription = try await Subscription(
+            to: view, options, for: platform.caller.client, platform.sessions)
         if channels.updateValue(Listening(subscription, channel, connection), forKey: channel) == nil {
             transaction?.endings.append { session, isCommitted in if !isCommitted { session.channels[channel] = nil } }
         }

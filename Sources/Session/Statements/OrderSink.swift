@@ -30,7 +30,7 @@ struct OrderSink: OwnStatement {
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         let sink: Relation = try binder.relation(name, "sink") { $0.kind == .sink }
-        guard verb == .resume || SinkDefinition(sink, binder.catalog) != nil else {
+        guard verb == .resume || SinkDefinition(sink, binder.catalog.state) != nil else {
             throw Failure(.wrongObjectType, "sink \"\(sink.name)\" has no target", at: name.location)
         }
         return .action("ALTER SINK ... \(verb.rawValue)", needs: [.steer(sink.id)]) { [verb] context in

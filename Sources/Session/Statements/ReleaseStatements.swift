@@ -8,8 +8,12 @@ package struct ReleaseOptions: Sendable {
     package var file: String?
     /// As in ``PipelineName/folder``.
     package var folder: String?
-    /// As in ``Release/grants``.
-    package var grants: String?
+    /// As in ``Release/Terms``.
+    package var accepted: [String] = []
+    package var consent: Bool = false
+    package var allGrants: Bool = false
+    /// As in ``ReleaseDraft/copySchema``.
+    package var schema: String?
     package var keep: Int64 = Releaser.standardKeep
     package var force: Bool = false
     package var replace: Bool = false
@@ -18,12 +22,16 @@ package struct ReleaseOptions: Sendable {
     package var measure: Bool = true
     package var samples: Int = ReleaseDiff.standardSamples
 
+    /// Those of all steps that take a text.
+    package static let ofText: [String] = ["file", "consent", "accept", "all_grants", "schema"]
+
     package init() {}
 
     /// Returns what is wrong with the value.
     package mutating func set(_ name: String, to value: String) -> String? {
         let flags: [String: WritableKeyPath<ReleaseOptions, Bool>] = [
             "force": \.force, "replace": \.replace, "gate": \.gate, "wait": \.wait, "measure": \.measure,
+            "consent": \.consent, "all_grants": \.allGrants,
         ]
         let invalid: String = "invalid value for option \"\(name)\": \"\(value.prefix(40))\"; it is "
         if let path: WritableKeyPath<ReleaseOptions, Bool> = flags[name] {
@@ -37,6 +45,11 @@ package struct ReleaseOptions: Sendable {
                 return invalid + "a length of time, such as '2 hours'"
             }
             keep = length
+        } else if name == "accept" {
+            accepted = value.split(separator: ",").map { String($0.drop { $0 == " " }) }
+            guard accepted.allSatisfy({ $0.contains(":") }) else {
+                return invalid + "a list of effects, such as drop:orders.email"
+            }
         } else if name == "samples" {
             guard let count: Int = Int(value), (0...ReleaseDiff.samplesMax).contains(count) else {
                 return invalid + "a number from 0 to \(ReleaseDiff.samplesMax)"
@@ -44,7 +57,7 @@ package struct ReleaseOptions: Sendable {
             samples = count
         } else {
             guard (1...200).contains(value.utf8.count) else { return invalid + "a name of 1 to 200 bytes" }
-            file = value
+            if name == "schema" { schema = value } else { file = value }
         }
         return nil
     }
@@ -54,9 +67,17 @@ package struct ReleaseOptions: Sendable {
             var draft: ReleaseDraft = try ReleaseDraft(
                 text: text, file: file.map { PipelineName($0, folder: folder) }, own: SQLSession.ownStatements)
             (draft.keep, draft.acceptsLoss) = (keep, force)
-            draft.grants = grants
+            setTerms(of: &draft)
             return draft
         } catch { throw SessionError(error) }
+    }
+
+    package func setTerms(of draft: inout ReleaseDraft) {
+        draft.terms?.needsConsent = consent
+        draft.terms?.accepted = accepted
+        draft.terms?.isForced = force
+        draft.terms?.hasAllRights = allGrants
+        draft.copySchema = schema
     }
 }
 
@@ -90,7 +111,7 @@ private struct ReleaseCall: Sendable {
     ) -> BoundStatement {
         var action: Action = Action(name: name, needs: [.logIn], isReadOnly: isReadOnly) { [text] context in
             do {
-                let (items, notes): ([Item], [String]) = try await step(context.releaser)
+                let (items, notes): ([Item], [String]) = try await step(context.releaser.agreeing(to: options))
                 let rows: Rows = Rows(
                     fields.map(\.column), items.map { item in fields.map { $0.value(item) ?? .null } })
                 return StatementResult(
@@ -118,9 +139,10 @@ private struct ReleaseCall: Sendable {
             guard !outcome.isBlocked || outcome.diff == nil else {
                 throw SessionError(
                     .execution, .checkViolation, outcome.message,
-                    hint: "DIFF RELEASE shows the rows. Fix the file, and release it again.")
+                    hint: outcome.diff?.effects?.consentHint
+                        ?? "DIFF RELEASE shows the rows. Fix the file, and release it again.")
             }
-            return ([outcome], outcome.notes)
+            return ([outcome], outcome.notes + (outcome.effects?.warnings ?? []))
         }
     }
 }
@@ -129,7 +151,9 @@ struct PlanRelease: OwnStatement {
     static let form: String = "PLAN RELEASE 'statements' [WITH (file = 'name')]"
     private let call: ReleaseCall
 
-    init(_ parser: inout StatementParser) throws(Failure) { call = try ReleaseCall(&parser, takesText: true, ["file"]) }
+    init(_ parser: inout StatementParser) throws(Failure) {
+        call = try ReleaseCall(&parser, takesText: true, ReleaseOptions.ofText)
+    }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         let fields: [Field<ReleaseForecast.Line>] = [
@@ -142,7 +166,11 @@ struct PlanRelease: OwnStatement {
         ]
         return call.action("PLAN RELEASE", isReadOnly: true, fields) { releaser in
             let forecast: ReleaseForecast = try await releaser.plan(try call.options.draft(call.text))
-            return (forecast.relations, forecast.others + forecast.notes)
+            return (
+                forecast.relations,
+                forecast.others + forecast.notes
+                    + (forecast.effects ?? []).filter { $0.verdict != .harmless }.map { "\($0.text) (\($0.id))" }
+            )
         }
     }
 }
@@ -152,7 +180,7 @@ struct StageRelease: OwnStatement {
     private let call: ReleaseCall
 
     init(_ parser: inout StatementParser) throws(Failure) {
-        call = try ReleaseCall(&parser, takesText: true, ["file", "keep", "replace", "wait"])
+        call = try ReleaseCall(&parser, takesText: true, ReleaseOptions.ofText + ["keep", "replace", "wait"])
     }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
@@ -168,7 +196,7 @@ struct ApplyRelease: OwnStatement {
     private let call: ReleaseCall
 
     init(_ parser: inout StatementParser) throws(Failure) {
-        call = try ReleaseCall(&parser, takesText: true, ["file", "keep", "replace", "force", "gate"])
+        call = try ReleaseCall(&parser, takesText: true, ReleaseOptions.ofText + ["keep", "replace", "force", "gate"])
     }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
@@ -237,11 +265,11 @@ struct SwitchRelease: OwnStatement {
     private let call: ReleaseCall
 
     init(_ parser: inout StatementParser) throws(Failure) {
-        call = try ReleaseCall(&parser, takesText: false, ["force"])
+        call = try ReleaseCall(&parser, takesText: false, ["force", "accept"])
     }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
-        call.step("SWITCH RELEASE") { try await $0.switchOver(call.number, force: call.options.force) }
+        call.step("SWITCH RELEASE") { try await $0.switchOver(call.number) }
     }
 }
 
@@ -250,11 +278,11 @@ struct RollbackRelease: OwnStatement {
     private let call: ReleaseCall
 
     init(_ parser: inout StatementParser) throws(Failure) {
-        call = try ReleaseCall(&parser, takesText: false, ["force"])
+        call = try ReleaseCall(&parser, takesText: false, ["force", "accept"])
     }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
-        call.step("ROLLBACK RELEASE") { try await $0.rollBack(call.number, force: call.options.force) }
+        call.step("ROLLBACK RELEASE") { try await $0.rollBack(call.number) }
     }
 }
 

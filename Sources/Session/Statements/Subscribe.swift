@@ -33,7 +33,8 @@ struct Subscribe: OwnStatement {
         let columns: [ColumnSchema] = ChangeRows.columns + view.columns
         var action: Action = Action(name: "SUBSCRIBE", needs: [.readSome(view.id, column: nil)], isReadOnly: true) {
             context in
-            let rows: ChangeRows = ChangeRows(try await Subscription(to: view, options, for: context.caller))
+            let rows = ChangeRows(
+                try await Subscription(to: view, options, for: context.caller.client, context.sessions))
             let stream: Rows = Rows(
                 QueryResult(columns: columns, batches: []), hasNews: { rows.hasNews },
                 then: { () async throws(SessionError) -> Delta? in try await rows.next() })

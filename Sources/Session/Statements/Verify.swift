@@ -39,7 +39,7 @@ struct Verify: OwnStatement {
         }
         var action: Action = Action(name: "VERIFY", needs: needs, isReadOnly: !repairs) {
             [named, catalog = binder.catalog] context in
-            for sink in named.compactMap({ SinkDefinition($0, catalog) }) {
+            for sink in named.compactMap({ SinkDefinition($0, catalog.state) }) {
                 try await context.caller.require(
                     context.caller.reach(sink.connector, sink.options), context.rights, in: catalog,
                     for: "verify \(sink.name)")

@@ -8,7 +8,7 @@ extension SQLSession {
     package func dumpWarning() async throws(SessionError) -> String? {
         guard settings.isDump else { return nil }
         let rights: Rights? = try await platform.caller.rights()
-        let all: [Relation] = await platform.catalogForQueries().limited(to: rights).shown.filter { $0.standby == nil }
+        let all: [Relation] = await platform.catalogForQueries().limited(to: rights).listed
         let policy: Policy? = platform.coordinator.lastPolicy
         var lacking: [String] =
             all.filter(\.isBeyondDumps).map { "\($0.kind.word) \($0.name)" }

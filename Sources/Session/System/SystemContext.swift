@@ -1,7 +1,7 @@
 package import Coordination
 package import Dataflow
 internal import Log
-internal import SQL
+package import SQL
 internal import Synchronization
 
 /// The schemas `pg_catalog`, `information_schema` and `dataprism`, and the functions that look at the catalog or the

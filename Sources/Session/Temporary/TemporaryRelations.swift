@@ -10,7 +10,7 @@ struct TemporaryRelations: Sendable {
 
     private static let countMax: Int = 1_000
 
-    var isEmpty: Bool { own.relations.isEmpty }
+    var isEmpty: Bool { own.state.relations.isEmpty }
     var all: [Relation] { own.ordered }
 
     func has(_ id: RelationID) -> Bool { own[id] != nil }
@@ -22,7 +22,7 @@ struct TemporaryRelations: Sendable {
         catalog.apply(.setSchema(Namespace(name: Temporary.schema, number: -1, owner: Access.everybody)))
         // No release knows these views. So they follow the name of an input, as long as that keeps its columns.
         func present(_ id: RelationID) -> RelationID {
-            guard !has(id), given[id] == nil || given[id]?.standby != nil, let old: Relation = inputs[id],
+            guard !has(id), given.entry(id) == nil, let old: Relation = inputs[id],
                 let new: Relation = own[named: old.name] ?? given[named: old.name],
                 new.columns.elementsEqual(old.columns, by: { $0.name == $1.name && $0.type == $1.type })
             else { return id }
@@ -36,7 +36,7 @@ struct TemporaryRelations: Sendable {
                 relation.set(schema: table)
                 relation.columns = table.columns
             }
-            catalog.restore(relations: [relation])
+            catalog.state.restore(relations: [relation])
         }
         return catalog
     }
@@ -71,7 +71,7 @@ struct TemporaryRelations: Sendable {
     func check(_ operation: CatalogOperation) throws(SessionError) {
         switch operation {
         case .create(let new) where new.relation.isTemporary:
-            guard own.relations.count < Self.countMax else {
+            guard own.state.relations.count < Self.countMax else {
                 throw SessionError(
                     .statement, .programLimitExceeded, "the session has \(Self.countMax) temporary relations already",
                     hint: "Drop some, or DISCARD TEMP.")
@@ -99,14 +99,14 @@ struct TemporaryRelations: Sendable {
             return
         }
         new.relation.sequence = .max
-        own.restore(relations: [new.relation])
+        own.state.restore(relations: [new.relation])
         for id in new.relation.dependencies { inputs[id] = own[id] ?? catalog[id] }
     }
 
     /// Drops the tables that end with their transaction, and the views over them.
     mutating func commit() {
         let ended: Set<RelationID> = Set(all.filter { $0.onCommit == .drop }.map(\.id))
-        if !ended.isEmpty { apply(.drop(Array(own.dependents(of: ended))), own) }
+        if !ended.isEmpty { apply(.drop(Array(own.state.dependents(of: ended))), own) }
     }
 }
 

@@ -2,12 +2,12 @@ internal import Actors
 internal import Coordination
 package import Dataflow
 internal import Log
-internal import SQL
+package import SQL
 
 /// An erasure, once its records are found. It knows only offsets, and each step can be repeated. So after a crash it begins
 /// again, and passes what the catalog has. docs/decisions/0040-erasing.md has the reasons for the order.
-package struct ErasureWorkflow: Workflow {
-    package enum Step: Equatable, Sendable {
+struct ErasureWorkflow: Workflow {
+    enum Step: Equatable, Sendable {
         /// Deletes the rows of a table with a key, and finds out what the records are.
         case deleteRows
         /// Builds the table and its readers again, without these records.
@@ -22,20 +22,18 @@ package struct ErasureWorkflow: Workflow {
     }
 
     /// What one attempt has done and found.
-    package struct Attempt: Sendable {
+    struct Attempt: Sendable {
         /// The erasure's records, by what they are. The tombstones that it has written are among them.
-        package var found: (all: OffsetSet, rows: OffsetSet, tombstones: OffsetSet)?
-        package var hasReplacedSnapshots: Bool = false
+        var found: (all: OffsetSet, rows: OffsetSet, tombstones: OffsetSet)?
+        var hasReplacedSnapshots: Bool = false
         /// The texts in the rows.
         var texts: Set<String> = []
         /// Why it must run again.
         var reasons: [String] = []
-
-        package init() {}
     }
 
     /// nil while an amendment or another change of the table is under way.
-    package static func step(of release: Release, in catalog: Catalog, _ attempt: Attempt) -> Step? {
+    static func step(of release: Release, in catalog: Catalog, _ attempt: Attempt) -> Step? {
         guard let topic: String = release.erasure?.topic else { return nil }
         let over: [Release] = catalog.releases(over: topic)
         guard !over.contains(where: \.isRunning) else { return nil }
@@ -48,11 +46,11 @@ package struct ErasureWorkflow: Workflow {
         let others: [Release] = over.filter { other in
             other.onlyRebuilds
                 || !left.isEmpty
-                    && other.ids.contains { catalog[$0]?.standby != nil && catalog[$0]?.schema?.topic == topic }
+                    && other.ids.contains { catalog.standsBy($0) && catalog[$0]?.schema?.topic == topic }
         }
         let way: [CatalogOperation] = catalog.giving(
             wayTo: "release \(release.number) (\(release.source))", others.filter(\.isKept), keeps: table != nil)
-        guard way.isEmpty else { return .makeWay(way) }
+        guard way.isEmpty || Rehearsal.plants(.erasureKeepsOtherVersions) else { return .makeWay(way) }
         // Tombstones must count until the snapshots are replaced.
         let counting: OffsetSet = table?.schema.map { all.subtracting(tombstones).subtracting($0.void) } ?? OffsetSet()
         guard counting.isEmpty else { return .amend(.dismiss, counting) }
@@ -64,7 +62,7 @@ package struct ErasureWorkflow: Workflow {
     let number: Int
     var attempt = Attempt()
     /// Each attempt makes snapshots.
-    package var pauseMax: Duration { .seconds(600) }
+    var pauseMax: Duration { .seconds(600) }
 
     /// So long, in microseconds, the client is not told what holds it up. Readers of snapshots are mostly soon done.
     private static let patience: Int64 = 14_000_000
@@ -76,7 +74,7 @@ package struct ErasureWorkflow: Workflow {
         var next: Release = release
         do {
             let eraser: Eraser = Eraser(release, erasure, catalog, version, sessions)
-            try await eraser.take(step, &attempt)
+            if step != .overwrite || !Rehearsal.plants(.erasureKeepsRecords) { try await eraser.take(step, &attempt) }
             guard step == .overwrite else { return .now }
             next.note = attempt.reasons.isEmpty ? nil : attempt.reasons.joined(separator: "; ")
         } catch {
@@ -108,7 +106,7 @@ extension Catalog {
         return relations(among: Set((tables + tables.flatMap { dependents(of: $0.id) }).map(\.id)))
     }
 
-    func servingTable(of topic: String) -> Relation? { relations(with: .topic(topic)).first { $0.standby == nil } }
+    func servingTable(of topic: String) -> Relation? { entries(with: .topic(topic)).first }
 
     /// The releases that are not over, and have a version of one of them.
     package func releases(over topic: String) -> [Release] {
@@ -116,7 +114,7 @@ extension Catalog {
         return releases.all.filter { ($0.isKept || $0.isRunning) && !ids.isDisjoint(with: $0.ids) }
     }
 
-    func sinks(over topic: String) -> [SinkDefinition] { readers(of: topic).compactMap { SinkDefinition($0, self) } }
+    func sinks(over topic: String) -> [SinkDefinition] { readers(of: topic).compactMap { SinkDefinition($0, state) } }
 
     func alerts(over topic: String) -> [Relation] {
         let names: Set<String> = Set(readers(of: topic).flatMap { [$0.id.label, $0.firstName, $0.name] })

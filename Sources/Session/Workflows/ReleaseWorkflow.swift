@@ -1,5 +1,5 @@
 internal import Coordination
-package import Dataflow
+internal import Dataflow
 internal import Log
 internal import SQL
 
@@ -23,8 +23,8 @@ internal import SQL
 /// until the new ones have their rows again.
 ///
 /// If a new version cannot be built, the release is discarded, and its record keeps the error.
-package struct ReleaseWorkflow: Workflow {
-    package enum Step: Sendable {
+struct ReleaseWorkflow: Workflow {
+    enum Step: Sendable {
         /// Ends the releases that overlap with it, or drops their other versions for the moment.
         case makeWay
         /// The new versions take the names of the old ones.
@@ -36,25 +36,19 @@ package struct ReleaseWorkflow: Workflow {
     }
 
     /// What the control log does not say.
-    package struct Facts: Sendable {
+    struct Facts: Sendable {
         /// In microseconds since 1970.
-        package var now: Int64
+        var now: Int64
         /// Whether the new versions have their rows.
-        package var isBuilt: Bool
+        var isBuilt: Bool
         /// Whether queries get the versions that serve. Until then, these may need the state of the others.
-        package var isInEffect: Bool
-
-        package init(now: Int64, isBuilt: Bool, isInEffect: Bool) {
-            self.now = now
-            self.isBuilt = isBuilt
-            self.isInEffect = isInEffect
-        }
+        var isInEffect: Bool
     }
 
     /// nil if nothing is due.
-    package static func step(of release: Release, in catalog: Catalog, _ facts: Facts) -> Step? {
+    static func step(of release: Release, in catalog: Catalog, _ facts: Facts) -> Step? {
         guard release.isKept else { return nil }
-        if let until: Int64 = release.keptUntil {
+        if let until: Int64 = release.keptUntil, !Rehearsal.plants(.releaseNeverEnds) {
             let newer: Int = catalog.releases.all.count { $0.keptUntil != nil && $0.number > release.number }
             if until <= facts.now || newer >= Catalog.keptReleasesMax { return facts.isInEffect ? .end : nil }
         }
@@ -82,7 +76,7 @@ package struct ReleaseWorkflow: Workflow {
 
     /// The version that is built must have what amendments and erasures are about to do. An erasure with a note may take days.
     static func isDue(toRebuild release: Release, in catalog: Catalog) -> Bool {
-        release.isOutdated
+        release.isOutdated && !Rehearsal.plants(.otherVersionStaysOutdated)
             && !catalog.releases.all.contains {
                 ($0.isRunning || $0.isKept && $0.onlyRebuilds) && $0.overlaps(release, catalog)
                     || $0.erasure != nil && $0.note == nil

@@ -15,7 +15,7 @@ protocol Workflow: Job {
 }
 
 extension Workflow {
-    package mutating func step() async throws -> Wake {
+    mutating func step() async throws -> Wake {
         let (catalog, version) = await sessions.coordinator.catalog()
         guard let release: Release = catalog.releases[number], await sessions.coordinator.findsRows else {
             return .on(.catalog, within: .seconds(1))
@@ -40,7 +40,7 @@ extension Sessions {
             if release.erasure != nil { add("erasure", ErasureWorkflow(sessions: self, number: release.number)) }
             if release.state == .replaying { add("replay", ReplayWorkflow(sessions: self, number: release.number)) }
         }
-        for table in catalog.relations(with: .alert) where table.standby == nil {
+        for table in catalog.entries(with: .alert) {
             orders.append(
                 JobOrder("alert", of: table.name, key: table.id.rawValue, AlertWatch(sessions: self, id: table.id)))
         }

@@ -178,7 +178,7 @@ extension SQLSession {
         for copy in all where !work.operations.contains(copy) { catalog.apply(copy) }
         var tables: [AmendedTable] = given
         for (place, own) in given.enumerated() {
-            guard newest[own.table.id]?.kind == own.table.kind, newest[own.table.id]?.standby == nil,
+            guard newest.entry(own.table.id)?.kind == own.table.kind,
                 // The transaction may have altered it.
                 let present: Relation = catalog[catalog.serving(for: own.table.id)]
             else { throw Self.concurrent("\"\(own.table.name)\" was changed") }
@@ -284,7 +284,7 @@ extension TransactionWork {
     /// The tables that it has written to, and that get readers from it: by another name, or through a new plain view.
     fileprivate var exposedTables: [RelationID] {
         topics.values.flatMap(\.tables).filter { table in
-            guard let catalog, catalog[table]?.standby == nil else { return false }
+            guard let catalog, !catalog.standsBy(table) else { return false }
             let names: [RelationID] = [table] + catalog.dependents(of: table).filter { $0.isInlined }.map(\.id)
             return operations.contains {
                 switch $0 {

@@ -49,7 +49,7 @@ extension SQLSession {
         if names.isEmpty { open.work.deferrals = [nil: areDeferred] }
         for name in names { open.work.deferrals[name] = areDeferred }
         open.work.deferredBytes = 0
-        try await run(exchange(&open.work.deferred, with: []), in: open)
+        do { try await run(exchange(&open.work.deferred, with: []), in: open) } catch { throw open.shown(error) }
     }
 
     private func run(_ checks: [KeyCheck], in open: Transaction) async throws(SessionError) {
@@ -67,7 +67,7 @@ extension SQLSession {
 
     private func run(_ check: KeyCheck, in open: Transaction) async throws(SessionError) {
         let catalog: Catalog = await catalogForRows()
-        for table in catalog.relations(with: .topic(check.topic)) where table.standby == nil {
+        for table in catalog.entries(with: .topic(check.topic)) {
             if let constraint: Constraint = table.constraints?.first(where: { $0.name == check.name }),
                 let key: ForeignKey = ForeignKey(constraint, of: table, catalog)
             {

@@ -45,6 +45,19 @@ extension SQLSession {
     }
 
     func write(_ plan: WritePlan, as statement: RunningStatement) async throws(SessionError) -> StatementResult {
+        for own in [plan] + plan.steps where [.update, .delete].contains(own.verb) {
+            if own.targets.contains(where: {
+                rights?.allows(.read($0.relation.id), in: statement.open.work.catalog) == false
+            }) {
+                statement.open.hidesRows = true
+            }
+        }
+        do { return try await writeSteps(of: plan, as: statement) } catch { throw statement.open.shown(error) }
+    }
+
+    private func writeSteps(of plan: WritePlan, as statement: RunningStatement) async throws(SessionError)
+        -> StatementResult
+    {
         var count: Int = 0
         for (place, step) in plan.steps.enumerated() {
             let done: StatementResult = try await write(part: step, of: statement)

@@ -12,7 +12,7 @@ extension Catalogue {
     var ownRoutines: [CatalogueRoutine] {
         func type(_ type: DataType) -> CatalogueType? { CatalogueType.byOID[Int(type.oid)] }
         var routines: [CatalogueRoutine] = []
-        for function in context.catalog.functions {
+        for function in context.catalog.state.functions {
             guard let head: FunctionHead = function.function else { continue }
             var routine: CatalogueRoutine = CatalogueRoutine(
                 oid: function.numberedOID.map(Int.init) ?? CatalogueObjects.hashed(function.id.rawValue),

@@ -139,8 +139,8 @@ struct Catalogue: Sendable {
     var shownGrants: [(role: String, grant: Grant)] {
         policy.access.roleNames.flatMap { name -> [(role: String, grant: Grant)] in
             let isOwn: Bool = context.rights?.roles.contains(name) ?? true
-            return (policy.access[role: name]?.grants ?? []).filter { Right.ofRelations.contains($0.right) }.compactMap
-            { grant in
+            return (policy.access[role: name]?.grants ?? []).filter { Right.ofRows.contains($0.right) }.compactMap {
+                grant in
                 var present: Grant = grant
                 present.object = grant.object.map { context.heirs[RelationID($0)]?.rawValue ?? $0 }
                 return isOwn || context.allows(.own(RelationID(present.object ?? ""))) ? (name, present) : nil

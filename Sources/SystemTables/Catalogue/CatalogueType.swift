@@ -65,7 +65,8 @@ final class CatalogueType: Sendable {
     var category: String {
         if isArray || scalar.isVector { return "A" }
         if isEnum { return "E" }
-        if ["tid", "xid", "tsvector", "tsquery"].contains(name) { return "U" }
+        if ["tid", "xid", "tsvector", "tsquery", "vector"].contains(name) { return "U" }
+        if name == "bit" { return "V" }
         if name == "inet" || name == "cidr" { return "I" }
         if name == "void" || name == "char" { return name == "void" ? "P" : "Z" }
         switch scalar.type {

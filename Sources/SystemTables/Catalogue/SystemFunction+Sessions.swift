@@ -8,7 +8,9 @@ internal import Session
 extension SystemFunction {
     static let ofSessions: [SystemFunction] =
         ["current_user", "current_role", "session_user", "user"].map { name in
-            reading("\(name)() name") { seen, _ in seen.user }
+            reading("\(name)() name") { seen, _ in
+                name == "session_user" ? seen.title(ofRole: seen.context.rights?.login.user) : seen.user
+            }
         } + facts + effects
 
     private static let facts: [SystemFunction] = [

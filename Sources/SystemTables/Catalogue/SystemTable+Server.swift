@@ -173,7 +173,9 @@ extension SystemTable {
         catalogued("pg_timezone_names", "name text, abbrev text, utc_offset interval, is_dst bool", rows: zones),
     ]
 
-    private static let types: [[any Cell]] = CatalogueType.all.map { row(of: $0, in: 11, owner: nil) }
+    private static let types: [[any Cell]] = CatalogueType.all.map {
+        row(of: $0, in: $0.name == "vector" ? 2200 : 11, owner: nil)
+    }
 
     private static func row(of type: CatalogueType, in schema: Int?, owner: String?) -> [any Cell] {
         let kind: String = type.isEnum ? "e" : type.isRange ? "r" : type.name == "void" ? "p" : "b"

@@ -15,7 +15,8 @@ extension OwnState {
             .text("connector") { $0.connection.connector },
             .text("owner") { $0.connection.owner ?? Access.admin },
             .texts("used_by") { item in
-                item.context.catalog.names(of: item.context.catalog.users(ofConnection: item.connection.name).map(\.id))
+                item.context.catalog.names(
+                    of: item.context.catalog.state.users(ofConnection: item.connection.name).map(\.id))
             },
             .text("definition") {
                 $0.context.allows(.useConnection($0.connection.name)) ? $0.connection.statement() : nil

@@ -39,7 +39,7 @@ extension OwnState {
     }
 
     private static func inSQL(_ context: SystemContext) -> [Function] {
-        context.catalog.functions.compactMap { function in
+        context.catalog.state.functions.compactMap { function in
             guard let head: FunctionHead = function.function else { return nil }
             return Function(
                 schema: function.schemaName, name: head.name, kind: head.returnsSet ? "table" : "scalar",
@@ -52,7 +52,7 @@ extension OwnState {
     }
 
     private static func recorded(_ context: SystemContext) -> [Function] {
-        context.catalog.relations(with: .recorded).filter { $0.standby == nil && context.allows(.see($0.id)) }.map {
+        context.catalog.entries(with: .recorded).filter { context.allows(.see($0.id)) }.map {
             table in
             Function(
                 schema: table.schemaName, name: table.localName, kind: "recorded",

@@ -28,7 +28,7 @@ extension OwnState {
             func names(_ ids: [RelationID]) -> Datum {
                 ids.isEmpty ? .null : .text(context.catalog.names(of: ids).joined(separator: ", "))
             }
-            let held: [RelationID] = Array(hold?.behind ?? []).filter { context.catalog[$0]?.standby == nil }
+            let held: [RelationID] = Array(hold?.behind ?? []).filter { !context.catalog.standsBy($0) }
             let epoch: Datum = hold.map { Datum.bigint($0.since.epoch.rawValue) } ?? .null
             rows.append([
                 .text(relation.schemaName), .text(relation.localName), names(own.targets), .text(own.action.rawValue),
@@ -79,7 +79,7 @@ extension OwnState {
 extension SystemContext {
     /// The expectations and alerts that serve, and that the client may see.
     fileprivate var watched: [Relation] {
-        catalog.shown.filter { ($0.expectation != nil || $0.alert != nil) && $0.standby == nil }
+        catalog.listed.filter { ($0.expectation != nil || $0.alert != nil) }
     }
 
     fileprivate func showsState(of relation: Relation) -> Bool {

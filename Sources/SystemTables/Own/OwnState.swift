@@ -90,7 +90,7 @@ enum OwnState {
     ) { context in
         each(context) { (relation: Relation) -> [Relation] in
             let watched: [RelationID] = relation.alert.map { context.catalog.watched(by: $0).map(\.id) } ?? []
-            return (context.catalog.inputs(of: relation) + watched).compactMap { context.catalog[$0] }
+            return (context.catalog.state.inputs(of: relation) + watched).compactMap { context.catalog[$0] }
                 .filter { $0.id != relation.id && $0.function == nil && context.allows(.see($0.id)) }
         }
     }

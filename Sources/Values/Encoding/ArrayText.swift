@@ -52,6 +52,15 @@ package enum ArrayText {
     package static func parse(_ text: UnsafeBufferPointer<UInt8>, element: DataType, isRecord: Bool, isFlat: Bool)
         throws(RowError) -> Datum
     {
+        // A vector has other brackets.
+        if element == .real, !isRecord, case let list = TextFormat.trim(text), list.first == UInt8(ascii: "["),
+            list.last == UInt8(ascii: "]")
+        {
+            return try ([UInt8(ascii: "{")] + list.dropFirst().dropLast() + [UInt8(ascii: "}")]).withUnsafeBufferPointer
+            { own throws(RowError) in
+                try parse(own, element: element, isRecord: false, isFlat: true)
+            }
+        }
         var parser = Parser(text: text, element: element, isRecord: isRecord, isFlat: isFlat)
         return try parser.parse()
     }

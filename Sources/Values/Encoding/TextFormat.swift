@@ -136,7 +136,8 @@ package enum TextFormat {
             let bytes = try RangeText.parse(text, of: bound.type, isRecord: isRecord)
             return bytes.withUnsafeBytes { ValueBytes.datum(type, $0) }
         case .array(let element):
-            return try ArrayText.parse(text, element: element.type, isRecord: isRecord, isFlat: isRecord)
+            return try ArrayText.parse(
+                text, element: element.type, isRecord: isRecord && modifier?.isVector != true, isFlat: isRecord)
         case .date:
             do throws(TimeTextError) {
                 return .date(try TimestampText.parseDate(text, isRecord: isRecord))
@@ -184,7 +185,7 @@ package enum TextFormat {
         return try bytes.withUnsafeBufferPointer { buffer throws(RowError) -> Datum in try parse(buffer, as: type) }
     }
 
-    private static func trim(_ text: UnsafeBufferPointer<UInt8>) -> UnsafeBufferPointer<UInt8> {
+    static func trim(_ text: UnsafeBufferPointer<UInt8>) -> UnsafeBufferPointer<UInt8> {
         var (start, end) = (0, text.count)
         let isBlank = { (byte: UInt8) in byte == 0x20 || byte >= 9 && byte <= 13 }
         while start < end, isBlank(text[start]) { start += 1 }

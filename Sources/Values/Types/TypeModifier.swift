@@ -14,15 +14,23 @@ package enum TypeModifier: Hashable, Sendable, Codable {
     case searchVector, searchQuery
     /// A text in the form of an `inet` or a `cidr`.
     case inet, cidr
+    /// A `real[]` as pgvector's `vector`, with so many dimensions if that is given.
+    case vector(Int?)
     /// A text in the form of a row with these fields.
     indirect case record([RecordField])
 
     package var enumType: EnumType? { if case .enumeration(let type) = self { type } else { nil } }
 
+    package var isVector: Bool { if case .vector = self { true } else { false } }
+    /// nil for other types.
+    package var vectorName: String? {
+        if case .vector(let count) = self { count.map { "vector(\($0))" } ?? "vector" } else { nil }
+    }
+
     /// Whether SQL takes its texts for another type.
     package var isOwnType: Bool {
         switch self {
-        case .enumeration, .searchVector, .searchQuery, .inet, .cidr, .record: true
+        case .enumeration, .searchVector, .searchQuery, .inet, .cidr, .record, .vector: true
         case .numeric, .length, .fraction, .fields: false
         }
     }
@@ -32,7 +40,7 @@ package enum TypeModifier: Hashable, Sendable, Codable {
         let element = type.element ?? type
         let suffix = type.element == nil ? "" : "[]"
         switch modifier {
-        case nil, .enumeration, .searchVector, .searchQuery, .inet, .cidr, .record: return type.name
+        case nil, .enumeration, .searchVector, .searchQuery, .inet, .cidr, .record, .vector: return type.name
         case .numeric(let numeric): return "\(element.name)(\(numeric.precision),\(numeric.scale))\(suffix)"
         case .length(let length):
             return "\(element == .text ? "character varying" : element.name)(\(length))\(suffix)"
@@ -47,6 +55,12 @@ package enum TypeModifier: Hashable, Sendable, Codable {
     /// Applies the modifier to a value, whose type is the modifier's or an array of it. An explicit cast cuts a text to
     /// its length; an assignment may only cut blanks.
     package func applied(to datum: Datum, isExplicit: Bool) throws(RowFailure) -> Datum {
+        if case .vector(let count) = self, !datum.isNull {
+            try ValueBytes.withRaw(of: datum) { raw in
+                Result { () throws(RowFailure) in try VectorBytes(raw).check(dimensions: count) }
+            }.get()
+            return datum
+        }
         if case .array(let values, let element, let starts) = datum {
             var results: [Datum] = []
             for value in values { results.append(try applied(to: value, isExplicit: isExplicit)) }

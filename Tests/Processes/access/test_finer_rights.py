@@ -178,7 +178,7 @@ def test_policies_combine_and_stay_with_their_relation(admin, users, bare):
     assert "a column that is gone" in bob.refusal("TABLE totals")
     admin.sql("ROLLBACK RELEASE")
     assert values(bob, "SELECT total FROM totals") == [20]
-    for condition in ("nothing = 1", "id IN (SELECT 1)", "random() < 0.5", "now() > '2020-01-01'", "tenant = current_setting('app.tenant')", "count(*) > 1", "tenant"):
+    for condition in ("nothing = 1", "random() < 0.5", "now() > '2020-01-01'", "count(*) > 1", "tenant"):
         admin.refusal(f"CREATE POLICY wrong ON sold USING ({condition})", 400)
     admin.sql("DROP POLICY small ON sold; DROP POLICY IF EXISTS small ON sold; ALTER TABLE totals DISABLE ROW LEVEL SECURITY")
     assert (values(ada, "SELECT id FROM sold"), len(bob.sql("TABLE totals"))) == ([1, 2, 3], 2)

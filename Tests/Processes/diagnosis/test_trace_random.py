@@ -117,3 +117,24 @@ def test_the_named_records_give_the_row(bare: Bare, seeds: range) -> None:
     bare.start()
     for seed in seeds:
         check(bare, seed)
+
+
+def test_each_reason_is_true_of_its_record(bare: Bare) -> None:
+    chance = random.Random(1)
+    bare.start().sql("""CREATE TABLE t (id int, a int, b int); CREATE TABLE known (k int); CREATE TABLE banned (k int);
+        INSERT INTO known VALUES (0), (1), (2), (3); INSERT INTO banned VALUES (3);
+        CREATE MATERIALIZED VIEW open AS SELECT id, 6 / a AS share FROM t JOIN known ON k = a
+          WHERE (b > 1 OR b IS NULL) AND a + id <> 9 AND NOT EXISTS (SELECT FROM banned WHERE banned.k = b);
+        CREATE MATERIALIZED VIEW best AS SELECT * FROM open ORDER BY id LIMIT 3""")
+    token = bare.append("t", [{"id": id_, "a": chance.choice([None, *range(5)]), "b": chance.choice([None, *range(6)])} for id_ in range(60)])["token"]
+    claims = {"no partner": "NOT EXISTS (SELECT FROM known WHERE k = a)", "excluded": "b IN (TABLE banned)", "error": "a = 0",
+              "outranked": "id IN (SELECT id FROM open ORDER BY id OFFSET 3)"}
+    seen = set()
+    for row in bare.sql("SELECT id FROM t EXCEPT SELECT id FROM best", token):
+        reasons = [line for line in bare.sql(f"TRACE best WHERE id = {row['id']}") if line["part"] == "dropped" and line["source"] == "t"]
+        assert reasons, row
+        for line in reasons:
+            claim = claims.get(line["step"]) or f"({line['detail'].split(' is not true')[0]}) IS NOT TRUE"
+            assert bare.sql(f"SELECT id FROM t WHERE _partition = {line['_partition']} AND _offset = {line['_offset']} AND {claim}") == [row], line
+            seen.add(line["step"])
+    assert seen == {*claims, "filtered"}

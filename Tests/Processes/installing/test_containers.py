@@ -93,14 +93,20 @@ def test_prometheus_answers_each_query_of_the_dashboard(folder, bare):
                 assert set(re.findall(r"{{(\w+)}}", query["legendFormat"])) <= set(series["metric"]), query
 
 
-@pytest.mark.long
-@pytest.mark.seconds(60)
-def test_an_api_server_takes_the_manifests(folder):
-    tools = Path(ROOT, ".build-kubernetes")
-    if not (tools / "bin/kube-apiserver").exists():
+def from_conda(name, program, *packages):
+    """A folder with these packages. Tests that share one must hold its name."""
+    tools = Path(ROOT, f".build-{name}")
+    if not (tools / "bin" / program).exists():
         if not shutil.which("micromamba"):
-            pytest.skip("micromamba is not installed; it brings Kubernetes' API server")
-        succeed("micromamba", "create", "-qy", "-p", tools, "-c", "conda-forge", "kubernetes-server", "kubernetes-client", "etcd")
+            pytest.skip(f"micromamba is not installed; it brings {program}")
+        succeed("micromamba", "create", "-qy", "-p", tools, "-c", "conda-forge", *packages)
+    return tools
+
+
+@contextlib.contextmanager
+def api_server(folder):
+    """Runs Kubernetes' API server, and gives the command kubectl for it."""
+    tools = from_conda("kubernetes", "kube-apiserver", "kubernetes-server", "kubernetes-client", "etcd")
     store, peers, port = (f"http://127.0.0.1:{free_port()}", f"http://127.0.0.1:{free_port()}", free_port())
     succeed("openssl", "genrsa", "-out", folder / "accounts.key", "2048")
     (folder / "tokens").write_text("secret,admin,1,system:masters\n")
@@ -113,6 +119,14 @@ def test_an_api_server_takes_the_manifests(folder):
                   "--service-account-issuer=https://localhost", f"--service-account-key-file={folder}/accounts.key",
                   f"--service-account-signing-key-file={folder}/accounts.key", "--service-cluster-ip-range=10.0.0.0/24")):
         until("the API server", lambda: run(*kubectl, "label", "namespace", "default", "pod-security.kubernetes.io/warn=restricted")[0] == 0)
+        yield kubectl
+
+
+@pytest.mark.long
+@pytest.mark.seconds(60)
+@pytest.mark.holds("kubernetes")
+def test_an_api_server_takes_the_manifests(folder):
+    with api_server(folder) as kubectl:
         succeed(binary(), "init", "dataprism", "--folder", folder / "keys", "--log", "kafka://kafka:9092/prod")
         succeed(*kubectl, "create", "secret", "generic", "dataprism", "--from-file", folder / "keys/hosts/dataprism")
         said = succeed(*kubectl, "apply", "--validate=strict", "--warnings-as-errors", "-f", DEPLOY / "kubernetes.yaml")

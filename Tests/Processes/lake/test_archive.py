@@ -401,3 +401,45 @@ def test_retentions_erasures_and_test_restores_know_of_the_archive(bare: Bare, f
         bare.sql("ALTER TABLE people SET (retention = '1 day')")
     bare.sql("DROP TABLE people; CREATE TABLE others (name text)")
     assert "would empty" in str(bare.sql("ERASE FROM others WHERE name = 'person number 1'"))
+
+
+def test_documents_come_back_from_their_parts(bare: Bare, folder: Path) -> None:
+    dice = random.Random(1)
+
+    def value(depth: int) -> object:
+        kind = dice.randrange(6 if depth else 2)
+        if kind < 2:
+            return dice.choice([None, True, 1.5, "", "é", 7, "x" * (300 if depth == 0 else 254)])
+        return [value(depth - 1) for _ in range(dice.randrange(3))] if kind == 2 else {key: value(depth - 1) for key in ("b", "aa") if dice.random() < 0.8}
+
+    queries = ["doc->>'n'", "doc->'v'", "doc ? 'rare'", "doc ? 'n'", "jsonb_typeof(doc->'v'->'b') || (doc->>'n')", "jsonb_typeof(doc->'v'->1->'aa')",
+               "doc->'v'->'b'->>'aa'", "jsonb_array_length(doc->'list')", "(SELECT sum((e->>'k')::int) FROM jsonb_array_elements(doc->'list') e)", "doc IS NULL"]
+    start(bare, folder).sql("CREATE TABLE people (id int, doc jsonb) WITH (partitions = 1)")
+    rows = [{"id": n, "doc": None if n % 50 == 0 else {"v": value(2), "list": [{"k": k} for k in range(n % 4)], "rare" if n % 99 == 0 else "n": n}} for n in range(1500)]
+    token = bare.append("people", rows)["token"]
+    expected = [bare.sql(f"SELECT id, {query} AS v FROM people ORDER BY id", token) for query in queries]
+    bare.sql(f"ALTER TABLE people SET ({AT_ONCE})")
+    move(bare)
+    for query, own in zip(queries, expected, strict=True):
+        bare.sql(f"CREATE MATERIALIZED VIEW v AS SELECT id, {query} AS v FROM people")
+        assert bare.sql("TABLE v ORDER BY id") == own, query
+        bare.sql("DROP MATERIALIZED VIEW v")
+    # The texts are not even read, and a filter reads no group that it rules out.
+    [file] = folder.glob("archive/*/*/data/*.parquet")
+    with file.open("r+b") as opened_file:
+        opened_file.seek(pq.read_metadata(file).row_group(0).column(1).data_page_offset + 8)
+        opened_file.write(b"damage")
+    bare.sql("CREATE MATERIALIZED VIEW v AS SELECT id, doc->>'n' AS v FROM people")
+    assert bare.sql("TABLE v ORDER BY id") == expected[0] and bare.sql("SELECT doc FROM people WHERE id >= 1500") == []
+    with pytest.raises(Refused, match="damaged"):
+        bare.sql("SELECT doc FROM people WHERE id >= 1499")
+
+
+def test_other_engines_see_a_truncation(bare: Bare, folder: Path) -> None:
+    start(bare, folder).sql(PEOPLE.replace("id int", "id int PRIMARY KEY"))
+    for ids in (range(3), range(2, 5)):
+        bare.sql("TRUNCATE people")
+        add(bare, ids)
+        until("its rows", lambda ids=ids: bag(pyiceberg_rows(opened(archive(bare)["location"]), "id", "name")) == bag(people(ids)))
+    move(bare)
+    assert bare.sql("VERIFY people")[0]["result"] == "equal"

@@ -4,6 +4,7 @@ import gzip
 import json
 import os
 import random
+import threading
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -11,16 +12,22 @@ from pathlib import Path
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
+from botocore.auth import SigV4Auth
+from botocore.awsrequest import AWSRequest
+from botocore.credentials import Credentials
 from lake_writer import LakeWriter
-from lakes import opened, pyiceberg_rows
-from node import Refused
+from lakes import bag, clickhouse_rows, opened, pyiceberg_rows
+from node import Refused, free_port
 from pyiceberg.catalog.sql import SqlCatalog
+from pyiceberg.expressions.literals import literal
 from pyiceberg.schema import Schema
 from pyiceberg.table import Table
 from pyiceberg.types import DoubleType, IntegerType, LongType, NestedField
 from support import Bare, until
-from test_iceberg import STOCK, arrives, copies, error, options, publish
+from test_iceberg import STOCK, arrives, change, copies, error, options, publish
 from test_iceberg_deletes import follow
+from werkzeug import Request, Response
+from werkzeug.serving import make_server
 
 pytestmark = pytest.mark.seconds(20)
 
@@ -67,11 +74,11 @@ def test_a_source_goes_by_the_files_and_not_by_the_label(bare: Bare, folder: Pat
     lake.commit()
     bare.start().sql(f"CREATE SOURCE copy (id bigint PRIMARY KEY) WITH ({options(lake.folder)})")
     copies(bare, "copy", [{"id": 1}, {"id": 2}, {"id": 3}])
-    for gone, change, left in [(1, lambda metadata: metadata["snapshots"][-1].update(summary={"operation": "append"}), [2, 3]),
+    for gone, edit, left in [(1, lambda metadata: metadata["snapshots"][-1].update(summary={"operation": "append"}), [2, 3]),
                                (2, lambda metadata: metadata.update({"current-snapshot-id": -1}), [])]:
         bare.stop()
         lake.add([{"id": gone}], deleting_by=("id",))
-        rewrite(lake, change)
+        rewrite(lake, edit)
         copies(bare.start(), "copy", [{"id": number} for number in left])
 
 
@@ -185,3 +192,106 @@ def test_no_resync_replaces_the_only_copy_of_old_rows(bare: Bare, folder: Path) 
     until("the retention", lambda: (bare.command("snapshot", "create"), time.sleep(0.3)) and not bare.sql("TABLE t"))
     with pytest.raises(Refused, match="a retention has deleted"):
         bare.sql("ALTER SINK lake RESYNC")
+
+
+def test_a_sink_writes_partitions_and_resyncs_in_one_commit(bare: Bare, folder: Path) -> None:
+    lake, dice = folder / "lake", random.Random(1)
+    bare.start().sql(f"""CREATE TABLE t (id bigint PRIMARY KEY, name text, at timestamptz, day date, price numeric(9,2));
+        CREATE SINK lake FROM t WITH ({options(lake)}, snapshots_kept = 100,
+          partition_by = 'bucket(2, id), bucket(3, name), truncate(2, name), month(day), day, day(at), at, truncate(20, id)')""")
+    for step in range(6):
+        rows = [{"id": dice.randrange(-9, 9), "price": dice.randrange(-300, 300)} | dice.choice([
+            {}, {"name": "größer", "at": "1969-12-31 23:59:59.5", "day": "1969-12-31"}, {"name": "a name that is too long for a bound", "at": "2026-03-01", "day": "2026-03-01"}]) for _ in range(8)]
+        found = bare.sql("VERIFY lake", bare.append("t", rows)["token"])
+        assert [row["result"] for row in found] == ["equal"], found
+        if step == 3:
+            bare.kill()
+            bare.start()
+    rows = bare.sql("SELECT id, price FROM t")
+    until("the rows", lambda: {row["id"]: row["price"] for row in pyiceberg_rows(opened(lake))} == {row["id"]: row["price"] for row in rows})
+    table = opened(lake)
+    assert table.schema().identifier_field_ids == [1] and len(clickhouse_rows(lake, "id")) == len(rows)
+    for task in table.scan().plan_files():
+        for row in pq.read_table(task.file.file_path).to_pylist():
+            for place, field in enumerate(table.spec().fields):
+                source = table.schema().find_field(field.source_id)
+                assert task.file.partition[place] == field.transform.transform(source.field_type)(None if row[source.name] is None else literal(row[source.name]).value)
+    for condition in ("price > 128.00", "price <= -128.00", "name = 'a name that is too long for a bound'", "name > 'b'"):
+        assert len(pyiceberg_rows(table, condition=condition)) == len(bare.sql(f"SELECT id FROM t WHERE {condition}"))
+    assert not table.scan("price > 300.00").plan_files()
+    bare.sql("ALTER SINK lake RESYNC")
+    owner = table.properties["dataprism.sink"]
+    later = until("the new copy", lambda: opened(lake).properties["dataprism.sink"] != owner and opened(lake)).snapshots()[len(table.snapshots()):]
+    assert {len(opened(lake).scan(snapshot_id=own.snapshot_id).to_arrow()) for own in later} == {len(rows)}
+    bare.sql(f"CREATE SOURCE back WITH ({options(lake)})")
+    assert "other side" in str(found := bare.sql("VERIFY back")) and found[0]["result"] == "equal"
+
+
+@pytest.mark.parametrize("count", [1, pytest.param(int(os.environ.get("HISTORIES", "20")), marks=pytest.mark.long)])
+def test_random_acts_of_the_owner_of_a_sinks_table(bare: Bare, folder: Path, count: int) -> None:
+    bare.start()
+    for seed in range(count):
+        dice, lake, theirs = random.Random(seed), folder / f"t{seed}", set()
+        publish(table := create(folder, lake.name, pa.schema([("note", pa.string()), ("amount", pa.int32()), ("id", pa.int32())]), {"owner": "lake team"}))
+        catalog, names = table.catalog, {"note"}
+        bare.sql(f"{STOCK}; CREATE SINK lake FROM stock WITH ({options(lake)}, snapshots_kept = 2)")
+        for step in range(6):
+            change(bare, dice)
+            rows = bag(bare.sql("TABLE stock"))
+
+            def is_equal(lake: Path = lake, rows: object = rows) -> bool:
+                return bag(pyiceberg_rows(opened(lake), "id", "amount")) == rows
+
+            until("the rows, or the reason", lambda: "RESYNC" in error(bare, "lake") or is_equal())
+            if not until("a look", lambda: [is_equal()])[0]:
+                bare.sql("ALTER SINK lake RESYNC")
+                until("the rows", is_equal)
+            bare.kill()
+            version = max(int(path.name[1:].split(".")[0]) for path in lake.glob("metadata/v*.json"))
+            table, before = catalog.register_table(f"shop.step{step}", f"{lake}/metadata/v{version}.metadata.json"), set(lake.rglob("*.parquet"))
+            assert table.properties["owner"] == "lake team" and names <= set(table.schema().column_names) and theirs <= before
+            match dice.randrange(5):
+                case 0:
+                    names.add(f"c{step}")
+                    table.update_schema().add_column(f"c{step}", LongType()).commit()
+                case 1 if not table.spec().fields:
+                    table.update_spec().add_identity("amount").commit()
+                case 2:
+                    table.overwrite(table.scan().to_arrow())
+                case 3 if table.snapshot_by_id(parent := table.current_snapshot().parent_snapshot_id):
+                    table.manage_snapshots().rollback_to_snapshot(parent).commit()
+                case _:
+                    table.delete(f"amount = {dice.randrange(5)}")
+            theirs |= set(lake.rglob("*.parquet")) - before
+            os.link(table.metadata_location.removeprefix("file://"), lake / f"metadata/v{version + 1}.metadata.json")
+            bare.start()
+        bare.sql("DROP TABLE stock CASCADE")
+
+
+def test_a_catalog_of_aws_gets_signed_requests_and_gives_out_keys(bare: Bare) -> None:
+    uses = []
+
+    @Request.application
+    def answer(request: Request) -> Response:
+        if request.path.startswith("/bucket"):
+            uses.append((request.headers["X-Amz-Security-Token"], request.headers["Authorization"].split("=")[1].split("/")[0]))
+            return Response(status=403)
+        said = dict(part.split("=") for part in request.headers["Authorization"].split(" ", 1)[1].split(", "))
+        signed = AWSRequest(request.method, url + request.environ["RAW_URI"], {name: request.headers[name] for name in said["SignedHeaders"].split(";")})
+        signed.context["timestamp"] = request.headers["X-Amz-Date"]
+        signer = SigV4Auth(Credentials("id", "secret"), "glue", "eu-west-1")
+        if said["Signature"] != signer.signature(signer.string_to_sign(signed, signer.canonical_request(signed)), signed):
+            return Response(status=403)
+        key = {"s3.access-key-id": "vended", "s3.secret-access-key": "other", "s3.session-token": f"token {min(len(uses), 1)}"}
+        return Response(json.dumps({"overrides": {"prefix": "a%3Ab"}, "storage-credentials": [{"prefix": "s3://bucket/t", "config": key}], "metadata": {
+            "format-version": 2, "location": "s3://bucket/t", "schema": {"fields": [{"id": 1, "name": "id", "type": "int"}]}, "current-snapshot-id": 1,
+            "snapshots": [{"snapshot-id": 1, "manifest-list": "s3://bucket/t/list.avro"}]}}))
+
+    server = make_server("127.0.0.1", free_port(), answer, threaded=True)
+    url = f"http://127.0.0.1:{server.port}"
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    bare.environment["DATAPRISM_SECRET_AWS"] = "secret"
+    bare.start().sql(f"""CREATE SOURCE t (id int) WITH (connector = 'iceberg', catalog = '{url}', endpoint = '{url}', table = 'a.b.c', warehouse = '1:w/x',
+        signing_name = 'glue', region = 'eu-west-1', access_key_id = 'id', secret_access_key = 'env:DATAPRISM_SECRET_AWS', vended_credentials = true)""")
+    until("both keys", lambda: set(uses) == {("token 0", "vended"), ("token 1", "vended")})
+    server.shutdown()

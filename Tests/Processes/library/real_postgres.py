@@ -19,12 +19,12 @@ PROGRAMS = Path("/usr/lib/postgresql/15/bin")
 
 
 @contextmanager
-def real_postgres(settings: Mapping[str, str] | None = None) -> Iterator[str]:
+def real_postgres(settings: Mapping[str, str] | None = None, programs: Path = PROGRAMS) -> Iterator[str]:
     """The URL of an empty database. Its name and its user are `dataprism`, its zone is UTC, and it compares text by bytes.
 
     Capturing its changes needs the settings `{"wal_level": "logical"}`.
     """
-    if not PROGRAMS.exists():
+    if not programs.exists():
         pytest.skip("PostgreSQL 15 is not installed: run scripts/setup test")
     # Its user cannot enter the test's own folder.
     with tempfile.TemporaryDirectory(prefix="postgres-", dir="/tmp") as place:
@@ -32,13 +32,13 @@ def real_postgres(settings: Mapping[str, str] | None = None) -> Iterator[str]:
         if user:
             shutil.chown(place, "postgres")
         options = {"cwd": place, "stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL, **user}
-        subprocess.run([PROGRAMS / "initdb", "-D", "data", "-U", "dataprism", "--no-sync", "--locale=C.UTF-8", "--auth=trust"],
+        subprocess.run([programs / "initdb", "-D", "data", "-U", "dataprism", "--no-sync", "--locale=C.UTF-8", "--auth=trust"],
                        check=True, timeout=PATIENCE_SECONDS, **options)
         port = free_port()
-        command = [PROGRAMS / "postgres", "-D", "data", "-F", "-h", "127.0.0.1", "-p", str(port), "-k", "",
+        command = [programs / "postgres", "-D", "data", "-F", "-h", "127.0.0.1", "-p", str(port), "-k", "",
                    "-c", "timezone=UTC", *(f"--{name}={value}" for name, value in (settings or {}).items())]
         url = f"postgresql://dataprism@127.0.0.1:{port}"
-        asking = [PROGRAMS / "pg_isready", "-q", "-d", f"{url}/postgres"]
+        asking = [programs / "pg_isready", "-q", "-d", f"{url}/postgres"]
         server = ServerProcess(port, command, options, lambda: subprocess.run(asking, check=False).returncode == 0, signal.SIGQUIT)
         try:
             server.start()
@@ -47,3 +47,13 @@ def real_postgres(settings: Mapping[str, str] | None = None) -> Iterator[str]:
             yield f"{url}/dataprism"
         finally:
             server.kill()
+
+
+def pgvector_programs() -> Path:
+    """For `real_postgres`: conda-forge's PostgreSQL with pgvector. It lies where the server's user can run it."""
+    place = Path(tempfile.gettempdir(), f"dataprism-pgvector-{os.geteuid()}")
+    if not (place / "lib/vector.so").exists():
+        if not shutil.which("micromamba"):
+            pytest.skip("pgvector comes from conda-forge: install micromamba")
+        subprocess.run(["micromamba", "create", "-qy", "-p", place, "-c", "conda-forge", "pgvector"], check=True)
+    return place / "bin"

@@ -308,6 +308,10 @@ def test_the_example_with_a_real_model(node: Single, folder: Path) -> None:
     token = node.append("tickets", [json.loads(line) for line in (example / "tickets.jsonl").open()])["token"]
     settled(node, token, "moods")
     assert ask(node, "SELECT product, angry FROM angry_by_product ORDER BY 1") == [("kettle", 2), ("lamp", 0), ("router", 3)]
+    settled(node, token, "meanings")
+    for words, ticket in ("water is dripping out", 5), ("a good lamp for books", 8):
+        assert ask(node, f"SELECT id FROM meanings ORDER BY meaning <=> embed('{words}') LIMIT 1") == [(ticket,)]
+    assert ask(node, "SELECT body FROM embed EXCEPT SELECT body FROM tickets") == []
     answers = ask(node, "TABLE anger ORDER BY 1")
     Path(node.pipeline).write_text((example / "tickets.sql").read_text().replace("> 0.5", "> 0.9"))
     assert '"anger" gets 0 calls' in " ".join(node.command("release", "plan", node.pipeline).split())

@@ -48,15 +48,14 @@ def test_seeds_and_variables_lose_nothing(bare: Bare, folder: Path) -> None:
     assert bare.sql("TABLE v") == [{"n": 6, "text": "a--5"}]
 
 
-def test_a_rollback_stays_in_its_project_and_restarts_no_sink_unasked(bare: Bare, folder: Path) -> None:
+def test_a_rollback_stays_in_its_project(bare: Bare, folder: Path) -> None:
     table = "CREATE TABLE invoices (n int);"
     billing = project(folder, "billing", bare.start(), f"{table} CREATE SINK copy FROM invoices WITH (connector = 'file', path = '{folder}/out')")
     billing.ask("release", "apply")
     billing.write({"a.sql": table}).ask("release", "apply")
     project(folder, "web", bare, "CREATE TABLE clicks (n int)").ask("release", "apply")
     assert "nothing to roll back" in project(folder, "third", bare, "").ask("release", "rollback", code=1)
-    assert 'sink "copy" was dropped' in billing.ask("release", "rollback", code=1)
-    assert "release 2 is rolled back" in billing.ask("release", "rollback", "--force")
+    assert "goes on where it stopped" in billing.ask("release", "rollback")
     assert bare.sql("TABLE clicks") == []
 
 

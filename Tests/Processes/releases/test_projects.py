@@ -28,7 +28,7 @@ def test_a_new_project_goes_through_ci_to_a_release(bare: Bare, folder: Path) ->
     assert "is there already" in shop.run("new", "project", ".", code=78)
     assert "ci.sh" in str(yaml.safe_load((shop.folder / ".github/workflows/dataprism.yml").read_text())["jobs"])
     assert "has no url" in shop.run("release", "plan", "--env", "production", code=78)
-    assert "the grants are applied" in shop.ask("release", "apply")
+    assert "GRANT SELECT ON TABLE revenue TO analyst" in shop.ask("release", "apply")
     assert "5 records accepted" in shop.ask("push", "orders", "samples/orders.csv")
     before = bare.sql("TABLE revenue ORDER BY region")
 
@@ -41,8 +41,8 @@ def test_a_new_project_goes_through_ci_to_a_release(bare: Bare, folder: Path) ->
     assert "regions" not in str(bare.sql("SELECT privilege FROM dataprism.grants WHERE role = 'analyst'"))
     shop.ask("release", "diff", code=3)
     assert "would end release" in shop.ask("release", "preview", code=1)
-    assert "has new grants" in shop.ask("release", "switch", "--force")
-    Shell(shop.folder / "sql", bare).ask("release", "apply", "--env", "production")
+    assert "grant:analyst:regions" in shop.ask("release", "switch", "--force", code=3)
+    Shell(shop.folder / "sql", bare).ask("release", "switch", "--force", "--accept", "grant:analyst:regions")
     assert "regions" in str(bare.sql("SELECT privilege FROM dataprism.grants WHERE role = 'analyst'"))
     assert bare.sql("TABLE large_orders") == [] and "nordic" in str(bare.sql("TABLE revenue"))
 
@@ -127,11 +127,12 @@ def test_grants_and_policies_can_be_applied_again(bare: Bare, folder: Path) -> N
     shop.ask("push", "orders", "samples/orders.csv")
     bare.sql("CREATE USER ada PASSWORD 'secret' IN ROLE analyst")
     shop.variables["DATAPRISM_TOKEN"] = Path(bare.data, "admin.token").read_text().strip()
-    shop.write({"a.sql": policy.format("", 2)}).ask("release", "apply")
+    shop.write({"a.sql": policy.format("", 2)}).ask("release", "apply", "--accept", "policy:orders.own")
     ada = User.named(bare, "ada", "secret")
     assert ada.sql("SELECT id FROM orders") == [{"id": 2}]
     assert ada.request("GET", "/admin/v1/tables/orders/input")[0] == 403
-    assert "new name" in shop.write({"a.sql": policy.format("AS RESTRICTIVE", 2)}).ask("release", "apply", code=1)
+    shop.write({"a.sql": policy.format("AS RESTRICTIVE", 2)}).ask("release", "apply")
+    assert ada.sql("SELECT id FROM orders") == []
 
 
 def test_dev_watches_a_whole_project(folder: Path) -> None:
@@ -204,21 +205,12 @@ def test_a_switch_runs_the_revokes_of_its_project(bare: Bare, folder: Path) -> N
     project.write({"project.yaml": "name: hr", "a.sql": staff.format("", "GRANT SELECT ON people TO interns")}).ask("release", "apply")
     revoking = {"a.sql": staff.format(", salary", "REVOKE SELECT ON people FROM interns")}
     project.write(revoking).ask("release", "stage")
-    assert "takes rights away" in elsewhere.ask("release", "switch", code=1)
-    assert b"takes rights away" in bare.request("POST", "/sql", b"SWITCH RELEASE")[2]
-    assert "takes rights away" in project.write({"a.sql": staff.format(", salary", "REVOKE INSERT ON staff FROM interns")}).ask("release", "switch", code=1)
-    assert "the grants are applied" in project.write(revoking).ask("release", "switch")
-    assert bare.sql("SELECT salary FROM people") == [] == bare.sql("SELECT * FROM dataprism.grants WHERE role = 'interns' AND privilege = 'SELECT ON people'")
-    # Also after a rollback.
-    project.ask("release", "rollback")
-    bare.sql("GRANT SELECT ON people TO interns")
-    assert "takes rights away" in elsewhere.ask("release", "switch", code=1)
-    assert "the grants are applied" in project.ask("release", "switch")
-    assert bare.sql("SELECT * FROM dataprism.grants WHERE role = 'interns' AND privilege = 'SELECT ON people'") == []
-    # A grant that fails takes the REVOKE with it, so the new column must not be served.
-    bare.sql("GRANT SELECT ON people TO interns")
-    mistyped = staff.format(", salary, 12 * salary AS yearly", "REVOKE SELECT ON people FROM interns; GRANT SELECT ON staff TO auditorz")
-    assert "is rolled back" in project.write({"a.sql": mistyped}).ask("release", "apply", code=1)
-    assert b"does not exist" in bare.request("POST", "/sql", b"SELECT yearly FROM people")[2]
-    assert "the grants are applied" in project.write({"a.sql": mistyped.replace("auditorz", "interns")}).ask("release", "apply")
-    assert bare.sql("SELECT yearly FROM people") == []
+    query = "SELECT * FROM dataprism.grants WHERE role = 'interns' AND privilege = 'SELECT ON people'"
+    for _ in range(2):
+        elsewhere.ask("release", "switch")
+        assert bare.sql("SELECT salary FROM people") == [] == bare.sql(query)
+        project.ask("release", "rollback")
+        assert bare.sql(query)
+    mistyped = staff.format(", salary", "REVOKE SELECT ON people FROM interns; GRANT SELECT ON staff TO auditorz")
+    assert '"auditorz" does not exist' in project.write({"a.sql": mistyped}).ask("release", "apply", code=1)
+    assert b"does not exist" in bare.request("POST", "/sql", b"SELECT salary FROM people")[2]

@@ -121,8 +121,8 @@ def test_what_was_renamed_is_renamed_again_and_keeps_its_topic_to_itself(bare):
     bare.sql("INSERT INTO t VALUES (1, 'x', 2)")
     assert changes("t2", "v2") == changes("t3", "v3") == ["renamed"] * 2
     assert changes("t3", "v4") == ["renamed"]
-    notes = step(bare, "apply", text("t3", "v4", "a int, email text"), file="f.sql")["notes"]
-    assert [note.split(",")[0] for note in notes] == ['column "b" of "t3" is renamed to "email"', 'column "c" of "t3" is dropped']
+    effects = step(bare, "apply", text("t3", "v4", "a int, email text"), file="f.sql")["effects"]
+    assert {"rename:t3.b=email", "drop:t3.c"} <= {effect["id"] for effect in effects}
     assert changes("t4", "v5", "a int, email text") == changes("t5", "v6", "a int, email text") == ["renamed"] * 2
     assert "has kept the topic" in refusal(bare, "CREATE TABLE t (q int)")
     assert bare.sql("TABLE v6") == [{"n": 1}]

@@ -45,7 +45,7 @@ package struct SinkDefinition: Sendable, Equatable, Codable {
     }
 
     /// nil if the relation is not a sink with a target.
-    package init?(_ relation: Relation, _ catalog: Catalog) {
+    package init?(_ relation: Relation, _ catalog: CatalogState) {
         guard case .sink = relation.kind, let node = catalog.node(relation.node),
             case .sink(let sink) = node.kind, sink.connector != BlackholeConnector.name
         else { return nil }

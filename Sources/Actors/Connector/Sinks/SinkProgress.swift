@@ -232,8 +232,9 @@ package struct SinkProgress: Sendable {
         (batch.inheritsRows, hasLeftRows) = (hasLeftRows, false)
         position = end
         let hasNewInput: Bool = batch.from.map { $0.input != end.input } ?? false
-        guard count == 0, !hasNewInput || !settings.hasSchema else {
-            (pendingCount, taken) = (count, now)
+        guard count == 0, !hasNewInput && batch.from != nil || !settings.hasSchema else {
+            pendingCount = count
+            if count > 0 { taken = now }
             return .prepare(batch)
         }
         complete = now

@@ -25,7 +25,7 @@ package protocol SinkTarget: Sendable {
     /// forget the batch's rows, one after the other, so a snapshot may have only some of them.
     var knowsArrival: Bool { get }
 
-    /// Whether it gets a batch after each change of its input, also without rows. Its columns may have to follow.
+    /// Whether it gets a first batch, and one after each change of its input, also without rows. Its columns may have to follow.
     var hasSchema: Bool { get }
 
     /// What ``open(_:)`` has found that the user should know.

@@ -263,3 +263,39 @@ package final class KeptText {
         return rows
     }
 }
+
+extension SinkText {
+    /// The columns by which a row names its parent, and those of the parent.
+    package typealias Link = (child: [Int], parent: [Int])
+
+    /// Puts parents before their children. The removed rows come last, children first. So each part can be written by itself.
+    package func ordered(_ rows: SinkRows, by links: [Link]) -> SinkRows {
+        guard !links.isEmpty else { return rows }
+        var entries: [SinkRows.Entry] = []
+        rows.forEachEntry(in: nil) { entries.append($0) }
+        func values(_ place: Int, _ columns: [Int]) -> [String] {
+            let (delta, row) = entries[place].place
+            return columns.map { TextFormat.string(changes[Int(delta)].columns[$0].datum(at: Int(row))) }
+        }
+        let places: [[[String]: Int]] = links.map { link in
+            Dictionary(entries.indices.map { (values($0, link.parent), $0) }) { $1 }
+        }
+        var seen: Set<Int> = []
+        var order: [SinkRows.Entry] = []
+        for first in entries.indices where seen.insert(first).inserted {
+            var path: [Int] = [first]
+            while let last: Int = path.last {
+                if let parent: Int = zip(links, places).compactMap({ $1[values(last, $0.child)] }).first(where: {
+                    seen.insert($0).inserted
+                }) {
+                    path.append(parent)
+                } else {
+                    order.append(entries[path.removeLast()])
+                }
+            }
+        }
+        var result: SinkRows = rows
+        result.entries = order.filter { !$0.isRemoved } + order.filter(\.isRemoved).reversed()
+        return result
+    }
+}

@@ -29,10 +29,18 @@ function planned(line) {
     line.change === 'changed' && h('div', 'columns', version(before, after, 'del'), version(after, before, 'ins')));
 }
 
+/** @param {Row[]} effects */
+const effectsTable = (effects = []) => effects.length > 0 && table(effects, [
+  {title: 'Effect', cell: effect => h('code', '', effect.id)},
+  {title: 'What happens', cell: effect => capital(effect.text), style: 'prose'},
+  {title: 'Verdict', cell: effect => (effect.verdict === 'harmless' ? muted('harmless') : badge(effect.verdict))},
+]);
+
 /** @param {Row} plan the answer of `releases/plan` */
 export const planCard = plan => card('Plan', null,
   plan.notes.map((/** @type {string} */ note) => notice('warn', capital(note))),
   plan.relations.length ? h('div', 'findings', plan.relations.map(planned)) : empty('check', 'No relation would change'),
+  effectsTable(plan.effects),
   h('footer', 'muted', plan.others.map((/** @type {string} */ other) => h('p', '', capital(other))),
     h('p', '', plan.rules.length ? `The gate will ask: ${plan.rules.join('; ')}` : 'The gate has no rules.'),
     plan.leftAlone.length > 0 && h('p', '', `It leaves ${plural(plan.leftAlone.length, 'relation')} alone.`)));
@@ -75,4 +83,5 @@ export const differenceCard = diff => card(`Difference of release ${diff.release
   h('div', 'findings',
     diff.rules.map((/** @type {Row} */ rule) => h('div', 'finding',
       h('div', 'lead', badge(rule.holds ? 'holds' : 'broken'), h('code', '', rule.rule)), h('p', 'muted', capital(rule.finding)))),
-    diff.relations.map(difference)));
+    diff.relations.map(difference)),
+  effectsTable(diff.effects));

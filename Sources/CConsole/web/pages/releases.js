@@ -30,9 +30,13 @@ function openRelease(release, report) {
   const ask = (step, more = '') => post(`admin/v1/releases/${step}?release=${number}${more}`);
   /** @param {string} label @param {string} step @param {string} effect */
   const action = (label, step, effect, style = '', more = '') => button(label, async () => {
-    if (!await confirm(`${label}: release ${number}?`, effect, label, Boolean(more) || ['discard', 'finish'].includes(step))) return;
+    /** @type {Row[]} */
+    const all = ['switch', 'rollback'].includes(step) ? (await ask('effects')).effects : [];
+    const harmful = all.filter(one => one.verdict !== 'harmless');
+    const text = [effect, ...harmful.map(one => `${capital(one.text)}.`)].join(' ');
+    if (!await confirm(`${label}: release ${number}?`, text, label, Boolean(more) || harmful.length > 0 || ['discard', 'finish'].includes(step))) return;
     try {
-      const outcome = await ask(step, more);
+      const outcome = await ask(step, more + (harmful.length ? `&accept=${encodeURIComponent(harmful.map(one => one.id).join())}` : ''));
       put(report, outcome.notes.map((/** @type {string} */ note) => notice('warn', capital(note))));
       done(capital(outcome.message));
     } catch (error) {

@@ -19,7 +19,8 @@ extension AdminRoutes {
             return try Response(encoding: ["releases": try await Releaser(routes.sessions, for: context.client).list()])
         },
         step(
-            "plan", "Says what the pipeline file in the body would change, and what that takes.", ["file", "measure"],
+            "plan", "Says what the pipeline file in the body would change, and what that takes.",
+            ReleaseOptions.ofText + ["measure"],
             answer: "A line for each relation that changes."
         ) { releaser, call in
             try Response(
@@ -27,7 +28,7 @@ extension AdminRoutes {
         },
         step(
             "stage", "Builds the changes of the file in the body beside what serves.",
-            ["file", "keep", "replace", "wait"]
+            ReleaseOptions.ofText + ["keep", "replace", "wait"]
         ) {
             releaser, call in
             let options: ReleaseOptions = call.options
@@ -37,7 +38,7 @@ extension AdminRoutes {
         },
         step(
             "apply", "Stages the file in the body, asks the gate, and switches.",
-            ["file", "keep", "replace", "force", "gate"]
+            ReleaseOptions.ofText + ["keep", "replace", "force", "gate"]
         ) {
             releaser, call in
             let options: ReleaseOptions = call.options
@@ -49,11 +50,17 @@ extension AdminRoutes {
             "diff", "Compares the two versions at one epoch, and asks the gate.", ["release", "samples"],
             answer: "How each relation differs, and whether each rule holds."
         ) { try Response(encoding: try await $0.diff($1.number, samples: $1.options.samples)) },
-        step("switch", "Asks the gate, and lets the new version serve.", ["release", "force"]) {
-            try verdict(try await $0.switchOver($1.number, force: $1.options.force, grants: $1.options.grants))
+        step("switch", "Asks the gate, and lets the new version serve.", ["release", "force", "accept"]) {
+            try verdict(try await $0.switchOver($1.number))
         },
-        step("rollback", "Lets the old version serve again.", ["release", "force"]) {
-            try Response(encoding: try await $0.rollBack($1.number, force: $1.options.force))
+        step("rollback", "Lets the old version serve again.", ["release", "force", "accept"]) {
+            try Response(encoding: try await $0.rollBack($1.number))
+        },
+        step(
+            "effects", "Says what a switch would do, or else a rollback.", ["release"],
+            answer: "Each effect, with its id and its verdict."
+        ) {
+            try Response(encoding: ["effects": try await $0.effects($1.number)])
         },
         step("discard", "Drops the staged version.", ["release"]) {
             try Response(encoding: try await $0.discard($1.number))
@@ -74,9 +81,11 @@ extension AdminRoutes {
         "release": ("integer", "Its number. By default, it is the newest one that can take this step."),
         "keep": ("string", "How long the other version runs on after a switch or a rollback; 1 hour by default."),
         "replace": ("boolean", "Discard your staged releases, and those of the same relations."),
-        "force": (
-            "boolean", "Go on even if a rule is broken, history is missing, or a sink would write its rows again."
-        ),
+        "force": ("boolean", "Go on even if a rule is broken. Without consent, it also accepts all effects."),
+        "consent": ("boolean", "Block each effect that loses data or shows it to more people, unless it is accepted."),
+        "accept": ("string", "The ids of the effects that you agree to, with commas between them."),
+        "all_grants": ("boolean", "Take all grants and policies from the file's relations that it does not have."),
+        "schema": ("string", "Release a copy in this schema, which reads the tables that serve."),
         "gate": ("boolean", "With false, the rules do not count, and it switches even if the client goes away."),
         "wait": ("boolean", "With false, answer while it is still being built."),
         "measure": ("boolean", "With false, read no records and estimate nothing."),
@@ -112,8 +121,8 @@ extension AdminRoutes {
                     .map { String(decoding: $0.utf8.prefix(64), as: UTF8.self) }
             }
             call.options.folder = digest(ReleaseClient.folderHeader)
-            call.options.grants = digest(ReleaseClient.grantsHeader)
-            var releaser = Releaser(routes.sessions, for: context.client)
+
+            var releaser = Releaser(routes.sessions, for: context.client).agreeing(to: call.options)
             releaser.project = HTTPField.Name(ReleaseClient.projectHeader).flatMap {
                 request.headers[$0]?.removingPercentEncoding
             }

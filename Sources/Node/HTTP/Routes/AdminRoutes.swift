@@ -1,3 +1,4 @@
+internal import SQL
 internal import Cluster
 internal import Commands
 internal import Coordination
@@ -49,7 +50,7 @@ struct AdminRoutes {
             try request.parameters.check(single: [])
             // A view's statement may tell what the view hides.
             let catalog: Catalog = await routes.coordinator.catalog().0.limited(to: context.rights)
-            let shown: [Relation] = catalog.ordered.filter { $0.standby == nil && context.allows(.steer($0.id)) }
+            let shown: [Relation] = catalog.entries.filter { context.allows(.steer($0.id)) }
             return try Response(encoding: [
                 "relations": DeployedRelation.all(shown, of: catalog, routes.coordinator.lastPolicy?.access)
             ])

@@ -1,3 +1,4 @@
+internal import SQL
 internal import Coordination
 internal import Dataflow
 internal import HTTPTypes
@@ -12,9 +13,13 @@ struct ChangeRoutes {
     private static let buffering: HTTPField.Name? = HTTPField.Name("X-Accel-Buffering")
 
     let coordinator: Coordinator
+    let sessions: Sessions
     private let loops: EventStream.Loops = EventStream.Loops()
 
-    init(coordinator: Coordinator) { self.coordinator = coordinator }
+    init(coordinator: Coordinator, sessions: Sessions) {
+        self.coordinator = coordinator
+        self.sessions = sessions
+    }
 
     func add(to router: Router<NodeRequestContext>) {
         router.get("/views/{view}/changes") { request, context in try await changes(request, context) }
@@ -33,7 +38,7 @@ struct ChangeRoutes {
         )
         try await caller.require([.readSome(view.id, column: nil)], context.rights, in: catalog, for: "subscribe")
         let subscription: Subscription = try await context.whileConnected {
-            try await Subscription(to: view, options, for: caller)
+            try await Subscription(to: view, options, for: caller.client, sessions)
         }
         var headers: HTTPFields = [.contentType: "text/event-stream", .cacheControl: "no-store"]
         if let name: HTTPField.Name = Self.buffering { headers[name] = "no" }

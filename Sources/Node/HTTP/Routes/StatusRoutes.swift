@@ -88,6 +88,9 @@ struct StatusRoutes {
         metrics.gauge(
             "archive_failing", "1 if this node cannot keep the archive up to date; the status says why.",
             await coordinator.archiveFails ? 1 : 0)
+        metrics.gauge(
+            "topics_unsafe", "1 if the settings of a topic in Kafka can lose records; the status says which.",
+            await coordinator.topicsAreUnsafe ? 1 : 0)
         certificates?.append(to: &metrics)
         metrics.gauge("postgres_sessions", "Open sessions of PostgreSQL's clients.", sessions.connected.all.count)
         let subscribers: Int = await coordinator.subscriptionLines().reduce(0) { $0 + $1.subscribers }

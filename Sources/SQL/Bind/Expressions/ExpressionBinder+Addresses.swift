@@ -68,9 +68,11 @@ extension Expression {
 }
 
 extension ExpressionBinder {
-    /// An operator or a function of addresses or of full-text search. nil for all others.
+    /// An operator or a function of addresses, vectors or full-text search. nil for all others.
     static func ofOwnTypes(_ name: String, _ operands: [Bound], _ location: Int) throws(Failure) -> Bound? {
         if let found: Bound = try address(name, operands, location) {
+            found
+        } else if let found: Bound = try vector(name, operands, location) {
             found
         } else {
             try search(name, operands, location)

@@ -188,7 +188,7 @@ extension ExpressionBinder {
                 ?? "Only built-in functions can be called in \(clause)."
         }
         if name.contains("@") { return "This node has no such version. dataprism.functions lists the versions." }
-        let own: [String] = catalog.functions.compactMap(\.function?.name).filter { $0 != name }
+        let own: [String] = catalog.state.functions.compactMap(\.function?.name).filter { $0 != name }
         return Suggestion.hint(
             for: name, among: FunctionRegistry.functionNames + AggregateNames.all + own + plugins.filter { $0 != name })
     }

@@ -10,10 +10,15 @@ struct TypeLabel: Hashable {
     /// Whether the value is a row of `_pg_expandarray`, held as an array of the element and its number.
     var isNumbered: Bool = false
 
-    var ownType: TypeModifier? { modifier?.isOwnType == true ? modifier : nil }
+    var ownType: TypeModifier? {
+        modifier?.isVector == true ? .vector(nil) : modifier?.isOwnType == true ? modifier : nil
+    }
 
     /// Whether the value prints otherwise than its ``DataType``.
     var printsOtherwise: Bool { alias.map { $0.isReference || $0.isVector || $0.name == "tid" } ?? false }
+
+    /// Slices and arrays of vectors are plain arrays.
+    fileprivate var unlessVector: TypeLabel { modifier?.isVector == true ? TypeLabel() : self }
 
     /// The label of an array's elements.
     fileprivate var ofElements: TypeLabel {
@@ -23,6 +28,7 @@ struct TypeLabel: Hashable {
 
     /// Itself, if a value of this type can have it.
     func fitted(to type: DataType) -> TypeLabel {
+        if modifier?.isVector == true { return type == VectorFunctions.type ? self : TypeLabel() }
         if ownType != nil, type != .text, type.element != .text || ownType == .searchVector || ownType == .searchQuery {
             return TypeLabel()
         }
@@ -80,9 +86,10 @@ extension ExpressionBinder {
         case .ofOneRow(let value, _): return TypeLabel(modifier: label(of: value).ownType)
         case .input(let index): return scope.columns[index].label
         case .collated(let operand), .nullIf(let operand, _): return label(of: operand)
-        case .element(let base, _): return label(of: base).ofElements
+        case .element(let base, _): return label(of: base).ofElements.unlessVector
+        case .array(let operands): return label(ofAll: operands).unlessVector
         case .subquery, .subqueryColumn, .arrayOf: return subqueryLabels[syntax.location] ?? TypeLabel()
-        case .coalesce(let operands), .array(let operands), .extreme(_, let operands): return label(ofAll: operands)
+        case .coalesce(let operands), .extreme(_, let operands): return label(ofAll: operands)
         case .branches(_, let branches, let otherwise):
             return label(ofAll: branches.map(\.value) + [otherwise].compactMap { $0 })
         case .field(let base, let name):
@@ -113,7 +120,8 @@ extension ExpressionBinder {
         else {
             return TypeLabel()
         }
-        return label(of: first).ofElements
+        let own: TypeLabel = label(of: first).ofElements
+        return call.name.hasPrefix("array_") ? own.unlessVector : own
     }
 
     func label(ofColumn name: String, in qualifier: String?) -> TypeLabel {

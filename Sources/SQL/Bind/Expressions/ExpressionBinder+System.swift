@@ -9,12 +9,8 @@ extension ExpressionBinder {
             return Bound(expression: try .formula("(a * 0)::integer", try value(call.arguments[0])), location: location)
         }
         if let row: ExpressionSyntax = RecordCalls.numbered(call, at: location) { return try bind(row) }
-        if let user, ["current_user", "session_user", "user", "current_role"].contains(call.name) {
-            return Bound(expression: .literal(.text(user), type: .text), location: location)
-        }
-        if user != nil, ["current_setting", "pg_has_role"].contains(call.name) {
-            throw .unsupported(
-                "\(call.name) in a policy", at: location, hint: "Use current_user, or give each role a policy with TO.")
+        if let known: Expression = try (reader ?? queries?.reader)?.value(of: call, self) {
+            return Bound(expression: known, location: location)
         }
         if queries == nil,
             ["current_user", "session_user", "user", "current_role", "current_setting"].contains(call.name)
@@ -81,6 +77,10 @@ extension ExpressionBinder {
 
     /// The text of a value that prints otherwise than its ``DataType``. Other values stay as they are.
     func printed(_ bound: Bound, _ label: TypeLabel) throws(Failure) -> Bound {
+        if bound.ownType?.isVector == true {
+            return Bound(
+                expression: try .formula("translate(a::text, '{}', '[]')", bound.expression), location: bound.location)
+        }
         guard let type: DataType = bound.type, let alias: PostgresType = label.fitted(to: type).alias,
             label.printsOtherwise
         else { return bound }

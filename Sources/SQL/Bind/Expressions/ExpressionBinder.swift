@@ -45,8 +45,8 @@ final class ExpressionBinder {
     var intercept: Intercept?
     /// The types of the rows that were bound, by their places.
     var rowTypes: [Int: TypeModifier] = [:]
-    /// In a row policy, what `current_user` stands for.
-    var user: String?
+    /// In a row policy, the client that it is bound for.
+    var reader: Restriction?
     /// Binds sub-queries. nil if none are allowed.
     let queries: QueryBinder?
     /// The query around this one.
@@ -93,7 +93,9 @@ final class ExpressionBinder {
 
     func bind(_ syntax: ExpressionSyntax) throws(Failure) -> Bound {
         var bound: Bound = if let own: Bound = try intercept?(syntax) { own } else { try plain(syntax) }
-        if let type: DataType = bound.type, (type.element ?? type) == .text, bound.ownType == nil {
+        if let type: DataType = bound.type, (type.element ?? type) == .text || type == VectorFunctions.type,
+            bound.ownType == nil
+        {
             bound.ownType = label(of: syntax).fitted(to: type).ownType
         }
         return bound

@@ -13,7 +13,7 @@ extension QueryBinder {
             $0.expectation?.targets == [relation.id]
         }
         if view == nil, mode == .maintained, !seesAllRows {
-            rules = catalog.exclusions(on: relation.id)
+            rules = catalog.state.exclusions(on: relation.id)
             exclusions.formUnion(rules.map(\.id))
         }
         var conditions: [Expression] = []
@@ -50,19 +50,19 @@ extension Relation {
 extension Catalog {
     /// Whether a new exclusion on these relations would change any other one.
     func hasReaders(_ ids: [RelationID]) -> Bool {
-        ordered.contains { $0.standby == nil && $0.takesExclusions && $0.dependencies.contains(where: ids.contains) }
+        entries.contains { $0.takesExclusions && $0.dependencies.contains(where: ids.contains) }
     }
 
     /// One of these relations that keeps rows from a reader which is not among them.
     func usedExclusion(among ids: [RelationID]) -> RelationID? {
         guard ids.contains(where: { self[$0]?.expectation != nil }) else { return nil }
-        return ordered.filter { $0.exclusions != nil && $0.standby == nil && !ids.contains($0.id) }
+        return entries.filter { $0.exclusions != nil && !ids.contains($0.id) }
             .flatMap { $0.exclusions ?? [] }.first(where: ids.contains)
     }
 
     /// A relation that serves, but was compiled with other exclusions than those that serve.
     var readerWithOtherExclusions: Relation? {
-        let rules: [Relation] = ordered.filter { $0.standby == nil && $0.expectation?.action == .exclude }
+        let rules: [Relation] = entries.filter { $0.expectation?.action == .exclude }
         return ordered.first { reader in
             guard reader.standby == nil, reader.takesExclusions else { return false }
             if case .sink(let sink)? = reader.kind == .sink ? nodes.last(where: { $0.id == reader.node })?.kind : nil,

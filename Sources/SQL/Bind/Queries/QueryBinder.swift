@@ -88,6 +88,12 @@ final class QueryBinder {
     /// The expectations that keep rows from the statement itself, unless it sees all rows.
     var exclusions: Set<RelationID> = []
     var seesAllRows: Bool = false
+    /// How often the table of a recorded function is read, and how often that is for a call.
+    var answerReads: Int = 0
+    var recordedCalls: Int = 0
+    /// In a policy's sub-query: the client, and the relations whose policies are being bound.
+    var reader: Restriction?
+    var guarded: [RelationID] = []
 
     init(catalog: Catalog, mode: Mode) {
         self.catalog = catalog
@@ -334,7 +340,7 @@ final class QueryBinder {
                 columns[place].label.origin = oid.map { ColumnSchema.Origin(relation: $0, number: Int16(place + 1)) }
             }
             plan = try excluding(from: plan, columns, of: relation, in: views.last)
-            if let part { plan = try part.apply(to: plan, &columns, of: relation) }
+            if let part { plan = try part.apply(to: plan, &columns, of: relation, self) }
             return (plan, columns)
         }
         if let system = try systemRelation(name) { return system }
@@ -413,6 +419,8 @@ final class QueryBinder {
         if let schema: TableSchema = relation?.schema {
             leaf.isPlacedByKey = !schema.primaryKey.isEmpty
             leaf.arrival = schema.arrivalColumns
+            leaf.isAnswers = relation?.recorded != nil
+            if leaf.isAnswers { answerReads += 1 }
         }
         return .leaf(leaf)
     }
@@ -454,7 +462,7 @@ final class QueryBinder {
     }
 
     /// Binds a view's query in the place where the view is used.
-    private func inlined(_ relation: Relation, at location: Int) throws(Failure) -> (
+    func inlined(_ relation: Relation, at location: Int) throws(Failure) -> (
         plan: Plan, columns: [Scope.Column]
     ) {
         let query: BoundQuery = try inlining(relation, at: location) { () throws(Failure) in
@@ -472,7 +480,7 @@ final class QueryBinder {
             return query
         }
         // An error would show a value of a row that the view hides from this client.
-        let hides: Bool = catalog.inputs(of: relation).contains { catalog.refusal?(.read, $0) != nil }
+        let hides: Bool = catalog.state.inputs(of: relation).contains { catalog.refusal?(.read, $0) != nil }
         return (
             .shared(query.visiblePlan, isFence: hides),
             zip(relation.columns, query.columns).map {
@@ -525,7 +533,7 @@ final class QueryBinder {
             case .view, .function, .type, .sequence: return nil
             }
         }
-        for relation in catalog.ordered.filter({ $0.standby == nil }) + catalog.ordered {
+        for relation in catalog.entries + catalog.ordered {
             if let schema: TableSchema = relation.schema, schema.topic == name.text {
                 return (.deadLetters(ofTopic: name.text), TableSchema.deadLetterColumns, relation.id)
             }

@@ -10,15 +10,33 @@ extension QueryBinder {
         try catalog.check(.read, relation.id, at: location)
         return nil
     }
+
+    fileprivate func forPolicy(on relation: Relation, _ reader: Restriction) throws(Failure) -> QueryBinder {
+        guard !guarded.contains(relation.id) else {
+            throw Failure(.invalidRecursion, "infinite recursion detected in policy for relation \"\(relation.name)\"")
+        }
+        // It would go by the memberships of that time.
+        guard !catalog.readsPast else {
+            throw Failure(
+                .insufficientPrivilege,
+                "permission denied: a policy on \(relation.name) has a sub-query, so you can read only its present rows"
+            )
+        }
+        var own: Catalog = catalog
+        own.searchPath = relation.policyPath
+        let inner = QueryBinder(catalog: own, mode: .adHoc)
+        inner.reader = reader
+        inner.guarded = guarded + [relation.id]
+        return inner
+    }
 }
 
 extension Restriction {
     /// The plan has no value of a closed column, so not even a fault in the binder can show one.
-    func apply(to given: Plan, _ scope: inout [Scope.Column], of relation: Relation) throws(Failure) -> Plan {
-        var plan: Plan = given
-        if let condition: Expression = try condition(over: scope, of: relation) {
-            plan = .filtered(plan, condition.conjuncts)
-        }
+    func apply(to given: Plan, _ scope: inout [Scope.Column], of relation: Relation, _ queries: QueryBinder)
+        throws(Failure) -> Plan
+    {
+        var plan: Plan = try filter(given, scope, of: relation, queries)
         if let columns, !relation.columns.allSatisfy({ columns.contains($0.name) }) {
             var values: [Expression] = plan.columns
             for place in scope.indices where place >= relation.columns.count || !columns.contains(scope[place].name) {
@@ -35,38 +53,104 @@ extension Restriction {
         return rows == nil ? plan : .shared(plan, isFence: true)
     }
 
-    /// What a row of the relation must meet. nil if all rows are shown.
-    package func condition(on relation: Relation) throws(Failure) -> Expression? {
-        try condition(over: relation.columns.map(QueryBinder.scopeColumn), of: relation)
-    }
-
-    private func condition(over scope: [Scope.Column], of relation: Relation) throws(Failure) -> Expression? {
-        guard let rows else { return nil }
-        func bound(_ conditions: [RowCondition]) throws(Failure) -> [Expression] {
-            try conditions.map { condition throws(Failure) in
-                guard Set(condition.columns.values).isSubset(of: relation.columns.map(\.name)) else {
-                    throw Failure(
-                        .insufficientPrivilege,
-                        "permission denied: a policy on \(relation.name) needs a column that is gone",
-                        hint: "Its owner can fix that with ALTER POLICY.")
+    private func filter(_ given: Plan, _ scope: [Scope.Column], of relation: Relation, _ outer: QueryBinder)
+        throws(Failure) -> Plan
+    {
+        guard let rows else { return given }
+        var plan: Plan = given
+        for group in [rows.any] + rows.all.map({ [$0] }) {
+            var tests: [Expression] = []
+            for condition in group {
+                let (test, binder) = try bind(condition, scope, of: relation, outer)
+                let placement = SubqueryPlacement(uses: binder.subqueries) { (expression) throws(Failure) in expression
                 }
-                do throws(Failure) { return try condition.bind(over: scope, user: user) } catch {
-                    throw Failure(
-                        .insufficientPrivilege,
-                        "permission denied: a policy on \(relation.name) no longer fits it: \(error.message)",
-                        hint: "Its owner can fix that with ALTER POLICY.")
+                if group.count == 1 {
+                    plan = try placement.filter(plan, test)
+                } else {
+                    let (wider, values) = try placement.place(plan, [test])
+                    plan = wider
+                    tests += values
                 }
             }
+            if group.count != 1 { plan = .selecting(.filter(plan, Self.any(tests)), Array(given.types.indices)) }
         }
-        let any: [Expression] = try bound(rows.any)
-        let one: Expression = any.count > 1 ? .or(any) : any.first ?? .literal(.boolean(false), type: .boolean)
-        return Plan.conjunction([one] + (try bound(rows.all)))
+        return plan
+    }
+
+    private static func any(_ tests: [Expression]) -> Expression {
+        tests.count > 1 ? .or(tests) : tests.first ?? .literal(.boolean(false), type: .boolean)
+    }
+
+    /// What a row of the relation must meet. nil if all rows are shown. The conditions must have no sub-queries.
+    package func condition(on relation: Relation) throws(Failure) -> Expression? {
+        guard let rows else { return nil }
+        let scope: [Scope.Column] = relation.columns.map(QueryBinder.scopeColumn)
+        func bound(_ conditions: [RowCondition]) throws(Failure) -> [Expression] {
+            try conditions.map { condition throws(Failure) in try bind(condition, scope, of: relation, nil).0 }
+        }
+        return Plan.conjunction(try [Self.any(bound(rows.any))] + bound(rows.all))
+    }
+
+    private func bind(_ condition: RowCondition, _ scope: [Scope.Column], of relation: Relation, _ outer: QueryBinder?)
+        throws(Failure) -> (Expression, ExpressionBinder)
+    {
+        func refusal(_ reason: String) -> Failure {
+            Failure(
+                .insufficientPrivilege, "permission denied: a policy on \(relation.name) \(reason)",
+                hint: "Its owner can fix that with ALTER POLICY.")
+        }
+        guard Set(condition.columns.values).isSubset(of: relation.columns.map(\.name)) else {
+            throw refusal("needs a column that is gone")
+        }
+        do throws(Failure) { return try condition.bind(over: scope, of: relation, for: self, outer) } catch {
+            // These come from the client's settings and rights.
+            guard error.code.isDataException || [.undefinedObject, .insufficientPrivilege].contains(error.code) else {
+                throw refusal("no longer fits it: \(error.message)")
+            }
+            throw Failure(error.code, error.message, detail: "in a policy on \(relation.name)")
+        }
+    }
+
+    /// In a policy, the functions about the session are known before the query runs. nil for other functions.
+    func value(of call: CallSyntax, _ binder: ExpressionBinder) throws(Failure) -> Expression? {
+        func text(_ value: String?) -> Expression { .literal(value.map(Datum.text) ?? .null, type: .text) }
+        var given: [Expression] {
+            get throws(Failure) { try call.arguments.map { argument throws(Failure) in try binder.value(argument) } }
+        }
+        switch (call.name, call.arguments.count) {
+        case ("current_user", _), ("user", _), ("current_role", _): return text(user)
+        case ("session_user", _): return text(login)
+        case ("current_setting", 1...2):
+            guard case .text(let name)? = try given[0].literalValue, name.contains(".") else {
+                throw .unsupported(
+                    "this setting in a policy", at: nil, hint: "Name one of your own, such as 'app.tenant'.")
+            }
+            let value: String? = settings?[name.lowercased()]
+            guard try given.last?.literalValue == .boolean(true) || value != nil || settings == nil else {
+                throw Failure(.undefinedObject, "unrecognized configuration parameter \"\(name)\"")
+            }
+            return text(value)
+        case ("pg_has_role", 2...3):
+            let values: [Expression] = try given
+            guard values.count == 2 || values[0] == text(user), values[values.count - 2].type == .text,
+                case .text(let word)? = values.last?.literalValue, ["member", "usage"].contains(word.lowercased())
+            else { throw .unsupported("this call in a policy", at: nil, hint: "Write pg_has_role(role, 'MEMBER').") }
+            return Self.any(
+                try roles.subtracting(["public"]).sorted().map { role throws(Failure) in
+                    try .formula("a = b", values[values.count - 2], text(role))
+                })
+        default: return nil
+        }
     }
 }
 
 extension RowCondition {
-    /// It depends only on the row and the user, and not on the reader's settings.
-    fileprivate func bind(over given: [Scope.Column], user: String) throws(Failure) -> Expression {
+    /// The client's search path, time zone and tables of WITH mean nothing to it.
+    fileprivate func bind(
+        over given: [Scope.Column], of relation: Relation, for reader: Restriction, _ outer: QueryBinder?
+    )
+        throws(Failure) -> (Expression, ExpressionBinder)
+    {
         guard case .query(let query) = try StatementParser.stored("SELECT WHERE \(text)"),
             case .select(let select) = query.body, let syntax: ExpressionSyntax = select.condition
         else { throw Failure(.internalError, "the stored condition of a policy is not one") }
@@ -74,19 +158,39 @@ extension RowCondition {
         for place in given.indices {
             scope.columns[place].name = columns.first { $0.value == given[place].name }?.key ?? ""
         }
-        let binder: ExpressionBinder = ExpressionBinder(scope: scope, clause: "a policy")
-        binder.user = user
-        return try TextStyle.standard.apply { () throws(Failure) in try binder.condition(syntax, "POLICY") }
+        let inner: QueryBinder? = subqueries.isEmpty ? nil : try outer?.forPolicy(on: relation, reader)
+        let binder = ExpressionBinder(scope: scope, clause: "a policy", queries: inner)
+        binder.reader = reader
+        let test: Expression = try TextStyle.standard.apply { () throws(Failure) in
+            try binder.condition(syntax, "POLICY")
+        }
+        guard let inner else { return (test, binder) }
+        guard inner.recursions.isEmpty, !inner.readsSystem else {
+            throw .unsupported(
+                "recursion or the node's own state in a policy", at: nil, hint: "Read a materialized view.")
+        }
+        // It knows them by name, and anybody may take a name that has become free.
+        for id in inner.dependencies where ![nil, relation.owner].contains(inner.catalog[id]?.owner) {
+            throw Failure(
+                .insufficientPrivilege,
+                "permission denied: a policy on \(relation.name) cannot read \(inner.catalog.name(of: id)), which has another owner"
+            )
+        }
+        outer?.scans.formUnion(inner.scans)
+        return (test, binder)
     }
 
     /// Checks the text of a new condition.
-    package init(_ text: String, on relation: Relation) throws(Failure) {
+    package init(_ text: String, on relation: Relation, _ catalog: Catalog) throws(Failure) {
         let named: [String] = ReadingView.identifiers(text)
         let used: [String] = relation.columns.map(\.name).filter(named.contains)
         self.init(text: text, table: relation.localName, columns: Dictionary(used.map { ($0, $0) }) { $1 })
         let condition: Expression
         do throws(Failure) {
-            condition = try bind(over: relation.columns.map(QueryBinder.scopeColumn), user: "")
+            condition = try bind(
+                over: relation.columns.map(QueryBinder.scopeColumn), of: relation,
+                for: Restriction(user: "", columns: nil, rows: nil), QueryBinder(catalog: catalog, mode: .adHoc)
+            ).0
         } catch {
             var failure: Failure = error
             failure.location = nil

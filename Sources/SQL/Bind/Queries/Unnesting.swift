@@ -330,6 +330,19 @@ struct Unnesting {
         let needed = outers(join.condition?.conjuncts ?? [])
         // The side that is kept completely must know the outer values. In a full join, both must.
         first = bound(first, to: inner.union(needed))
+        // A recorded function must not get rows that belong to no outer row.
+        if right.isAnswers, !first.carried.isEmpty, !FormerRules.apply {
+            let types: [DataType] = first.plan.types
+            let same: [Expression] = first.carried.enumerated().map {
+                Unnested.equal(
+                    .column($1.column, type: types[$1.column]), .column(types.count + $0, type: types[$1.column]),
+                    isStrict: $1.isStrict)
+            }
+            first.plan = .shared(
+                .join(
+                    first.plan, domain(first.carried.map(\.outer)),
+                    Plan.Join(kind: .semi, condition: Plan.conjunction(same))), isFence: true)
+        }
         if join.kind == .full {
             second = relaxed(bound(second, to: Set(first.carried.map(\.outer))))
             first = relaxed(first)

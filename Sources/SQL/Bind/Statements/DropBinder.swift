@@ -37,7 +37,7 @@ enum DropBinder {
         var (order, seen) = ([RelationID](), Set<RelationID>())
         func visit(_ id: RelationID) {
             guard seen.insert(id).inserted else { return }
-            for reader in catalog.readers(of: id).reversed() { visit(reader) }
+            for reader in catalog.state.readers(of: id).reversed() { visit(reader) }
             order.append(id)
         }
         ids.forEach(visit)

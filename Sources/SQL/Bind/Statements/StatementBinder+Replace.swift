@@ -51,7 +51,7 @@ extension StatementBinder {
             if isDone {
                 done.append(id)
             } else if seen.insert(id).inserted {
-                open += [(id, true)] + catalog.readers(of: id).map { ($0, false) }
+                open += [(id, true)] + catalog.state.readers(of: id).map { ($0, false) }
             }
         }
         return done.reversed().compactMap { catalog[$0] }

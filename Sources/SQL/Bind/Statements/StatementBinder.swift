@@ -140,10 +140,10 @@ package struct StatementBinder {
             if ifNotExists { return .nothing(notice: "relation \"\(name.name)\" already exists, skipping") }
             throw Failure(.duplicateTable, "relation \"\(name.name)\" already exists", at: name.location)
         }
-        guard isExplained || catalog.relations.count < Catalog.relationsMax else {
+        guard isExplained || catalog.state.relations.count < CatalogState.relationsMax else {
             throw Failure(
                 .programLimitExceeded,
-                "a pipeline has \(Catalog.relationsMax) relations at most: \"\(name.text)\" would be one more",
+                "a pipeline has \(CatalogState.relationsMax) relations at most: \"\(name.text)\" would be one more",
                 at: name.location, hint: "Drop some, or run another node with its own log.")
         }
         try Self.checkName(name)

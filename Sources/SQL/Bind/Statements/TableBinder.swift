@@ -29,6 +29,7 @@ enum TableBinder {
             format: options.logForm, connector: options.connector,
             options: options.options, rules: rules(ofTopic: topic, catalog) ?? newRules)
         schema.id = catalog.newID(for: name)
+        TopicName.keepApart(&schema, after: old?.schema, catalog)
         if create.hasNullKeys { schema.hasNullKeys = true }
         try checkNewOptions(schema, create, catalog)
         do throws(OptionProblem) {
@@ -50,7 +51,7 @@ enum TableBinder {
                     "changing how the log holds the records of \"\(name)\"", at: create.name.location,
                     hint: "Give the new version another topic.")
             }
-            version = try TableVersion(schema, after: old, was, catalog.columnChanges)
+            version = try TableVersion(schema, after: old, was, catalog.columnChanges, said: catalog.columnFates)
             schema.lineage = try version?.lineage()
         }
         var (deployment, lowering): (Deployment, Lowering) = lower(

@@ -15,9 +15,11 @@ struct TableVersion {
     /// Whether values can be made of the old ones.
     private var converts: Bool = true
 
-    init(_ new: TableSchema, after old: Relation, _ was: TableSchema, _ changes: ColumnChanges?) throws(Failure) {
+    init(_ new: TableSchema, after old: Relation, _ was: TableSchema, _ changes: ColumnChanges?, said: [String: String])
+        throws(Failure)
+    {
         (self.old, self.was, self.new, isAltered) = (old, was, new, changes != nil)
-        origins = changes?.origins ?? Self.match(new.columns, was.columns)
+        origins = changes?.origins ?? Self.match(new.columns, was.columns, said)
         for (place, column) in new.columns.enumerated() {
             guard let origin: Int = origins[place] else {
                 values.append(column.defaultValue ?? .literal(.null, type: column.type))
@@ -35,13 +37,12 @@ struct TableVersion {
         }
     }
 
-    /// A column has its old name, or else the place and the type of one whose name is gone.
-    private static func match(_ new: [ColumnSchema], _ old: [ColumnSchema]) -> [Int?] {
-        new.enumerated().map { place, column in
-            if let same: Int = old.firstIndex(where: { $0.name == column.name }) { return same }
-            let isRenamed: Bool =
-                place < old.count && old[place].type == column.type && !new.contains { $0.name == old[place].name }
-            return isRenamed ? place : nil
+    /// A column has its old name, or the user has said which it was. Else it is guessed from its place and its type.
+    private static func match(_ new: [ColumnSchema], _ old: [ColumnSchema], _ said: [String: String]) -> [Int?] {
+        let gone: [Int] = old.indices.filter { place in !new.contains { $0.name == old[place].name } }
+        return new.enumerated().map { place, column in
+            old.firstIndex { $0.name == column.name } ?? gone.first { said[old[$0].name] == column.name }
+                ?? gone.first { $0 == place && old[$0].type == column.type && said[old[$0].name] == nil }
         }
     }
 

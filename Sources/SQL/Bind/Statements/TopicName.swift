@@ -30,6 +30,21 @@ enum TopicName {
         return "\(name)-\(catalog.nextOperator)"
     }
 
+    /// Two Kafka clusters may have topics of one name. The second source then gets another name in the log.
+    static func keepApart(_ table: inout TableSchema, after old: TableSchema?, _ catalog: Catalog) {
+        guard table.connector == "kafka", table.options["kafka_topic"] == nil else { return }
+        func cluster(_ own: TableSchema?) -> String? { own.flatMap { catalog.state.connected($0.options)["brokers"] } }
+        if let old, let name: String = old.options["kafka_topic"], [name, old.topic].contains(table.topic) {
+            table.options["kafka_topic"] = name
+            table.topic = old.topic
+        } else if old?.topic != table.topic, let own: String = cluster(table),
+            let other: String = cluster(catalog.entries(with: .topic(table.topic)).first?.schema), own != other
+        {
+            table.options["kafka_topic"] = table.topic
+            table.topic = valid("\(table.topic)@\(table.name)")
+        }
+    }
+
     /// Other bytes become `_`. A hash then keeps names apart, and gives the same name the same topic again.
     static func valid(_ name: String) -> String {
         let bytes: [UInt8] = name.utf8.map { byte in

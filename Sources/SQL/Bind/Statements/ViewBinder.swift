@@ -23,13 +23,14 @@ enum ViewBinder {
         try PlanCheck.check(query.visiblePlan, nil)
         let lowering = Lowering(
             mode: .maintained, owner: id, catalog: catalog, unshared: catalog.sharing == .withState ? unshared : nil)
-        let options: ViewOptions = try ViewOptions(create)
+        var options = try ViewOptions(create)
         lowering.closesWindows = options.closesWindows
         lowering.recursionLimit = options.recursionLimit
         let planning = Planning(.maintained, create.isMaterialized ? catalog : Catalog())
         var result: Lowered
         do throws(Failure) {
-            result = try lowering.lower(try planning.optimise(ArrivalOrder(mode: .maintained).apply(query.visiblePlan)))
+            let plan: Plan = try planning.optimise(ArrivalOrder(mode: .maintained).apply(query.visiblePlan))
+            result = try lowering.lower(create.isMaterialized ? try options.knownRows(of: plan, lowering) : plan)
             if lowering.usesClock {
                 throw .unsupported("this use of now() in a view", at: nil, hint: TemporalFilters.hint)
             }
@@ -49,6 +50,7 @@ enum ViewBinder {
             if binder.bindings.contains(where: { $0.key != $0.value.rawValue }) { relation.bindings = binder.bindings }
             relation.exclusions = binder.exclusions.isEmpty ? nil : binder.exclusions.sorted()
             relation.plugins = binder.calledPlugins
+            relation.onlyCalls = binder.onlyCalls
             return (Deployment(relation: relation, graph: Graph()), lowering)
         }
         var key = result.bestKey ?? []
@@ -73,6 +75,7 @@ enum ViewBinder {
         (relation.memory, relation.freshness) = (options.memory, options.freshness)
         if !planning.orders.isEmpty { relation.joinOrders = planning.orders }
         relation.plugins = binder.calledPlugins
+        relation.onlyCalls = binder.onlyCalls
         relation.exclusions = binder.exclusions.isEmpty ? nil : binder.exclusions.sorted()
         var deployment: Deployment = Deployment(relation: relation, graph: Graph(nodes: lowering.nodes))
         let notices: [String] =
@@ -82,12 +85,12 @@ enum ViewBinder {
         if options.isBackground { deployment.isBackground = true }
         guard catalog.sharing == .withState else { return (deployment, lowering) }
         // State that neither the operator nor the log can give again is of no use to new readers.
-        let lost: Set<OperatorID> = Supply(for: lowering.nodes, catalog).lost
+        let lost: Set<OperatorID> = Supply(for: lowering.nodes, catalog.state).lost
         if !lost.isEmpty { return try bind(create, statement, catalog: catalog, unshared: unshared.union(lost)) }
         deployment.relation.sharesState = true
         func lacksRecords(_ planned: Deployment) -> Bool {
             planned.relation.inheritance == nil
-                && catalog.outlook(of: planned).tablesRead.contains { catalog[$0]?.lostRows != nil }
+                && catalog.state.outlook(of: planned).tablesRead.contains { catalog[$0]?.lostRows != nil }
         }
         guard let old: Relation = catalog.replaced.flatMap({ catalog[$0] }), lacksRecords(deployment) else {
             return (deployment, lowering)

@@ -46,6 +46,9 @@ struct ViewOptions {
         }
     }
 
+    /// When the windows close, if an answer of a recorded function can change them even later.
+    private var closings: [EventTimeColumn]?
+
     var closesWindows: Bool { keep != nil || emitsOnClose != nil }
 
     private static func invalid(_ option: OptionSyntax, _ hint: String) -> Failure {
@@ -54,19 +57,41 @@ struct ViewOptions {
             at: option.location, hint: hint)
     }
 
+    /// The plan without the rows that must wait for answers to other rows.
+    mutating func knownRows(of plan: Plan, _ lowering: Lowering) throws(Failure) -> Plan {
+        guard let unknown = UnknownRows(lowering.catalog) else { return plan }
+        let rows: Plan = try unknown.guarded(plan)
+        guard let location: Int = emitsOnClose ?? keep?.location, case let fixed = try unknown.withoutAnswers(plan),
+            fixed != plan
+        else { return rows }
+        let trial = Lowering(mode: .maintained, owner: lowering.owner, catalog: lowering.catalog)
+        trial.closesWindows = true
+        guard try trial.lower(plan).eventTimes.isEmpty else { return rows }
+        let times: [EventTimeColumn] = try trial.closings(
+            of: try trial.lower(fixed), for: emitsOnClose == nil ? "keep" : "EMIT ON WINDOW CLOSE", at: location)
+        closings = times
+        return emitsOnClose == nil ? rows : try unknown.complete(rows, of: plan, times: times.map(\.column))
+    }
+
     /// The rows of the windows that the view shows.
     func windows(of all: Lowered, _ lowering: Lowering) throws(Failure) -> Lowered {
         var rows: Lowered = all
+        func times(for clause: String, at location: Int) throws(Failure) -> [EventTimeColumn] {
+            if let closings { closings } else { try lowering.closings(of: rows, for: clause, at: location) }
+        }
         if let location: Int = emitsOnClose {
             rows = lowering.gate(
-                .closes, rows, try lowering.closings(of: rows, for: "EMIT ON WINDOW CLOSE", at: location))
+                closings == nil ? .closes : .waits, rows, try times(for: "EMIT ON WINDOW CLOSE", at: location))
         }
-        guard let keep else { return rows }
-        var moments: [EventTimeColumn] = try lowering.closings(of: rows, for: "keep", at: keep.location)
-        for place in moments.indices {
-            moments[place].offset = Int64(clamping: Int128(moments[place].offset) + Int128(keep.length))
+        if let keep {
+            var moments: [EventTimeColumn] = try times(for: "keep", at: keep.location)
+            for place in moments.indices {
+                moments[place].offset = Int64(clamping: Int128(moments[place].offset) + Int128(keep.length))
+            }
+            rows = lowering.gate(.keeps, rows, moments)
         }
-        return lowering.gate(.keeps, rows, moments)
+        if closings != nil { rows.eventTimes = [] }
+        return rows
     }
 }
 

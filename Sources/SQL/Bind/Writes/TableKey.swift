@@ -95,7 +95,7 @@ extension Constraint {
 extension Catalog {
     /// The names of the constraints and unique indexes that a write to the table must know.
     package func rules(of id: RelationID) -> Set<String> {
-        let referring: [Constraint] = relations(with: .refers(id)).filter { $0.standby == nil }.flatMap {
+        let referring: [Constraint] = entries(with: .refers(id)).flatMap {
             $0.constraints ?? []
         }.filter { $0.target == id }
         let constraints: [Constraint] = referring + (self[id]?.constraints ?? [])
@@ -105,7 +105,7 @@ extension Catalog {
 
     /// The foreign keys that refer to a table.
     func foreignKeys(to id: RelationID) -> [ForeignKey] {
-        relations(with: .refers(id)).filter { $0.standby == nil }.flatMap { table in
+        entries(with: .refers(id)).flatMap { table in
             (table.constraints ?? []).filter { $0.target == id }.compactMap { ForeignKey($0, of: table, self) }
         }
     }

@@ -102,7 +102,7 @@ struct WriteBinder {
             return table
         }
         var keepsNewest: Bool = false
-        if case .upsert(_, _?)? = catalog.node(relation.node)?.kind { keepsNewest = true }
+        if case .upsert(_, _?)? = catalog.state.node(relation.node)?.kind { keepsNewest = true }
         return WriteTarget(
             relation: relation, schema: schema, checks: checks.sorted { $0.name < $1.name }, tables: [schema] + others,
             keepsNewest: keepsNewest, uniques: relation.uniqueKeys.filter { !$0.coversKey },
@@ -146,8 +146,9 @@ struct WriteBinder {
         let names: [String] =
             target.schema.primaryKey.isEmpty ? ["_partition", "_offset"] : readsOffset ? ["_offset"] : []
         let place: [ExpressionSyntax] = names.map { ExpressionSyntax(.column(qualifier: syntax.tableName, name: $0)) }
+        let reading: Catalog = rows == nil && !carries ? try readingWholeRows(of: target, syntax, assignments) : catalog
         var (rewrite, scope): (WritePlan.Rewrite, Scope) = try rewrite(
-            target, assignments, beside: [all] + place, QueryBinder(catalog: catalog, mode: .adHoc)
+            target, assignments, beside: [all] + place, QueryBinder(catalog: reading, mode: .adHoc)
         ) { items throws(Failure) in try found(by: syntax, items: items, from: rows) }
         rewrite.carried = rewrite.carried.dropLast(place.count)
         rewrite.readsOffset = readsOffset
@@ -155,6 +156,29 @@ struct WriteBinder {
             carries ? try scope.star(nil, at: -1)[rewrite.carried].map { scope.columns[$0] } : []
         return WritePlan(
             verb: verb, targets: [target], rewrite: rewrite, returning: try returning(syntax, target, carried))
+    }
+
+    /// A changed row is written whole. As in PostgreSQL, the client needs SELECT only on the columns that its statement reads.
+    private func readingWholeRows(of target: WriteTarget, _ syntax: TargetSyntax, _ assignments: [AssignmentSyntax])
+        throws(Failure) -> Catalog
+    {
+        let id: RelationID = target.relation.id
+        guard let lack: String = catalog.refusal?(.read, id), !target.schema.primaryKey.isEmpty,
+            let others = catalog.restriction
+        else { return catalog }
+        var part: Restriction = others(id) ?? Restriction(user: "", columns: [], rows: nil)
+        var own: Catalog = catalog
+        own.restriction = { [part] in $0 == id ? part : others($0) }
+        let values = assignments.map(\.value).filter { !$0.isDefault }.map { (expression: $0, alias: String?.none) }
+        do throws(Failure) {
+            _ = try QueryBinder(catalog: own, mode: .adHoc).bind(try found(by: syntax, items: values), isTop: true)
+        } catch {
+            throw error.code == .insufficientPrivilege && part.user.isEmpty
+                ? Failure(error.code, "permission denied: \(lack)") : error
+        }
+        part.columns = nil
+        own.restriction = { [part] in $0 == id ? part : others($0) }
+        return own
     }
 
     /// How old rows become new ones. `query` selects the `first` items, which begin with the old row, and the new values.
@@ -257,7 +281,7 @@ struct WriteBinder {
                 plan.targets.append(target)
                 continue
             }
-            guard let empty: Deployment = after[id]?.emptied(in: after) else { continue }
+            guard let empty: Deployment = after[id]?.emptied(in: after.state) else { continue }
             for operation in [CatalogOperation.drop([id]), .create(empty)] {
                 after.apply(operation)
                 plan.operations.append(operation)

@@ -17,13 +17,15 @@ from .release import Release
 class DataprismCredentials(PostgresCredentials):
     gate: bool = True
     keep: str = "1 hour"
+    consent: bool = False
+    accept: str = ""
 
     @property
     def type(self) -> str:
         return "dataprism"
 
     def _connection_keys(self) -> tuple[str, ...]:
-        return (*super()._connection_keys(), "gate", "keep")
+        return (*super()._connection_keys(), "gate", "keep", "consent", "accept")
 
     def connect(self) -> psycopg.Connection:
         """Unlike dbt's driver, this one sends arguments apart from the statement. So a project may be longer than a statement."""
@@ -57,7 +59,7 @@ class DataprismAdapter(PostgresAdapter):
         target, project = config.credentials, getattr(config, "project_name", "")
         if target.search_path not in (None, "", "public"):
             raise DbtConfigError(f"A release cannot use the profile's search_path ({target.search_path}). Remove it, and name the schemas in the models.")
-        self.release = self.connections.pending = Release(target.connect, f"dbt {project} in {target.schema}", target.keep)
+        self.release = self.connections.pending = Release(target.connect, f"dbt {project} in {target.schema}", target.keep, target.consent, target.accept)
 
     @available
     def declare(self, node: str, relation: BaseRelation, kind: str, body: str, config: Any, caller: Callable[[], str]) -> str:

@@ -22,8 +22,9 @@ class ReleaseError(DbtDatabaseError):
 
 
 class Release:
-    def __init__(self, connect: Callable[[], psycopg.Connection], file: str, keep: str) -> None:
-        self.connect, self.file, self.keep = connect, file, keep
+    def __init__(self, connect: Callable[[], psycopg.Connection], file: str, keep: str, consent: bool, accept: str) -> None:
+        self.connect, self.file = connect, file
+        self.options = f"keep = {quote(keep)}" + (", consent = true" if consent else "") + (f", accept = {quote(accept)}" if accept else "")
         # Each comes behind those that it reads.
         self.models: dict[str, Model] = {}
         # The last is the newest. Others are kept while queries read them.
@@ -86,7 +87,7 @@ class Release:
 
     def stage(self, drops: bool) -> Staged:
         """Builds what has changed. With `drops`, the project's other relations go."""
-        options = f"keep = {quote(self.keep)}" + (f", file = {quote(self.file)}" if drops else "")
+        options = self.options + (f", file = {quote(self.file)}" if drops else "")
         (number, _, changes), = self.run(f"STAGE RELEASE $1 WITH ({options})", "".join(model.text for model in self.models.values()))
         staged = Staged(number, set(self.models), notices=self.notices)
         self.stagings.append(staged)

@@ -1,0 +1,391 @@
+/// All relations and their names: the result of all changes, in order.
+///
+/// The control log's fold keeps it. Names are unique over all kinds. A copy shares
+/// all that it does not change, so a change costs little in a large catalog.
+package struct CatalogState: Sendable {
+    /// Tables, views and sinks that may be there together. More are refused when they are created.
+    package static let relationsMax = 100_000
+
+    package private(set) var relations: Listing<Relation> = Listing()
+    /// See ``show(former:)``.
+    private var former: [RelationID: Relation] = [:]
+    /// By name, as folded by SQL (lower case unless quoted).
+    package private(set) var bindings: SortedMap<String, RelationID> = SortedMap()
+    /// For each name of a function in SQL, the ``FunctionHead/signature``s that it has in any schema.
+    private(set) var signatures: [String: Set<String>] = [:]
+    /// The schemas of SQL, by name.
+    package private(set) var namespaces: [String: Namespace] = CatalogState.firstNamespaces
+    private static let firstNamespaces: [String: Namespace] = [
+        Namespace.standard: Namespace(name: Namespace.standard, number: 0)
+    ]
+    /// By name.
+    package private(set) var connections: [String: Connection] = [:]
+    /// By topic, the amendments of its last table, which was dropped. The next table over it gets them.
+    package private(set) var leftAmendments: [String: [Amendment]] = [:]
+    /// Topics of the log that are being deleted. No new relation can use them until they are gone.
+    package private(set) var deletedTopics: Set<String> = []
+    /// The oldest first.
+    package private(set) var commits: [PendingCommit] = []
+    /// The next operator id to assign. Ids are never reused, not even after a drop.
+    package private(set) var nextOperator = 1
+    /// The deployed nodes. They are not encoded with the catalog: see ``restore(nodes:)``.
+    private(set) var graph: Listing<GraphNode> = Listing()
+    package private(set) var releases: Releases = Releases()
+    /// What new relations may read of these nodes.
+    package private(set) var known: KnownNodes = KnownNodes()
+    /// Whether new ids get a number. Without one, they are the names, as up to wire version 6.
+    package var numbersIDs: Bool = false
+
+    package init() {}
+
+    /// All nodes in the order of their deployment, which is a topological order. The first call after a change copies them.
+    package var nodes: [GraphNode] { graph.values }
+
+    /// All relations in order of creation. The first call after a change copies them.
+    package var ordered: [Relation] { relations.values }
+
+    /// Everything but the relations and their nodes.
+    package var bare: CatalogState {
+        var bare: CatalogState = self
+        bare.relations = Listing()
+        bare.bindings = SortedMap()
+        bare.signatures = [:]
+        bare.restore(nodes: [])
+        return bare
+    }
+
+    /// Gives a decoded catalog more of its relations.
+    package mutating func restore(relations more: [Relation]) {
+        for relation in more { add(relation) }
+    }
+
+    /// Gives a decoded catalog its nodes.
+    package mutating func restore(nodes: [GraphNode]) {
+        graph = Listing()
+        known = KnownNodes()
+        for node in nodes { add(node) }
+    }
+
+    private mutating func add(_ relation: Relation) {
+        relations.add(relation, rank: relation.sequence)
+        bindings[relation.name] = relation.id
+        note(relation)
+    }
+
+    private mutating func add(_ node: GraphNode) {
+        graph.add(node)
+        noteKnown(node)
+    }
+
+    private mutating func noteKnown(_ node: GraphNode) {
+        let owner: Relation? = relations[node.owner]
+        known.add(node, cut: owner?.node == node.id ? owner?.lostRows : nil)
+    }
+
+    package subscript(id: RelationID) -> Relation? { former[id] ?? relations[id] }
+
+    package subscript(named name: String) -> Relation? { bindings[name].flatMap { self[$0] } }
+
+    /// The ids of all that can be looked up, also under a former name.
+    package var ids: Set<RelationID> { Set(relations.keys).union(former.keys) }
+
+    private mutating func note(_ relation: Relation) {
+        if let head: FunctionHead = relation.function { signatures[head.name, default: []].insert(head.signature) }
+    }
+
+    /// What to call a relation or its dead letters in a message, even if it is gone.
+    package func name(of id: RelationID) -> String {
+        if let owner: String = id.ownerOfDeadLetters { return name(of: RelationID(owner)) + RelationID.deadSuffix }
+        return self[id]?.name ?? id.label
+    }
+
+    /// The id for the next relation that is created.
+    package func newID(for name: String) -> RelationID {
+        guard numbersIDs else { return RelationID(name) }
+        var id: RelationID = RelationID(name, number: nextOperator)
+        // An id without a number may look like one that has one.
+        while self[id] != nil { id = RelationID(id.rawValue, number: nextOperator) }
+        return id
+    }
+
+    package mutating func apply(_ operation: CatalogOperation) {
+        switch operation {
+        case .create(let deployment): apply(deployment)
+        case .drop(let ids): remove(Set(ids))
+        case .own(let id, let owner): update(id) { $0.owner = owner }
+        case .index(let id, let name, let index): update(id) { $0.setIndex(named: name, to: index) }
+        case .limit(let id, let memory): update(id) { $0.memory = memory }
+        case .promise(let id, let freshness): update(id) { $0.freshness = freshness }
+        case .bind(let id, let name, let statement):
+            guard let before: String = self[id]?.name else { return }
+            (bindings[before], bindings[name]) = (nil, id)
+            update(id) { $0.rename(to: name, statement: statement) }
+            spreadName(ofType: id)
+        case .setDeadLetters(let id, let areDropped): update(id) { $0.dropsDeadLetters = areDropped ? true : nil }
+        case .order(let id, let orders): update(id) { $0.orders = orders == SinkOrders() ? nil : orders }
+        case .move(let id, let schema, let name, let statement):
+            apply(.bind(id, name: Namespace.fullName(name, in: schema), statement: statement))
+            update(id) { $0.schemaName = schema }
+            spreadName(ofType: id)
+        case .setSchema(let namespace):
+            namespaces[namespace.name] = namespace
+            nextOperator = max(nextOperator, namespace.number + 1)
+        case .dismiss(let id, let amendment):
+            update(id) { table in if let schema = table.schema { table.set(schema: schema.amended(by: amendment)) } }
+        case .deleteTopics(let names):
+            deletedTopics.formUnion(names)
+            for name in names { leftAmendments[name] = nil }
+        case .topicsDeleted(let names): deletedTopics.subtract(names)
+        case .commit(let commit): commits.append(commit)
+        case .committed(let id): commits.removeAll { $0.id == id }
+        case .dropSchema(let name): namespaces[name] = nil
+        case .connection(let name, let connection):
+            connections[name] = connection
+            nextOperator = max(nextOperator, (connection?.number ?? 0) + 1)
+        case .comment(let id, let part, let text): update(id) { $0.set(comment: text, on: part) }
+        case .addConstraint(let id, let constraint):
+            update(id) { $0.constraints = ($0.constraints ?? []) + [constraint] }
+        case .dropConstraint(let id, let name): update(id) { $0.removeConstraints { $0.name == name } }
+        case .release(let release):
+            releases.set(release)
+            releases.forgetFiles { [bindings] in bindings[$0] == nil }
+        case .setOptions(let id, let options, let statement):
+            update(id) { table in
+                guard var schema: TableSchema = table.schema else { return }
+                schema.options = options
+                table.set(schema: schema)
+                table.statement = statement
+            }
+        case .standBy(let id, let standby):
+            update(id) { $0.standby = standby }
+            for input in standby == nil ? relations[id]?.dependencies ?? [] : [] { spreadName(ofType: input) }
+        }
+    }
+
+    /// Columns hold their enum, so they get its new name.
+    private mutating func spreadName(ofType id: RelationID) {
+        guard let own: Relation = relations[id], let type: EnumType = own.enumType else { return }
+        for user in dependents(of: [id]) {
+            update(user) { relation in
+                for (place, column) in relation.columns.enumerated() where column.modifier?.enumType == type {
+                    relation.columns[place].modifier = .enumeration(
+                        EnumType(oid: type.oid, schema: own.schemaName, name: own.localName, labels: type.labels))
+                }
+            }
+        }
+    }
+
+    /// Lets queries find a relation under its former name, or after it was dropped.
+    package mutating func show(former relation: Relation) {
+        former[relation.id] = relation
+        bindings[relation.name] = relation.id
+        note(relation)
+    }
+
+    private mutating func update(_ id: RelationID, _ change: (inout Relation) -> Void) {
+        relations.update(id, change)
+        if relations[id] != nil { former[id] = nil }
+    }
+
+    package mutating func apply(_ deployment: Deployment) {
+        let relation = deployment.relation
+        if let topic: String = relation.schema?.topic { leftAmendments[topic] = nil }
+        former[relation.id] = nil
+        add(relation)
+        // The number in its id is used up, although it has no operator.
+        if relation.hasNumber, deployment.graph.nodes.isEmpty { nextOperator += 1 }
+        for node in deployment.graph.nodes {
+            add(node)
+            nextOperator = max(nextOperator, node.id.rawValue + 1)
+        }
+        if relation.schema == nil ? relation.inheritance != nil : relation.cut != nil { noteHeirs(deployment) }
+    }
+
+    /// The operators of a new version that take the state of former ones have seen deleted records, too.
+    private mutating func noteHeirs(_ deployment: Deployment) {
+        let heirs: [Int] = deployment.relation.inheritance?.operators.keys.sorted() ?? []
+        var (open, seen): ([RelationID], Set<RelationID>) = (deployment.relation.dependencies, [])
+        var changed: Set<OperatorID> = []
+        while let id: RelationID = open.popLast() {
+            guard seen.insert(id).inserted, let input: Relation = relations[id] else { continue }
+            open += input.dependencies
+            guard let cut: Relation.Cut = input.lostRows, let node: OperatorID = input.node else { continue }
+            update(id) { $0.cut?.heirs = (cut.heirs ?? []) + heirs }
+            changed.insert(node)
+        }
+        reviewKnown(from: changed)
+    }
+
+    /// The tables of these nodes have lost rows. That changes what may be shared behind them.
+    private mutating func reviewKnown(from sources: Set<OperatorID>) {
+        let behind: [GraphNode] = nodes(from: sources)
+        for node in behind.reversed() { known.remove(node.id) }
+        for node in behind { noteKnown(node) }
+    }
+
+    /// Removes relations with their nodes. Nodes that other relations share go to the first of these.
+    package mutating func remove(_ ids: Set<RelationID>) {
+        leftAmendments = amendments(leftBy: ids)
+        let gone: [Relation] = ids.compactMap { self[$0] }
+        for relation in gone {
+            bindings[relation.name] = nil
+            former[relation.id] = nil
+            relations.remove(relation.id)
+        }
+        if gone.contains(where: { $0.function != nil }) {
+            signatures = [:]
+            for function in relations.all(with: .function) { note(function) }
+        }
+        for id in ids {
+            for table in relations.all(with: .refers(id)) {
+                update(table.id) { $0.removeConstraints { $0.target == id } }
+            }
+        }
+        // Goes backwards, so that a node's consumers come before it.
+        for node in nodes(ownedBy: ids).reversed() {
+            if let heir: RelationID = graph.first(with: .reads(node.id), where: { _ in true })?.owner {
+                graph.update(node.id) { $0.owner = heir }
+                known.give(node.id, to: heir)
+            } else {
+                graph.remove(node.id)
+                known.remove(node.id)
+            }
+        }
+    }
+
+    /// The table's records were deleted up to this append time.
+    package mutating func cut(_ table: RelationID, upTo time: Int64) {
+        let next: Int = nextOperator
+        let before: Relation.Cut? = relations[table]?.cut
+        update(table) { $0.cut = Relation.Cut(nextOperator: next, time: max(time, $0.cut?.time ?? 0)) }
+        // Sharing depends on the operators that have seen the records, and not on the time.
+        guard before?.nextOperator != next || before?.heirs != nil else { return }
+        if let node: OperatorID = relations[table]?.node { reviewKnown(from: [node]) }
+    }
+
+    /// The value of ``Relation/since`` for a relation that is created now.
+    package func since(_ relation: Relation) -> Int64? {
+        var (open, seen) = (relation.dependencies, Set<RelationID>())
+        var times: [Int64?] = []
+        while let id = open.popLast() {
+            guard seen.insert(id).inserted, let input = self[id] else { continue }
+            if input.isInlined { open += input.dependencies } else { times += [input.lostRows?.time, input.since] }
+        }
+        return relation.isInlined ? nil : times.compactMap { $0 }.max()
+    }
+}
+
+extension CatalogState: Hashable {
+    // The rest follows from these.
+    package static func == (first: CatalogState, second: CatalogState) -> Bool {
+        // Each prepared statement asks. Arrays that share their memory are compared in no time.
+        first.nextOperator == second.nextOperator && (first.ordered == second.ordered || first.byID == second.byID)
+            && first.nodes == second.nodes
+            && first.namespaces == second.namespaces && first.connections == second.connections
+            && first.releases == second.releases
+    }
+
+    package func hash(into hasher: inout Hasher) {
+        hasher.combine(byID)
+        hasher.combine(nextOperator)
+        hasher.combine(nodes)
+    }
+
+    private var byID: [RelationID: Relation] { Dictionary(uniqueKeysWithValues: ordered.map { ($0.id, $0) }) }
+}
+
+extension CatalogState: Codable {
+    private enum CodingKeys: String, CodingKey {
+        case relations, leftAmendments, deletedTopics, nextOperator, namespaces, connections, releases, commits
+    }
+
+    package init(from decoder: any Decoder) throws {
+        let values = try decoder.container(keyedBy: CodingKeys.self)
+        nextOperator = try values.decode(Int.self, forKey: .nextOperator)
+        namespaces = try values.decodeIfPresent([String: Namespace].self, forKey: .namespaces) ?? Self.firstNamespaces
+        releases = try values.decodeIfPresent(Releases.self, forKey: .releases) ?? Releases()
+        connections = try values.decodeIfPresent([String: Connection].self, forKey: .connections) ?? [:]
+        leftAmendments = try values.decodeIfPresent([String: [Amendment]].self, forKey: .leftAmendments) ?? [:]
+        deletedTopics = try values.decodeIfPresent(Set<String>.self, forKey: .deletedTopics) ?? []
+        commits = try values.decodeIfPresent([PendingCommit].self, forKey: .commits) ?? []
+        let all: [RelationID: Relation] = try values.decode([RelationID: Relation].self, forKey: .relations)
+        restore(relations: all.values.sorted { $0.sequence < $1.sequence })
+    }
+
+    package func encode(to encoder: any Encoder) throws {
+        var values = encoder.container(keyedBy: CodingKeys.self)
+        try values.encode(byID, forKey: .relations)
+        try values.encode(nextOperator, forKey: .nextOperator)
+        if !leftAmendments.isEmpty { try values.encode(leftAmendments, forKey: .leftAmendments) }
+        if !deletedTopics.isEmpty { try values.encode(deletedTopics.sorted(), forKey: .deletedTopics) }
+        if !commits.isEmpty { try values.encode(commits, forKey: .commits) }
+        if !connections.isEmpty { try values.encode(connections, forKey: .connections) }
+        if namespaces != Self.firstNamespaces { try values.encode(namespaces, forKey: .namespaces) }
+        if !releases.all.isEmpty { try values.encode(releases, forKey: .releases) }
+    }
+}
+
+/// One step of a change of the catalog. All steps of a change are accepted together, and take effect at one epoch.
+package enum CatalogOperation: Hashable, Sendable, Codable {
+    /// It may read what earlier steps have created.
+    case create(Deployment)
+    /// Dependents first.
+    case drop([RelationID])
+    /// Gives the relation another name. `statement` is its CREATE statement with that name.
+    case bind(RelationID, name: String, statement: String)
+    /// Says whether a table's dead letters go with their records.
+    case setDeadLetters(RelationID, areDropped: Bool)
+    /// Sets ``Relation/memory``.
+    case limit(RelationID, memory: Int?)
+    /// Sets ``Relation/freshness``.
+    case promise(RelationID, freshness: Int64?)
+    /// Puts an index in the place of the one with this name, if there is one. nil drops it.
+    case index(RelationID, name: String, RelationIndex?)
+    /// Sets ``Relation/orders``.
+    case order(RelationID, SinkOrders)
+    /// Sets ``Relation/owner``.
+    case own(RelationID, owner: String?)
+    /// Like `bind`, into another schema. `name` is the name within it.
+    case move(RelationID, schema: String, name: String, statement: String)
+    /// Creates the schema, or changes the one that has its name.
+    case setSchema(Namespace)
+    /// It must be empty.
+    case dropSchema(String)
+    /// Creates or changes the connection with this name. nil drops it.
+    case connection(String, Connection?)
+    /// nil removes the comment.
+    case comment(RelationID, RelationPart, text: String?)
+    case addConstraint(RelationID, Constraint)
+    case dropConstraint(RelationID, name: String)
+    /// Adds an amendment that voids only dead letters. No row changes, so the table needs no new version.
+    case dismiss(RelationID, Amendment)
+    /// Stores the record of a release, in the place of the one with its number.
+    case release(Release)
+    /// Gives a table options that read the same rows, such as another retention, and the statement that says so.
+    case setOptions(RelationID, [String: String], statement: String)
+    /// Sets ``Relation/standby``. The version that serves in its place gets its grants.
+    case standBy(RelationID, Standby?)
+    /// Adds topics that no table reads to ``CatalogState/deletedTopics``.
+    case deleteTopics([String])
+    /// Says that they are gone.
+    case topicsDeleted([String])
+    /// Adds to ``CatalogState/commits``.
+    case commit(PendingCommit)
+    /// Says that its rows are in their topics.
+    case committed(Int64)
+}
+
+extension [CatalogOperation] {
+    package var deployments: [Deployment] {
+        compactMap { if case .create(let deployment) = $0 { deployment } else { nil } }
+    }
+
+    /// The pairs of versions that it exchanges, in a switch or a rollback.
+    package var handovers: [(from: RelationID, to: RelationID)] {
+        compactMap {
+            if case .standBy(let id, let standby) = $0, let heir = standby?.serving { (id, heir) } else { nil }
+        }
+    }
+
+    package var dropped: [RelationID] { flatMap { if case .drop(let ids) = $0 { ids } else { [RelationID]() } } }
+}

@@ -1,0 +1,15 @@
+/// The catalog, whole or as one client sees it.
+package protocol CatalogView: Sendable {
+    var state: CatalogState { get }
+    /// What to call a relation in a message.
+    func name(of id: RelationID) -> String
+}
+
+extension CatalogView {
+    /// The names of relations, sorted.
+    package func names(of ids: some Sequence<RelationID>) -> [String] { ids.map(name(of:)).sorted() }
+}
+
+extension CatalogState: CatalogView {
+    package var state: CatalogState { self }
+}

@@ -1,0 +1,29 @@
+extension Release {
+    /// What the release of a file or a project holds besides relations, and what its user has agreed to.
+    package struct Terms: Hashable, Sendable, Codable {
+        /// Whether each harmful effect must be accepted. Otherwise most are only warned of.
+        package var needsConsent: Bool = false
+        /// The ids of effects, such as `drop:orders.email`.
+        package var accepted: [String] = []
+        package var isForced: Bool = false
+        /// Statements about roles, grants and policies. They take effect with the switch.
+        package var rights: [String] = []
+        /// Whether its relations have no other grants and policies than these.
+        package var hasAllRights: Bool = false
+        /// What a rollback runs instead.
+        package var formerRights: [String] = []
+        /// The connections that it changes, as the version has them that does not serve.
+        package var connections: [Connection] = []
+
+        package init() {}
+
+        /// What the user has said becomes of a relation or a column: its new name, or an empty text if it is dropped.
+        package func fate(of name: String) -> String? {
+            let start: String = "rename:\(name)="
+            return accepted.last { $0.hasPrefix(start) }.map { String($0.dropFirst(start.count)) }
+                ?? (accepted.contains("drop:\(name)") ? "" : nil)
+        }
+    }
+
+    package var stoppedSinks: [Deployment] { members.compactMap { $0.old?.stopped ?? $0.new?.stopped } }
+}

@@ -1,0 +1,142 @@
+internal import Dataflow
+internal import Lake
+
+/// A partition spec of a table, for writing.
+struct IcebergPartitions {
+    let id: Int
+    let fields: [JSONTree]
+    private let transforms: [PartitionTransform]
+
+    /// Each gets its own file.
+    private static let touchedMax: Int = 10_000
+
+    init(_ id: Int, of table: IcebergTable) throws {
+        self.id = id
+        fields =
+            table.metadata["partition-specs"].elements.first { $0["spec-id"].integer == id }?["fields"].elements ?? []
+        transforms = try fields.map {
+            try Self.transform($0["transform"].string ?? "", of: table.field($0["source-id"].integer ?? 0))
+        }
+    }
+
+    private static func transform(_ name: String, of field: JSONTree) throws -> PartitionTransform {
+        guard let found = PartitionTransform(name, of: IcebergSchema.column(field).type) else {
+            throw LakeError(
+                .lasting,
+                "a sink cannot partition by \(name) of column \(field["name"].json), which is \(field["type"].json); choose other partitions"
+            )
+        }
+        return found
+    }
+
+    /// The fields of a spec for the option `partition_by`.
+    static func fields(_ option: String, over schema: JSONTree) throws -> [JSONTree] {
+        var taken: Set<String?> = []
+        return try option.matches(of: /[^,(\s][^,(]*(?:\([^)]*\))?/).enumerated().map { place, match in
+            let words: [String] = match.output.matches(of: /"([^"]+)"|[^(),\s]+/).map { String($0.1 ?? $0.0) }
+            let name: String =
+                words.count < 2 ? "identity" : words[0].lowercased() + (words.count > 2 ? "[\(words[1])]" : "")
+            guard words.count <= 3,
+                let source: JSONTree = schema["fields"].elements.first(where: { $0["name"].string == words.last })
+            else {
+                throw LakeError(
+                    .lasting,
+                    "\"\(match.output)\" in partition_by names no column; write it like 'region, day(placed), bucket(8, id)'"
+                )
+            }
+            _ = try transform(name, of: source)
+            let label: String = words.count == 1 ? words[0] : "\(words[words.count - 1])_\(words[0].lowercased())"
+            guard taken.insert(label).inserted,
+                words.count == 1 || schema["fields"].elements.allSatisfy({ $0["name"].string != label })
+            else {
+                throw LakeError(
+                    .lasting,
+                    "partition_by needs the name \"\(label)\", which a column or another partition has; leave one out")
+            }
+            return [
+                "source-id": source["id"], "field-id": .number(1000 + place), "transform": .text(name),
+                "name": .text(label),
+            ]
+        }
+    }
+
+    /// Divides rows that have these fields.
+    func split(_ rows: [Delta], _ written: [LakeField]) throws -> [(IcebergFile.Partition, [Delta])] {
+        guard !fields.isEmpty else { return [(.init(spec: id), rows)] }
+        let places: [Int?] = fields.map { field in written.firstIndex { $0.id == field["source-id"].integer } }
+        var all: [[UInt8]: [Delta]] = [:]
+        var key: [UInt8] = []
+        for delta in rows {
+            var own: [[UInt8]: [Int32]] = [:]
+            for row in 0..<delta.count {
+                key.removeAll(keepingCapacity: true)
+                for (transform, place) in zip(transforms, places) {
+                    Self.append(transform.apply(to: place.map { delta.columns[$0].datum(at: row) } ?? .null), to: &key)
+                }
+                own[key, default: []].append(Int32(row))
+            }
+            for (key, rows) in own { all[key, default: []].append(rows.withUnsafeBufferPointer(delta.gather)) }
+            guard all.count <= Self.touchedMax else {
+                throw LakeError(
+                    .lasting,
+                    "one batch has rows for more than \(Self.touchedMax) partitions; give the table coarser ones")
+            }
+        }
+        return all.map { (.init(spec: id, avro: $0), $1) }
+    }
+
+    // MARK: In manifests
+
+    /// Avro allows few characters in names.
+    private static func name(of field: JSONTree) -> String {
+        (field["name"].string ?? "").unicodeScalars.enumerated().map { place, sign in
+            if ("0"..."9").contains(sign) { return place == 0 ? "_\(sign)" : String(sign) }
+            return sign.properties.isAlphabetic || sign == "_"
+                ? String(sign) : "_x" + String(sign.value, radix: 16, uppercase: true)
+        }.joined()
+    }
+
+    var avroFields: [(name: String, id: Int, type: JSONTree)] {
+        zip(fields, transforms).map { field, transform in
+            let type: JSONTree =
+                switch transform.type {
+                case .date: ["type": "int", "logicalType": "date"]
+                case .timestamp, .timestamptz:
+                    [
+                        "type": "long", "logicalType": "timestamp-micros",
+                        "adjust-to-utc": .word("\(transform.type == .timestamptz)"),
+                    ]
+                default: .text(LakeField(ColumnSchema(name: "", type: transform.type), id: 0).typeName)
+                }
+            return (Self.name(of: field), field["field-id"].integer ?? 0, ["null", type])
+        }
+    }
+
+    /// The same partition, in the one form that is written and compared.
+    func written(_ partition: IcebergFile.Partition) throws -> IcebergFile.Partition {
+        guard !partition.values.isEmpty else { return partition }
+        let members: [String: JSONTree] = partition.values.withUnsafeBytes { JSONTree(json: JSONB($0)) }.members
+        var own = IcebergFile.Partition(spec: id)
+        for (field, transform) in zip(fields, transforms) {
+            guard let value: JSONTree = members[Self.name(of: field)] ?? members[field["name"].string ?? ""] else {
+                throw LakeError(
+                    .lasting,
+                    "a manifest lacks the partition field \(field["name"].json); let another engine rewrite the manifests"
+                )
+            }
+            Self.append(
+                value == .null
+                    ? .null
+                    : try TextFormat.parse(
+                        value.string ?? value.json, as: value.integer == nil ? transform.type : .bigint), to: &own.avro)
+        }
+        return own
+    }
+
+    private static func append(_ value: Datum, to bytes: inout [UInt8]) {
+        bytes.append(signed: value.isNull ? 0 : 1)
+        if case .text(let text) = value { bytes.append(counted: text.utf8) }
+        if case .boolean(let truth) = value { bytes.append(truth ? 1 : 0) }
+        if let number: Int64 = PartitionTransform.whole(value) { bytes.append(signed: Int(number)) }
+    }
+}

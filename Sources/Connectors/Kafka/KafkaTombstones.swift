@@ -1,0 +1,53 @@
+internal import Actors
+internal import Dataflow
+internal import Log
+
+/// A compacted topic keeps its deletions only for a time. This tells when a source was behind for longer.
+struct KafkaTombstones {
+    /// In microseconds.
+    private let life: Int64
+    private var hasTold: Bool = false
+
+    /// nil unless the table has a key, and its topic is known to be compacted.
+    init?(of table: TableSchema, _ asker: KafkaConsumer) async throws(ConnectorError) {
+        guard !table.primaryKey.isEmpty else { return nil }
+        let settings: [String: String]
+        do { settings = try await asker.configurations(of: [table.kafkaTopic])[table.kafkaTopic] ?? [:] } catch {
+            // Not every service describes its topics.
+            guard error.code == .busy else { return nil }
+            throw ConnectorError(kafka: error)
+        }
+        guard settings["cleanup.policy"]?.contains("compact") == true,
+            let time: Int64 = settings["delete.retention.ms"].flatMap({ Int64($0) }).flatMap(KafkaTime.microseconds)
+        else { return nil }
+        life = time
+    }
+
+    /// Notes the time in the position, and returns what may be missing.
+    mutating func look(at cursors: [KafkaCursor], _ position: inout KafkaPosition, _ asker: KafkaConsumer)
+        async throws(ConnectorError) -> [(partition: Int, text: String)]
+    {
+        let now: Int64 = WallClock.microseconds
+        guard let last: Int64 = position.caughtUp, !cursors.allSatisfy(\.isCaughtUp) else {
+            if now - (position.caughtUp ?? 0) > life / 8 { position.caughtUp = now }
+            hasTold = false
+            return []
+        }
+        guard now - last > life, !hasTold else { return [] }
+        let young: [TopicPartition: Int64]
+        do {
+            young = try await asker.offsets(
+                cursors.map { TopicPartition($0.topic, $0.partition) }, at: .time(now - life))
+        } catch { throw ConnectorError(kafka: error) }
+        guard
+            let behind: KafkaCursor = cursors.first(where: {
+                young[TopicPartition($0.topic, $0.partition)] ?? 0 > $0.place.next
+            })
+        else { return [] }
+        hasTold = true
+        let text: String =
+            "deletions may be missing: the source was behind for longer than the topic's delete.retention.ms of \(life / 1000). "
+            + "To be sure of its rows, drop the source and its topic in the log, and create it again"
+        return [(behind.partition, text)]
+    }
+}

@@ -1,0 +1,120 @@
+package import Dataflow
+
+/// Whom a client has proved to be. What that allows is looked up anew for each statement.
+package enum Identity: Hashable, Sendable {
+    /// The node's own work, such as the pipeline that it is started with.
+    case node
+    /// Any client of a node that asks for no log-in.
+    case anyone
+    /// Whoever has the token in the node's file.
+    case keeper
+    /// By a password or a certificate.
+    case user(String)
+    /// By the token with this id.
+    case token(String)
+    /// The role that owns an alert. Only the node itself acts so.
+    case owner(String)
+    /// A user of an identity provider, until `expires`.
+    case guest(String, provider: String, roles: [String], expires: Int64)
+}
+
+/// What a session has set that decides which rows it gets.
+package struct SessionFacts: Hashable, Sendable {
+    /// That of `SET ROLE`.
+    package var role: String?
+    /// The application's own settings, such as `app.tenant`.
+    package var settings: [String: String] = [:]
+
+    package init() {}
+}
+
+package struct Client: Hashable, Sendable {
+    package static let node: Client = Client(.node, address: "")
+
+    package var identity: Identity
+    package var address: String
+    package var session = SessionFacts()
+    /// When the user was created that it has logged in as.
+    fileprivate var userCreated: Int64?
+
+    package init(_ identity: Identity, address: String) { (self.identity, self.address) = (identity, address) }
+
+    /// One that has logged in under this policy.
+    package init(_ identity: Identity, address: String, admittedBy policy: Policy) {
+        self.init(identity, address: address)
+        if case .user(let name) = identity { userCreated = policy.access[role: name]?.created }
+    }
+}
+
+/// All that decides who may do what, at one version of the control log.
+package final class Policy: Sendable {
+    package let access: Access
+    package let catalog: CatalogState
+    /// See ``Access/hasUsers``.
+    package let hasUsers: Bool
+    package let topics: SortedMap<String, ControlState.Topic>
+    /// By role, the grants that it has from holders of options, without their grantors.
+    private let passedOn: [String: Set<Grant>]
+    /// The ids of the relations with grants on columns.
+    let withColumnGrants: Set<String>
+
+    package init(_ state: ControlState) {
+        (access, catalog, topics, hasUsers) = (state.access, state.catalog, state.topics, state.access.hasUsers)
+        var passedOn: [String: Set<Grant>] = [:]
+        var withColumnGrants: Set<String> = []
+        for name in state.access.roleNames {
+            for grant in state.access[role: name]?.grants ?? [] where grant.isFiner {
+                if grant.grantor != nil { passedOn[name, default: []].insert(grant.given(by: nil)) }
+                if grant.column != nil { withColumnGrants.insert(grant.object ?? "") }
+            }
+        }
+        self.passedOn = passedOn
+        self.withColumnGrants = withColumnGrants
+    }
+
+    /// Whether the role itself has just this grant, from whomever.
+    func was(_ role: String, granted grant: Grant) -> Bool {
+        access[role: role]?.grants.contains(grant) == true || passedOn[role]?.contains(grant) == true
+    }
+
+    /// The one of these roles that has the option to grant this. nil if none has.
+    package func grantor(of grant: Grant, among roles: Set<String>) -> String? {
+        roles.filter { role in grant.neededOptions.contains { was(role, granted: $0) } }.min()
+    }
+
+    /// nil if the secret is no token, or has expired.
+    package func identity(ofToken secret: String, now: Int64) -> Identity? {
+        let hash: String = Token.hash(of: secret)
+        guard let token: Token = access.tokens[Token.id(ofHash: hash)], token.hash == hash, now < token.expires else {
+            return nil
+        }
+        return .token(token.id)
+    }
+
+    /// nil if the log-in is no longer valid. A connection may outlive its user, and a new one may have that name.
+    package func rights(ofClient client: Client, now: Int64) -> Rights? {
+        if case .user(let name) = client.identity, access[role: name]?.created != client.userCreated { return nil }
+        return rights(of: client.identity, now: now)?.with(client.session)
+    }
+
+    /// nil if it cannot log in.
+    package func rights(of identity: Identity, now: Int64) -> Rights? {
+        let rights: Rights
+        switch identity {
+        case .node, .anyone, .keeper: return Rights(self, user: Access.admin, roles: [Access.admin])
+        case .user(let name):
+            guard access[role: name]?.canLogIn == true else { return nil }
+            return Rights(self, user: name, roles: [name])
+        case .owner(let name): return Rights(self, user: name, roles: [name])
+        case .token(let id):
+            guard let token: Token = access.tokens[id], access[role: token.user]?.canLogIn == true else { return nil }
+            rights = Rights(self, user: token.user, roles: [token.user], scope: token.scope, expires: token.expires)
+        case .guest(let name, let provider, let roles, let expires):
+            guard access.providers.contains(where: { $0.name == provider }) else { return nil }
+            // A claim names groups. It cannot make its bearer another user.
+            let groups: [String] = roles.filter { $0 == Access.admin || access[role: $0]?.canLogIn == false }
+            rights = Rights(self, user: "\(provider):\(name)", roles: groups, expires: expires)
+        }
+        return now < rights.expires ? rights : nil
+    }
+}

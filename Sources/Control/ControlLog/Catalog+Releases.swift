@@ -1,0 +1,73 @@
+internal import Cluster
+package import Dataflow
+
+extension CatalogState {
+    /// Whether it is a new version that has never served.
+    package func isInOpenRelease(_ id: RelationID) -> Bool {
+        standsBy(id) && releases.open.contains { $0.members.contains { $0.new?.id == id } }
+    }
+
+    /// Why the fold of an earlier build, which knows one open release, refuses this record. nil if it does not.
+    package func obstacle(to release: Release) -> String? {
+        guard release.isOpen, let other: Release = releases.open.first(where: { $0.number != release.number }) else {
+            return nil
+        }
+        return "release \(other.number) (\(other.source)) of \"\(other.staged.user)\" is not over"
+    }
+}
+
+extension Release {
+    /// The version that does not serve.
+    func standing(_ member: Member) -> Version? { state == .switched ? member.old : member.new }
+
+    /// By their places among the members, the relations whose only version is to be built again.
+    var absentRelations: [Int: Relation] {
+        var absent: [Int: Relation] = [:]
+        for (place, member) in members.enumerated() where member.old == nil || member.new == nil {
+            absent[place] = standing(member)?.outdated
+        }
+        return absent
+    }
+}
+
+extension [CatalogOperation] {
+    /// Whether they let other versions serve, or give a sink another input.
+    package var switchVersions: Bool {
+        contains { operation in
+            switch operation {
+            case .create(let new): new.relation.history != nil
+            case .release(let own): own.isKept && !own.isOpen
+            default: false
+            }
+        }
+    }
+
+    /// Whether they need ``WireVersions/workflows``.
+    package var needWorkflows: Bool {
+        contains { operation in
+            switch operation {
+            case .create(let new):
+                new.relation.recorded != nil || new.relation.history?.inputs.contains { $0.tables != nil } == true
+            case .release(let own): own.isOutdated || own.failure != nil || own.erasure?.unreadRecords != nil
+            case .commit, .committed: true
+            default: false
+            }
+        }
+    }
+
+    /// Whether a build without releases could not read them.
+    var needReleases: Bool {
+        contains { operation in
+            switch operation {
+            case .create(let deployment): deployment.relation.schema?.amendments != nil
+            case .promise, .dismiss, .release, .setOptions, .standBy: true
+            default: false
+            }
+        }
+    }
+}
+
+extension WireVersions {
+    /// What a node must speak for several open releases, versions that are built again, and commits with a journal.
+    package static let workflows: Int = 10
+}

@@ -1,0 +1,240 @@
+internal import Actors
+internal import Cluster
+internal import Dataflow
+internal import FoundationEssentials
+package import Log
+
+/// Encodes records of the control log and the epoch log as JSON with sorted keys:
+/// `{"version":1,"kind":"deploy","body":{…}}`.
+package enum ControlCodec {
+    private static let version = 1
+
+    /// The kinds of records in the control topic. The last one belongs to the epochs' topic.
+    package enum Kind: String, Codable, CaseIterable {
+        case deploy, drop, suspend, resume, snapshot, trim, trap, access, state
+        case found, join, admit, leave, remove, lead, assign, place, drain, moveLead, rebalance
+        case epoch
+    }
+
+    private struct Header: Codable {
+        var version: Int
+        var kind: String
+    }
+
+    private struct Envelope<Body: Codable>: Codable {
+        var version: Int
+        var kind: String
+        var body: Body
+    }
+
+    package static func encode(_ record: ControlRecord) throws(CoordinationError) -> [UInt8] {
+        switch record {
+        case .change(let change): try encode(change)
+        case .suspend(let body): try encode(Envelope(version: version, kind: Kind.suspend.rawValue, body: body))
+        case .resume(let body): try encode(Envelope(version: version, kind: Kind.resume.rawValue, body: body))
+        case .snapshot(let body): try encode(Envelope(version: version, kind: Kind.snapshot.rawValue, body: body))
+        case .trim(let body): try encode(Envelope(version: version, kind: Kind.trim.rawValue, body: body))
+        case .trap(let body): try encode(Envelope(version: version, kind: Kind.trap.rawValue, body: body))
+        case .access(let body):
+            try encode(Envelope(version: body.wire, kind: Kind.access.rawValue, body: body))
+        case .cluster(let record): try encode(record)
+        case .state(let body):
+            // The first release would pass over what is suspended.
+            try encode(
+                Envelope(
+                    version: max(body.wire ?? 1, body.suspended == nil ? 1 : 2), kind: Kind.state.rawValue, body: body))
+        }
+    }
+
+    private static func encode(_ change: ControlRecord.Change) throws(CoordinationError) -> [UInt8] {
+        if change.wire >= WireVersions.operations {
+            // Earlier builds stop at a `deploy` that they cannot read. They would pass over a new kind.
+            try encode(Envelope(version: change.wire, kind: Kind.deploy.rawValue, body: change))
+        } else if change.operations.onlyCreate {
+            try encode(Envelope(version: change.wire, kind: Kind.deploy.rawValue, body: EarlierChange.Deploy(change)))
+        } else {
+            try encode(Envelope(version: version, kind: Kind.drop.rawValue, body: EarlierChange.Drop(change)))
+        }
+    }
+
+    private static func encode(_ record: ClusterRecord) throws(CoordinationError) -> [UInt8] {
+        switch record {
+        case .found(let body) where body.vnodes != nil:
+            // Earlier builds stop at a `drop` that they cannot read. Of a `found`, they would pass over the vnodes.
+            try encode(Envelope(version: WireVersions.nodeStreams, kind: Kind.drop.rawValue, body: body))
+        case .found(let body): try encode(Envelope(version: version, kind: Kind.found.rawValue, body: body))
+        case .join(let body): try encode(Envelope(version: version, kind: Kind.join.rawValue, body: body))
+        case .admit(let body): try encode(Envelope(version: version, kind: Kind.admit.rawValue, body: body))
+        case .leave(let body): try encode(Envelope(version: version, kind: Kind.leave.rawValue, body: body))
+        case .remove(let body): try encode(Envelope(version: version, kind: Kind.remove.rawValue, body: body))
+        case .lead(let body): try encode(Envelope(version: version, kind: Kind.lead.rawValue, body: body))
+        case .assign(let body): try encode(Envelope(version: version, kind: Kind.assign.rawValue, body: body))
+        case .place(let body): try encode(Envelope(version: version, kind: Kind.place.rawValue, body: body))
+        case .drain(let body): try encode(Envelope(version: version, kind: Kind.drain.rawValue, body: body))
+        case .moveLead(let body): try encode(Envelope(version: version, kind: Kind.moveLead.rawValue, body: body))
+        case .rebalance(let body): try encode(Envelope(version: version, kind: Kind.rebalance.rawValue, body: body))
+        }
+    }
+
+    /// A record of the next version that decides nothing. Tests of upgrades use it to see that other builds skip it.
+    package static func encodeHint(_ text: String) throws(CoordinationError) -> [UInt8] {
+        try encode(Envelope(version: WireVersions.current.highest + 1, kind: "hint", body: ["text": text]))
+    }
+
+    /// Decodes a record. It is `unknown` if this build does not understand it in full, because a later release added
+    /// its kind, version or content.
+    ///
+    /// A later release may add only fields to a ``ClusterRecord`` that decide nothing. So the record is folded without
+    /// them. In a change of the catalog, every field affects the rows of views.
+    package static func decode(_ bytes: [UInt8]) -> ControlEntry {
+        if let entry: ControlEntry = StatePieces.entry(bytes) { return entry }
+        let data = Data(bytes)
+        let header: Header
+        do {
+            header = try decoder.decode(Header.self, from: data)
+        } catch {
+            return .malformed("\(error)")
+        }
+        let unknown = ControlEntry.unknown(kind: header.kind, version: header.version)
+        do {
+            guard header.version <= WireVersions.current.highest, let record = try record(header, data) else {
+                return unknown
+            }
+            let again = try encode(record)
+            if again == bytes || JSONKeys(bytes).isCovered(by: JSONKeys(again)) { return .record(record) }
+            return if case .cluster(let record) = record { .extended(record) } else { unknown }
+        } catch {
+            return unknown
+        }
+    }
+
+    /// nil for a kind that is not known.
+    private static func record(_ header: Header, _ data: Data) throws -> ControlRecord? {
+        switch Kind(rawValue: header.kind) {
+        case .deploy:
+            var change: ControlRecord.Change =
+                header.version >= WireVersions.operations
+                ? try body(data) : try (body(data) as EarlierChange.Deploy).change
+            change.wire = max(change.wire, header.version)
+            return .change(change)
+        case .drop where header.version == WireVersions.nodeStreams: return .cluster(.found(try body(data)))
+        case .drop: return .change(try (body(data) as EarlierChange.Drop).change)
+        case .suspend: return .suspend(try body(data))
+        case .resume: return .resume(try body(data))
+        case .snapshot: return .snapshot(try body(data))
+        case .trim: return .trim(try body(data))
+        case .trap: return .trap(try body(data))
+        case .access: return .access(try body(data))
+        case .found: return .cluster(.found(try body(data)))
+        case .join: return .cluster(.join(try body(data)))
+        case .admit: return .cluster(.admit(try body(data)))
+        case .leave: return .cluster(.leave(try body(data)))
+        case .remove: return .cluster(.remove(try body(data)))
+        case .lead: return .cluster(.lead(try body(data)))
+        case .assign: return .cluster(.assign(try body(data)))
+        case .place: return .cluster(.place(try body(data)))
+        case .drain: return .cluster(.drain(try body(data)))
+        case .moveLead: return .cluster(.moveLead(try body(data)))
+        case .rebalance: return .cluster(.rebalance(try body(data)))
+        case .state: return .state(try body(data))
+        // Epochs have a topic of their own.
+        case .epoch, nil: return nil
+        }
+    }
+
+    private static func body<Body: Codable>(_ data: Data) throws -> Body {
+        try decoder.decode(Envelope<Body>.self, from: data).body
+    }
+
+    package static func encode(_ record: EpochRecord) throws(CoordinationError) -> [UInt8] {
+        try encode(Envelope(version: version, kind: Kind.epoch.rawValue, body: record))
+    }
+
+    /// nil for a record of another kind.
+    ///
+    /// - Throws: if only a later release can read the epoch. If this build skipped it, another epoch would get its
+    ///   number.
+    package static func decodeEpoch(_ bytes: [UInt8]) throws(CoordinationError) -> EpochRecord? {
+        let data = Data(bytes)
+        do {
+            guard try decoder.decode(Header.self, from: data).kind == Kind.epoch.rawValue else { return nil }
+        } catch {
+            return nil
+        }
+        do {
+            let envelope = try decoder.decode(Envelope<EpochRecord>.self, from: data)
+            if envelope.version == version { return envelope.body }
+        } catch {
+            throw CoordinationError(.log, "this build cannot read the newest epochs (\(error)): \(laterRelease)")
+        }
+        throw CoordinationError(.log, "this build cannot read the newest epochs: \(laterRelease)")
+    }
+
+    /// What to do about a record that this build cannot do without.
+    static let laterRelease = "run the release that wrote them, or a later one"
+
+    /// What to do about relations that this build cannot read.
+    package static func remedy(for gap: String) -> String {
+        (gap.contains("connector") ? "give it the connector's plug-in with --plugins, or " : "") + laterRelease
+    }
+
+    /// A sign of the coordinator of a term, in a topic of its own.
+    package static func encodeSign(term: Term) -> [UInt8] { Array("{\"term\":\(term)}".utf8) }
+
+    /// nil if the record is no sign.
+    package static func decodeSign(_ bytes: [UInt8]) -> Term? {
+        struct Sign: Codable { var term: Term }
+        do {
+            return try decoder.decode(Sign.self, from: Data(bytes)).term
+        } catch {
+            return nil
+        }
+    }
+
+    /// A question to the coordinator of a term, in the same topic.
+    package static func encodeQuestion(term: Term) -> [UInt8] { Array("{\"asked\":\(term)}".utf8) }
+
+    /// nil if the record is no question.
+    package static func decodeQuestion(_ bytes: [UInt8]) -> Term? {
+        struct Question: Codable { var asked: Term }
+        do {
+            return try decoder.decode(Question.self, from: Data(bytes)).asked
+        } catch {
+            return nil
+        }
+    }
+
+    private static func encode<Body>(_ envelope: Envelope<Body>) throws(CoordinationError) -> [UInt8] {
+        try encodeValue(envelope)
+    }
+
+    package static func encodeValue(_ value: some Encodable) throws(CoordinationError) -> [UInt8] {
+        let encoder = JSONEncoder()
+        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
+        encoder.nonConformingFloatEncodingStrategy = .convertToString(
+            positiveInfinity: "Infinity", negativeInfinity: "-Infinity", nan: "NaN")
+        do {
+            return Array(try encoder.encode(value))
+        } catch EncodingError.invalidValue(_, let context) where context.codingPath.isEmpty {
+            // Each value has its JSON, but the encoder does not write so many levels.
+            throw tooDeep
+        } catch {
+            throw CoordinationError(.refused, "the record cannot be encoded: \(error)")
+        }
+    }
+
+    package static func decodeValue<Value: Decodable>(_ bytes: [UInt8]) throws(CoordinationError) -> Value {
+        do {
+            return try decoder.decode(Value.self, from: Data(bytes))
+        } catch {
+            throw CoordinationError(.log, "a record cannot be read: \(error)")
+        }
+    }
+
+    private static var decoder: JSONDecoder {
+        let decoder = JSONDecoder()
+        decoder.nonConformingFloatDecodingStrategy = .convertFromString(
+            positiveInfinity: "Infinity", negativeInfinity: "-Infinity", nan: "NaN")
+        return decoder
+    }
+}

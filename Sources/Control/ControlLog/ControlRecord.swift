@@ -1,0 +1,169 @@
+package import Actors
+package import Cluster
+package import Dataflow
+package import Log
+
+/// A decision of the control log, `_dataprism.control`.
+///
+/// Anyone may append. A record names what it expects: a catalog version, a term, a generation or a life. The fold
+/// (``ControlState``) accepts it only if that is still true. So of two records with the same expectation, the first one
+/// wins on every node. The encoding is a stored format: kinds and keys are never renamed, and unknown kinds are skipped
+/// and reported.
+package enum ControlRecord: Hashable, Sendable {
+    case change(Change)
+    case suspend(Suspend)
+    case resume(Resume)
+    case snapshot(Snapshot)
+    case trim(Trim)
+    /// A node reports what ended its last process.
+    case trap(Trap)
+    case access(AccessChange)
+    case cluster(ClusterRecord)
+    /// The whole state before this record. Earlier records may then be trimmed.
+    case state(FoldedState)
+
+    /// A change of the catalog. It is accepted whole or not at all, and takes effect at one epoch.
+    package struct Change: Hashable, Sendable, Codable {
+        /// The catalog version at which this was decided.
+        package var after: Int64
+        /// The life that appended the record. nil only in logs that no node has joined.
+        package var author: Incarnation?
+        /// The node that the client asked, as its life. nil if that is the author.
+        package var askedOf: Incarnation?
+        package var operations: [CatalogOperation]
+        /// Where reading of the new tables' topics begins, as a frontier's token. Partitions that it does not name
+        /// begin at 0.
+        package var start: String
+        /// The number of partitions of each topic that is new here.
+        package var partitions: [String: Int]
+        /// The partitions of each new virtual topic: its files, or for Kafka the offsets at which they begin.
+        package var files: [String: [String]]
+        /// By new relation, what `operations` leave out. nil for nothing.
+        package var inherited: [RelationID: InheritedHistory]?
+        /// Rights that change in the same moment, after the relations. nil for none.
+        package var access: [AccessOperation]?
+        /// The version of the record. Nodes with a lower version skip it. So it counts only while none of them is a
+        /// member.
+        package var wire: Int = 1
+
+        /// A relation's place in the order of creation has 16 bits for its operation.
+        package static let operationsMax: Int = 1 << 16
+
+        private enum CodingKeys: String, CodingKey {
+            case after, author, askedOf, operations, start, partitions, files, inherited, access
+        }
+
+        package init(
+            after: Int64, operations: [CatalogOperation], start: Frontier = Frontier(), partitions: [String: Int] = [:],
+            files: [String: [String]] = [:], author: Incarnation? = nil, askedOf: Incarnation? = nil
+        ) {
+            self.after = after
+            self.author = author
+            self.askedOf = askedOf
+            self.operations = operations
+            self.start = start.token
+            self.partitions = partitions
+            self.files = files
+            if !operations.fitEarlierRecords { wire = WireVersions.operations }
+            if operations.needReleases { wire = WireVersions.releases }
+            if operations.needUnreadTopics { wire = WireVersions.unreadTopics }
+            if operations.needWholeDatabases { wire = WireVersions.wholeDatabases }
+            if operations.needWorkflows { wire = WireVersions.workflows }
+            if operations.needArchive { wire = WireVersions.archive }
+            if operations.deployments.contains(where: { $0.relation.schema?.needsExactRules == true }) {
+                wire = WireVersions.exactRules
+            }
+            for case .release(let own) in operations where own.terms != nil { wire = WireVersions.releaseTerms }
+        }
+    }
+
+    /// A change of roles and rights. It is accepted whole or not at all.
+    package struct AccessChange: Hashable, Sendable, Codable {
+        package var operations: [AccessOperation]
+        /// See ``Change/author``.
+        package var author: Incarnation?
+
+        package init(operations: [AccessOperation], author: Incarnation? = nil) {
+            (self.operations, self.author) = (operations, author)
+        }
+
+        /// See ``Change/wire``.
+        var wire: Int {
+            for case .grant(let grants, _, _) in operations where grants.contains(where: { $0.right == .execute }) {
+                return WireVersions.roleShares
+            }
+            for case .limit(_, let limit, _) in operations where limit.isShare { return WireVersions.roleShares }
+            return operations.contains(where: \.isFiner) ? WireVersions.finerRights : WireVersions.access
+        }
+    }
+
+    /// Views that a node has no memory for. They stay in the catalog, but neither they nor their readers have
+    /// operators.
+    package struct Suspend: Hashable, Sendable, Codable {
+        /// See ``Change/author``.
+        package var author: Incarnation?
+        /// Each view's place in the order of creation. It tells views apart whose ids have no number.
+        package var views: [RelationID: Int64]
+        /// The last epoch with correct rows. nil if there is none.
+        package var epoch: Epoch?
+        package var reason: String
+
+        package init(views: [RelationID: Int64], epoch: Epoch?, reason: String, author: Incarnation? = nil) {
+            self.author = author
+            self.views = views
+            self.epoch = epoch
+            self.reason = reason
+        }
+    }
+
+    /// Suspended views that are built again.
+    package struct Resume: Hashable, Sendable, Codable {
+        /// See ``Change/author``.
+        package var author: Incarnation?
+        /// See ``Change/askedOf``.
+        package var askedOf: Incarnation?
+        package var views: [RelationID]
+
+        private enum CodingKeys: String, CodingKey {
+            case author, askedOf
+            case views = "names"
+        }
+
+        package init(views: [RelationID], author: Incarnation? = nil, askedOf: Incarnation? = nil) {
+            self.author = author
+            self.askedOf = askedOf
+            self.views = views
+        }
+    }
+}
+
+/// The content of the control log at one offset.
+package enum ControlEntry: Hashable, Sendable {
+    case record(ControlRecord)
+    /// A later release has added fields that decide nothing. The record counts, but this build's fold lacks them.
+    case extended(ClusterRecord)
+    /// The state before this record follows in pieces.
+    case mark(StatePieces.Mark)
+    case piece(StatePieces.Piece)
+    /// A kind or version that this build does not know.
+    case unknown(kind: String, version: Int)
+    case malformed(String)
+
+    /// What can be folded of it.
+    package var record: ControlRecord? {
+        switch self {
+        case .record(let record): record
+        case .extended(let record): .cluster(record)
+        case .mark, .piece, .unknown, .malformed: nil
+        }
+    }
+}
+
+extension WireVersions {
+    /// Roles have shares of memory, disk and processor time.
+    static let roleShares: Int = 11
+    /// Releases hold rights and connections.
+    static let releaseTerms: Int = 11
+    /// The operators and types of this release.
+    package static let multiwayJoins: Int = 11
+}

@@ -1,0 +1,42 @@
+internal import Actors
+internal import Cluster
+internal import Dataflow
+package import Log
+
+/// Which topics the offsets of a frontier belong to.
+///
+/// Epochs forget a topic once no table reads it. It may then be deleted, and another one of its name begins at offset 0.
+extension ControlState {
+    /// The topic with this ``Topic/frontierName``.
+    package func topic(inFrontiers name: String) -> Topic? {
+        let own: Topic? = topics[name] ?? name.lastIndex(of: "@").flatMap { topics[String(name[..<$0])] }
+        return own?.frontierName == name ? own : nil
+    }
+
+    /// The part of a frontier of that control version whose topics have been read ever since.
+    package func part(of frontier: Frontier, since version: Int64) -> Frontier {
+        frontier.part(
+            of: frontier.topics.filter { name in
+                name == PlatformTopic.clock.topic || topic(inFrontiers: name)?.createdVersion ?? .max <= version
+            })
+    }
+
+    /// What a snapshot covers of today's topics. nil if its frontier cannot be read.
+    package func frontier(of snapshot: SnapshotManifest) -> Frontier? {
+        Frontier(token: snapshot.frontier).map { part(of: $0, since: snapshot.controlVersion) }
+    }
+}
+
+/// Something that follows from the catalog. It is worked out again only after a change.
+package struct ByCatalog<Value: Sendable>: Sendable {
+    private var known: (version: Int64, value: Value)?
+
+    package init() {}
+
+    package mutating func callAsFunction(_ state: ControlState, _ make: (ControlState) -> Value) -> Value {
+        if let known, known.version == state.catalogVersion { return known.value }
+        let value: Value = make(state)
+        known = (state.catalogVersion, value)
+        return value
+    }
+}

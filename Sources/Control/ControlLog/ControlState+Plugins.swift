@@ -1,0 +1,74 @@
+internal import Cluster
+package import Dataflow
+
+/// Which items of plug-ins the views call, and who lacks them.
+extension ControlState {
+    /// The keys of those that running operators call.
+    var calledPlugins: Set<String> {
+        let callers: Set<RelationID> = dependents(of: Set(catalog.relations(with: .plugins).map(\.id)))
+        guard !callers.isEmpty else { return [] }
+        let resting: Set<OperatorID> = Set(nodes(onlyFor: idle).map(\.id))
+        return Set(catalog.nodes(ownedBy: callers).filter { !resting.contains($0.id) }.flatMap(\.pluginKeys))
+    }
+
+    /// What a node would need in order to get work.
+    package func pluginsLacked(by life: ClusterState.Life) -> Set<String> {
+        neededPlugins.isEmpty ? [] : neededPlugins.subtracting(life.description.plugins ?? [])
+    }
+
+    /// The materialized views that call one of these items themselves, and are not suspended.
+    package func callers(of keys: Set<String>) -> [Relation] {
+        let readers: Set<RelationID> = readers { !keys.isDisjoint(with: $0.pluginKeys) }.subtracting(idle)
+        let outputs: Set<OperatorID?> = Set(catalog.ordered.filter(\.hasShards).map(\.node))
+        var marked: Set<OperatorID> = []
+        for node in nodes
+        where !keys.isDisjoint(with: node.pluginKeys)
+            || node.inputs.contains(where: { marked.contains($0) && !outputs.contains($0) })
+        {
+            marked.insert(node.id)
+        }
+        return catalog.ordered.filter { readers.contains($0.id) && $0.node.map(marked.contains) == true }
+    }
+
+    /// Such as `score(bigint) version 2, which "scored" needs`.
+    package func need(of keys: Set<String>) -> String {
+        let views: [String] = callers(of: keys).map { "\"\($0.name)\"" }
+        let shown: String = views.prefix(10).joined(separator: ", ") + (views.count > 10 ? " and others" : "")
+        return "\(PluginSignature.titles(keys)), which \(shown) \(views.count == 1 ? "needs" : "need")"
+    }
+
+    /// Why these new operators cannot run on the nodes that have work. nil if they can.
+    func lackOfPlugins(for new: [GraphNode]) -> String? {
+        let keys: Set<String> = Set(new.flatMap(\.pluginKeys))
+        for life in cluster.lives where !keys.isEmpty && cluster.assignment?.contains(life.node) == true {
+            let lacking: Set<String> = keys.subtracting(life.description.plugins ?? [])
+            guard !lacking.isEmpty else { continue }
+            return
+                "node \(life.node.name) lacks \(PluginSignature.titles(lacking)): start it with the plug-in, or drain it"
+        }
+        return nil
+    }
+
+    /// What keeps nodes from getting work.
+    package var pluginWarnings: [String] {
+        cluster.lives.compactMap { life in
+            let lacking: Set<String> = pluginsLacked(by: life)
+            return lacking.isEmpty ? nil : "node \(life.node.name) gets no work, because it lacks \(need(of: lacking))"
+        }
+    }
+
+    /// Of these nodes, those that should work: with all plug-ins and not draining, as far as there are such.
+    func preferred(of lives: [ClusterState.Life]) -> [ClusterState.Life] {
+        let able: [ClusterState.Life] = lives.filter { pluginsLacked(by: $0).isEmpty }
+        let staying: [ClusterState.Life] = (able.isEmpty ? lives : able).filter { !$0.isDraining }
+        return !staying.isEmpty ? staying : able.isEmpty ? lives : able
+    }
+
+    /// What to say of a trap in these relations.
+    package func blame(forTrapIn ids: some Sequence<RelationID>) -> String? {
+        let outputs: Set<OperatorID?> = Set(ids.map { catalog[$0]?.node })
+        let keys: Set<String> = Set(feeders { outputs.contains($0.id) }.flatMap(\.pluginKeys))
+        return keys.isEmpty
+            ? nil : "It calls \(PluginSignature.titles(keys)); a plug-in must throw an error, and not trap"
+    }
+}

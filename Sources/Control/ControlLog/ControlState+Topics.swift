@@ -1,0 +1,40 @@
+internal import Actors
+package import Dataflow
+
+/// A topic is deleted in two changes. The first marks it, while no table reads it. Then any node deletes it, and the second
+/// change frees its name. So a crash leaves nothing half deleted, and no new table gets the old records.
+extension ControlState {
+    /// Whether a table reads this topic of the log.
+    package func reads(stored topic: String) -> Bool { topics[topic]?.plan.origin.isStored == true }
+
+    /// Why the fold refuses these operations. nil if it does not.
+    package func obstacle(inTopicsOf operations: [CatalogOperation]) -> String? {
+        for operation in operations {
+            switch operation {
+            case .deleteTopics(let names):
+                guard operations.count == 1 else { return "topics are deleted by a change of their own" }
+                if let name: String = names.first(where: reads(stored:)) { return "a table reads topic \"\(name)\"" }
+            case .create(let deployment):
+                if let name: String = deployment.relation.schema?.topic, catalog.deletedTopics.contains(name) {
+                    return "topic \"\(name)\" is being deleted; try again when it is gone"
+                }
+            default: break
+            }
+        }
+        return nil
+    }
+}
+
+extension [CatalogOperation] {
+    /// Whether they delete topics or merge amendments.
+    var needUnreadTopics: Bool {
+        contains { operation in
+            switch operation {
+            case .create(let deployment): deployment.relation.schema?.amendments?.contains { $0.count != nil } == true
+            case .dismiss(_, let amendment): amendment.count != nil
+            case .deleteTopics, .topicsDeleted: true
+            default: false
+            }
+        }
+    }
+}

@@ -1,0 +1,689 @@
+package import Actors
+package import Cluster
+package import Dataflow
+package import Log
+internal import Reading
+
+/// The cluster's state according to the control log. It is a pure fold of the log's records, so it is the same on every
+/// node.
+///
+/// A record is accepted only if its expectation is true and its author is a current life. Other records change nothing.
+/// The version is the offset of the last accepted record. Two states of the same ``version`` have the same ``hash``.
+package struct ControlState: Sendable {
+    /// −1 before the first accepted record.
+    package private(set) var version: Int64 = -1
+    /// The offset of the last accepted change of the catalog. The next change must expect it. −1 before the first.
+    package private(set) var catalogVersion: Int64 = -1
+    /// A hash of the effects of all accepted records, in order.
+    package private(set) var hash: UInt64 = 0
+    /// Nodes, leadership and placement.
+    package private(set) var cluster = ClusterState()
+    /// The offset of the next record to fold.
+    package private(set) var nextOffset: Int64 = 0
+    package private(set) var catalog = CatalogState()
+    package private(set) var access: Access = Access()
+    /// All nodes deployed, in order of deployment, which is a topological one.
+    package var nodes: [GraphNode] { catalog.nodes }
+    /// Topics that tables read, by name.
+    package private(set) var topics: SortedMap<String, Topic> = SortedMap()
+    /// The same in order of name. The first call after a change copies them.
+    package var orderedTopics: [Topic] { topics.values }
+    /// Views that outgrew the memory of a node. Neither they nor their readers have operators: see ``idle``.
+    package private(set) var suspended: [RelationID: Suspension] = [:]
+    /// The value of ``calledPlugins``.
+    package private(set) var neededPlugins: Set<String> = []
+    /// For each view, the last trap in its operators, or two at the same records. After two, the next driver suspends it.
+    package private(set) var traps: [RelationID: [Trap]] = [:]
+    /// The last changes that gave a name to a relation that had to be built first. A folded state lacks them.
+    package private(set) var switches: [NameSwitch] = []
+    /// The snapshots that are kept, the newest last.
+    package private(set) var snapshots: [SnapshotManifest] = []
+    /// The offset of the last accepted folded state, if there is one.
+    package private(set) var foldedAt: Int64?
+    /// Records below this offset are no longer needed: an accepted folded state replaces them, and a second one follows
+    /// it. So a reader that is between the two can go on.
+    package private(set) var trimmable: Int64?
+    /// The folded states in pieces, and what has followed them.
+    package private(set) var pieces: StatePieces.Tally = StatePieces.Tally()
+    /// The version that a node must speak to read all relations (``ControlRecord/Change/wire``).
+    package private(set) var wire = 1
+    /// Whether this build has understood every record in full. If not, this fold may lack decisions of a later release.
+    /// Then it must not replace the records.
+    package private(set) var isComplete = true
+    /// The first change of the catalog that this build has not understood. nil if there is none. It cannot judge any
+    /// later change, so its catalog stays as it was before.
+    package private(set) var gap: String?
+    /// Records that were skipped or rejected, newest last, at most ``rejectionsMax``.
+    package private(set) var rejections: [Rejection] = []
+
+    /// Why a view is no longer kept up to date.
+    package struct Suspension: Hashable, Sendable, Codable {
+        /// The last epoch with correct rows. nil if there is none.
+        package var epoch: Epoch?
+        package var reason: String
+    }
+
+    package struct Rejection: Sendable, Hashable, Codable {
+        package var offset: Int64
+        package var reason: String
+    }
+
+    package enum Verdict: Sendable, Equatable {
+        case accepted
+        /// What the record expects is out of date.
+        case stale(expected: Int64)
+        case rejected(String)
+    }
+
+    /// Enough to see what went wrong recently.
+    package static let rejectionsMax = 100
+
+    /// What this build can run. A table or sink that needs more is not understood.
+    package let connectors: ConnectorRegistry
+
+    package init(_ connectors: ConnectorRegistry) { self.connectors = connectors }
+
+    /// Folds the record at `offset`. Offsets may have gaps, because records are trimmed. `size` is its bytes.
+    package mutating func apply(_ entry: ControlEntry, offset: Int64, appendTime: Int64, size: Int = 0) -> Verdict {
+        precondition(offset >= nextOffset, "control record \(offset) is folded twice")
+        nextOffset = offset + 1
+        pieces.count(entry, size: size)
+        if case .extended = entry { isComplete = false }
+        let verdict: Verdict =
+            switch entry {
+            case .record(.change(let change)): self.change(change, offset: offset, appendTime: appendTime)
+            case .record(.suspend(let suspend)): self.suspend(suspend)
+            case .record(.resume(let resume)): self.resume(resume)
+            case .record(.snapshot(let snapshot)): self.snapshot(snapshot)
+            case .record(.trim(let trim)): self.trim(trim)
+            case .record(.trap(let trap)): self.trap(trap)
+            case .record(.access(let change)): self.change(access: change, time: appendTime)
+            case .record(.cluster(let record)), .extended(let record):
+                tooOld(record) ?? cluster.apply(record, offset: offset)
+            case .record(.state(let state)): self.adopt(state, offset: offset)
+            case .mark(let mark): self.mark(mark, offset: offset, time: appendTime)
+            case .piece: .accepted
+            case .unknown(let kind, let version): skip(kind, version)
+            case .malformed(let message): .rejected("malformed: \(message)")
+            }
+        switch verdict {
+        case .accepted: accept(entry, offset: offset)
+        case .stale(let expected): note(offset, "it expects \(expected), which is out of date")
+        case .rejected(let reason): note(offset, reason)
+        }
+        return verdict
+    }
+
+    /// Refuses nodes whose builds would skip existing relations.
+    private func tooOld(_ record: ClusterRecord) -> Verdict? {
+        guard case .join(let join) = record, join.description.wire.highest < wire else { return nil }
+        return .rejected("the build of node \(join.name) cannot read all relations; start a newer one there")
+    }
+
+    /// A member that would skip a change of this version. While there is one, the change does not count.
+    package func member(below version: Int) -> NodeID? {
+        cluster.lives.first { $0.description.wire.highest < version }?.node
+    }
+
+    private mutating func skip(_ kind: String, _ version: Int) -> Verdict {
+        isComplete = false
+        let reason = "kind \(kind) of version \(version) is not known, or has something in it that is not"
+        let isChange = [.deploy, .drop, .access].contains(ControlCodec.Kind(rawValue: kind))
+        return isChange && member(below: version) == nil ? miss(reason) : .rejected(reason)
+    }
+
+    /// Something of the catalog is not understood.
+    private mutating func miss(_ reason: String) -> Verdict {
+        isComplete = false
+        gap = gap ?? reason
+        return .rejected(reason)
+    }
+
+    /// Why a change that was decided at `version` of the catalog does not count, if so.
+    private mutating func stale(_ version: Int64) -> Verdict? {
+        guard version != catalogVersion else { return nil }
+        // What made that version was a record that this build does not know.
+        if !isComplete, version > catalogVersion { return miss("version \(version) of the catalog is not known") }
+        return .stale(expected: version)
+    }
+
+    private mutating func note(_ offset: Int64, _ reason: String) {
+        rejections.append(Rejection(offset: offset, reason: reason))
+        if rejections.count > Self.rejectionsMax { rejections.removeFirst() }
+    }
+
+    private mutating func accept(_ entry: ControlEntry, offset: Int64) {
+        // A piece decides nothing.
+        if case .piece = entry { return }
+        version = offset
+        var hash = StateHash(self.hash)
+        hash.mix(offset)
+        if let record = entry.record {
+            switch record {
+            case .change(let change):
+                catalogVersion = offset
+                hash.mix(Int64(catalog.nextOperator))
+                // Earlier builds hash the whole catalog.
+                let isShort: Bool = change.wire >= WireVersions.statePieces
+                for relation in isShort ? change.operations.named(in: catalog) : catalog.ordered {
+                    hash.mix(relation.name)
+                    hash.mix(relation.sequence)
+                }
+                if isShort { hash.mix(Int64(catalog.relations.count)) }
+            case .suspend, .resume: for id in suspended.keys.sorted() { hash.mix(id.rawValue) }
+            case .trap(let trap): hash.mix(trap.time)
+            case .access: break
+            case .snapshot: for snapshot in snapshots { hash.mix(snapshot.epoch) }
+            case .trim(let trim):
+                // A view that was decided before would begin with what is left.
+                catalogVersion = offset
+                hash.mix(trim.below)
+            case .cluster(let record):
+                // Earlier builds remember all names, so they must be shut out by now.
+                if case .join = record, wire >= WireVersions.statePieces { cluster.forgetOldNames() }
+                cluster.mix(into: &hash)
+                switch record {
+                case .assign, .place: cluster.mixAssignment(into: &hash)
+                default: break
+                }
+            case .state:
+                trimmable = foldedAt
+                foldedAt = offset
+            }
+        }
+        self.hash = hash.value
+        switch entry.record {
+        case .change, .suspend, .resume, .state: neededPlugins = calledPlugins
+        default: break
+        }
+    }
+
+    /// Why a change of the catalog by `author` does not count. nil if it does. In logs that no node has joined, records
+    /// have no authors.
+    private func refusal(author: Incarnation?) -> Verdict? {
+        guard gap == nil else {
+            return .rejected("an earlier change is of a later release than this node's build: upgrade this node")
+        }
+        guard let author else {
+            if cluster.lives.isEmpty && cluster.past.isEmpty { return nil }
+            return .rejected("a cluster has used this log, so only its nodes change it: run `dataprism node --listen`")
+        }
+        return cluster.life(author) == nil ? .rejected("its author, incarnation \(author), is not current") : nil
+    }
+
+    // MARK: Folded states
+
+    /// The present state as a record. Other nodes can start from it.
+    package var folded: FoldedState {
+        FoldedState(
+            version: version, catalogVersion: catalogVersion, hash: hash, catalog: catalog, nodes: nodes,
+            topics: orderedTopics.map(FoldedState.Topic.init), cluster: cluster,
+            suspended: suspended.isEmpty ? nil : suspended, wire: wire == 1 ? nil : wire,
+            snapshots: snapshots.isEmpty ? nil : snapshots, traps: traps.isEmpty ? nil : traps,
+            access: access == Access() ? nil : access)
+    }
+
+    /// Starts from a folded state if nothing was folded yet. Otherwise, checks that it equals this state.
+    private mutating func adopt(_ state: FoldedState, offset: Int64) -> Verdict {
+        guard version == -1, rejections.isEmpty else { return compare(version: state.version, hash: state.hash) }
+        // Whatever is wrong with it, there is nothing else to begin from.
+        guard state.version < offset else { return miss("it holds a later version than its offset") }
+        if let reason = unknown(state.catalog.ordered, state.nodes) { return miss(reason) }
+        var topics: SortedMap<String, Topic> = SortedMap()
+        for folded in state.topics {
+            guard let topic = folded.topic(connectors) else {
+                return miss("topic \"\(folded.name)\" has no valid table")
+            }
+            topics[folded.name] = topic
+        }
+        version = state.version
+        catalogVersion = state.catalogVersion
+        hash = state.hash
+        catalog = state.catalog
+        catalog.restore(nodes: state.nodes)
+        self.topics = topics
+        cluster = state.cluster
+        suspended = state.suspended ?? [:]
+        wire = state.wire ?? 1
+        snapshots = state.snapshots ?? []
+        traps = state.traps ?? [:]
+        access = state.access ?? Access()
+        return .accepted
+    }
+
+    private func compare(version: Int64, hash: UInt64) -> Verdict {
+        guard version == self.version else { return .stale(expected: version) }
+        return hash == self.hash ? .accepted : .rejected("its hash differs from this node's at that version")
+    }
+
+    /// A mark counts like a folded state, which follows it in pieces.
+    private mutating func mark(_ mark: StatePieces.Mark, offset: Int64, time: Int64) -> Verdict {
+        if let member: NodeID = member(below: WireVersions.statePieces) {
+            return .rejected("\(member) runs a build that cannot read a folded state in pieces")
+        }
+        let verdict: Verdict = compare(version: mark.version, hash: mark.hash)
+        guard verdict == .accepted else { return verdict }
+        wire = max(wire, WireVersions.statePieces)
+        pieces.begin(at: offset, time: time, relations: catalog.relations.count)
+        return .accepted
+    }
+
+    /// Starts from a state that was put together. The next record to fold is the one behind its mark.
+    package mutating func begin(with found: StatePieces.Found) -> Verdict {
+        let verdict: Verdict = apply(.record(.state(found.state)), offset: found.offset, appendTime: found.time)
+        pieces.begin(at: found.offset, time: found.time, relations: catalog.relations.count)
+        return verdict
+    }
+
+    // MARK: Roles and rights
+
+    private mutating func change(access change: ControlRecord.AccessChange, time: Int64) -> Verdict {
+        if let refusal: Verdict = refusal(author: change.author) { return refusal }
+        if let member: NodeID = member(below: WireVersions.access) {
+            return .rejected("\(member) runs a build that lets everybody in: upgrade that node first")
+        }
+        if let member: NodeID = member(below: change.wire) {
+            let lack: String =
+                change.wire < WireVersions.roleShares
+                ? "grant options, rights on columns and row policies" : "this limit"
+            return .rejected("\(member) runs a build without \(lack): upgrade that node first")
+        }
+        var next: Access = access
+        do throws(AccessError) {
+            try next.apply(change.operations, catalog, time: time)
+        } catch {
+            return .rejected(error.message)
+        }
+        (access, wire) = (next, max(wire, change.wire))
+        return .accepted
+    }
+
+    /// Returns the reason if this role cannot own anything.
+    private func unfit(owner: String?) -> String? {
+        owner.flatMap { access[role: $0] == nil ? "role \"\($0)\" does not exist" : nil }
+    }
+
+    // MARK: Changes of the catalog
+
+    private mutating func change(_ record: ControlRecord.Change, offset: Int64, appendTime: Int64) -> Verdict {
+        var change: ControlRecord.Change = record
+        if let refusal = refusal(author: change.author) ?? stale(change.after) { return refusal }
+        if let member = member(below: change.wire) {
+            return .rejected("\(member) runs a build that cannot read this statement: upgrade that node first")
+        }
+        guard !change.operations.isEmpty, !change.operations.contains(.drop([])) else {
+            return .rejected("nothing to change")
+        }
+        guard let start = Frontier(token: change.start) else { return .rejected("start is not a frontier") }
+        guard change.restoreHistory(from: catalog) else { return .rejected("it names a history that is not there") }
+        // Nobody appends what its own build does not know.
+        if let reason = unknown(change) { return miss(reason) }
+        if let reason: String = lackOfPlugins(for: change.operations.deployments.flatMap(\.graph.nodes)) {
+            return .rejected(reason)
+        }
+        if let reason: String = obstacle(inTopicsOf: change.operations) { return .rejected(reason) }
+        if let used: Deployment = change.operations.deployments.first(where: { catalog[$0.relation.id] != nil }) {
+            return .rejected("relation \"\(used.relation.name)\" exists already")
+        }
+        var next = self
+        next.wire = max(wire, change.wire)
+        next.access.follow(change.operations, catalog)
+        var absent: Set<RelationID> = []
+        for case .release(let release) in change.operations {
+            absent.formUnion(release.absentRelations.values.map(\.id))
+        }
+        for (index, operation) in change.operations.enumerated() {
+            // One record may have up to 65 536 operations.
+            let sequence = offset << 16 + Int64(index)
+            let reason: String? =
+                switch operation {
+                case .create(let deployment):
+                    next.add(deployment, change, sequence, start: start, offset: offset, appendTime: appendTime)
+                case .drop(let ids): next.drop(ids, keepingRightsOf: absent)
+                case .bind(let id, let name, _): next.update(id, operation, naming: name)
+                case .setDeadLetters(let id, _), .limit(let id, _), .order(let id, _): next.update(id, operation)
+                case .index(let id, _, _), .promise(let id, _), .standBy(let id, _): next.update(id, operation)
+                case .setOptions(let id, _, _): next.update(id, operation) ?? next.followOptions(of: id)
+                case .release(let release):
+                    (change.wire < WireVersions.workflows ? next.catalog.obstacle(to: release) : nil)
+                        ?? next.changeSchemas(operation)
+                case .dismiss(let id, _): next.dismiss(id, operation)
+                case .own(let id, let owner): unfit(owner: owner) ?? next.update(id, operation)
+                case .move(let id, let schema, let name, _):
+                    next.catalog.lack(ofSchema: schema)
+                        ?? next.update(id, operation, naming: Namespace.fullName(name, in: schema))
+                case .setSchema(let namespace): unfit(owner: namespace.owner) ?? next.changeSchemas(operation)
+                case .connection(let name, let new):
+                    unfit(owner: new?.owner) ?? next.catalog.obstacle(toSetting: name, new)
+                        ?? next.changeSchemas(operation)
+                case .deleteTopics, .topicsDeleted: next.changeTopics(operation)
+                case .commit, .committed: next.changeSchemas(operation)
+                case .dropSchema(let name): next.catalog.obstacle(toDropping: name) ?? next.changeSchemas(operation)
+                case .comment(let id, _, _), .addConstraint(let id, _), .dropConstraint(let id, _):
+                    next.update(id, operation)
+                }
+            if let reason { return .rejected(reason) }
+        }
+        do throws(AccessError) {
+            if let steps: [AccessOperation] = change.access {
+                try next.access.apply(steps, next.catalog, time: appendTime)
+            }
+        } catch { return .rejected(error.message) }
+        if let made: NameSwitch = NameSwitch(change.operations, version: offset, before: catalog, after: next.catalog) {
+            next.switches = switches.suffix(NameSwitch.keptMax - 1) + [made]
+        }
+        self = next
+        return .accepted
+    }
+
+    /// Adds one deployment. Returns the reason if it does not fit.
+    private mutating func add(
+        _ deployment: Deployment, _ change: ControlRecord.Change, _ sequence: Int64, start: Frontier, offset: Int64,
+        appendTime: Int64
+    ) -> String? {
+        var relation = deployment.relation
+        let name = relation.name
+        guard catalog[named: name] == nil, catalog[relation.id] == nil else {
+            return "relation \"\(name)\" exists already"
+        }
+        for dependency in relation.dependencies where catalog[dependency] == nil {
+            return "\"\(name)\" reads relation \"\(dependency.label)\", which does not exist"
+        }
+        if let reason = unfit(deployment) ?? unfit(owner: relation.owner) { return reason }
+        if let reason: String = catalog.lack(ofSchema: relation.schemaName) { return reason }
+        if let schema: TableSchema = relation.schema {
+            if let reason = add(schema, of: deployment, change, start: start, offset: offset, appendTime: appendTime) {
+                return reason
+            }
+        }
+        relation.sequence = sequence
+        relation.since = catalog.since(deployment)
+        catalog.apply(Deployment(relation: relation, graph: deployment.graph))
+        return nil
+    }
+
+    private mutating func add(
+        _ schema: TableSchema, of deployment: Deployment, _ change: ControlRecord.Change, start: Frontier,
+        offset: Int64,
+        appendTime: Int64
+    ) -> String? {
+        let source = deployment.graph.nodes.first { node in
+            if case .source(let table) = node.kind { return table == schema.id }
+            return false
+        }
+        guard let source else { return "table \"\(schema.name)\" has no source operator" }
+        let plan: TopicPlan
+        let files = topics[schema.topic]?.files ?? change.files[schema.topic] ?? []
+        do throws(OptionError) {
+            plan = try connectors.plan(of: schema, found: files)
+        } catch {
+            return error.description
+        }
+        if topics[schema.topic] == nil {
+            guard let partitionCount = change.partitions[schema.topic], partitionCount > 0 else {
+                return "topic \"\(schema.topic)\" has no number of partitions"
+            }
+            let frontierName = plan.origin.isStored ? schema.topic : "\(schema.topic)@\(offset)"
+            topics[schema.topic] = Topic(
+                plan: plan, frontierName: frontierName, partitionCount: partitionCount, createdVersion: offset,
+                createdTime: appendTime, tables: [])
+            topics[schema.topic]?.files = files
+        }
+        guard var topic = topics[schema.topic] else { preconditionFailure("topic \(schema.topic) was just added") }
+        guard topic.plan.origin == plan.origin else {
+            return
+                "topic \"\(schema.topic)\" is read by \"\(topic.tables.first?.schema.name ?? "")\" with other options"
+        }
+        if let partitions = plan.partitions, partitions != topic.partitionCount {
+            return "topic \"\(schema.topic)\" has \(topic.partitionCount) partitions, not \(partitions)"
+        }
+        let former: Topic.Table? = topic.tables.first { $0.schema.id == deployment.relation.inheritance?.from }
+        if connectors.hasTask(schema), former == nil,
+            let other = topic.tables.first(where: { connectors.hasTask($0.schema) })
+        {
+            return "topic \"\(schema.topic)\" is written by the connector of \"\(other.schema.name)\""
+                + (!catalog.standsBy(other.schema.id)
+                    ? "" : ", which a release keeps; run dataprism release finish or rollback first")
+        }
+        var starts: [Int: Int64] = [:]
+        for partition in 0..<topic.partitionCount {
+            // What may be deleted is not part of it, whether it is gone already or not.
+            let offset = max(start[TopicPartition(topic.frontierName, partition)], topic.trimmed[partition] ?? 0)
+            if offset > 0 { starts[partition] = offset }
+        }
+        var table: Topic.Table = Topic.Table(schema: schema, node: source.id, start: former?.start ?? starts)
+        if deployment.relation.inheritance?.keepsTimes == true {
+            (table.highest, table.origins) = (former?.highest, former?.origins)
+        }
+        topic.tables.append(table)
+        topics[schema.topic] = topic
+        return nil
+    }
+
+    /// The same state with the dropped tables that the former inputs of a sink have read. Only a replay may use it.
+    func withFormerTables(of sink: Relation) -> ControlState {
+        var state: ControlState = self
+        for table in sink.history?.inputs.flatMap({ $0.tables ?? [] }) ?? [] {
+            var former: Deployment = table.deployment
+            guard let schema: TableSchema = former.relation.schema, state.catalog[schema.id] == nil,
+                topics[schema.topic].map({ $0.createdVersion <= former.relation.sequence >> 16 }) == true,
+                let source: GraphNode = former.graph.nodes.first(where: { $0.kind == .source(table: schema.id) })
+            else { continue }
+            former.relation.standBy(Standby(.previous, serving: nil), in: schema.id.rawValue)
+            former.relation.inheritance = nil
+            state.catalog.apply(former)
+            state.topics[schema.topic]?.tables.append(Topic.Table(schema: schema, node: source.id, start: table.start))
+        }
+        return state
+    }
+
+    /// Returns the reason if the relations cannot go.
+    private mutating func drop(_ dropped: [RelationID], keepingRightsOf kept: Set<RelationID>) -> String? {
+        let ids: Set<RelationID> = Set(dropped)
+        for id in dropped {
+            guard catalog[id] != nil else { return "relation \"\(id.label)\" does not exist" }
+            for reader in catalog.readers(of: id) where !ids.contains(reader) {
+                return "\"\(catalog.name(of: reader))\" depends on \"\(catalog.name(of: id))\""
+            }
+        }
+        let gone: [Relation] = dropped.compactMap { catalog[$0] }
+        access.forget(gone.filter { !kept.contains($0.id) })
+        catalog.remove(ids)
+        for id in ids { (traps[id], suspended[id]) = (nil, nil) }
+        for name in gone.compactMap(\.schema?.topic) {
+            guard var topic: Topic = topics[name] else { continue }
+            topic.tables.removeAll { ids.contains($0.schema.id) }
+            topics[name] = topic.tables.isEmpty ? nil : topic
+        }
+        return nil
+    }
+
+    /// Returns the reason if the relation is not there, or cannot have the name.
+    private mutating func update(_ id: RelationID, _ operation: CatalogOperation, naming name: String? = nil) -> String?
+    {
+        guard catalog[id] != nil else { return "relation \"\(id.label)\" does not exist" }
+        if let name, catalog[named: name] != nil { return "relation \"\(name)\" exists already" }
+        catalog.apply(operation)
+        return nil
+    }
+
+    private mutating func dismiss(_ id: RelationID, _ operation: CatalogOperation) -> String? {
+        if let reason: String = update(id, operation) { return reason }
+        guard let schema: TableSchema = catalog[id]?.schema,
+            let place: Int = topics[schema.topic]?.tables.firstIndex(where: { $0.schema.id == id })
+        else { return "\"\(id.label)\" is no table" }
+        topics[schema.topic]?.tables[place].schema.amendments = schema.amendments
+        return nil
+    }
+
+    private mutating func followOptions(of id: RelationID) -> String? {
+        guard let schema: TableSchema = catalog[id]?.schema,
+            let place: Int = topics[schema.topic]?.tables.firstIndex(where: { $0.schema.id == id })
+        else { return "\"\(catalog.name(of: id))\" is no table" }
+        topics[schema.topic]?.tables[place].schema = schema
+        return nil
+    }
+
+    private mutating func changeTopics(_ operation: CatalogOperation) -> String? {
+        catalog.apply(operation)
+        if case .topicsDeleted(let names) = operation { access.forget(topics: names) }
+        return nil
+    }
+
+    private mutating func changeSchemas(_ operation: CatalogOperation) -> String? {
+        if case .release(let release) = operation { access.follow(release, catalog) }
+        catalog.apply(operation)
+        access.forgetSchemas(besides: catalog.namespaces.values.map(\.id))
+        access.forgetConnections(besides: catalog.connections.values.map(\.id))
+        return nil
+    }
+
+    // MARK: Suspend
+
+    private mutating func suspend(_ suspend: ControlRecord.Suspend) -> Verdict {
+        if let refusal = refusal(author: suspend.author) { return refusal }
+        guard !suspend.views.isEmpty else { return .rejected("nothing to suspend") }
+        for (id, sequence) in suspend.views {
+            let name: String = catalog.name(of: id)
+            guard let relation = catalog[id], relation.sequence == sequence else {
+                return .rejected("view \"\(name)\" no longer exists")
+            }
+            if relation.schema != nil { return .rejected("\"\(name)\" is a table") }
+            guard suspended[id] == nil else { return .rejected("view \"\(name)\" is suspended already") }
+        }
+        for name in suspend.views.keys { suspended[name] = Suspension(epoch: suspend.epoch, reason: suspend.reason) }
+        for name in suspend.views.keys { traps[name] = nil }
+        return .accepted
+    }
+
+    private mutating func resume(_ resume: ControlRecord.Resume) -> Verdict {
+        if let refusal = refusal(author: resume.author) { return refusal }
+        guard !resume.views.isEmpty else { return .rejected("nothing to resume") }
+        for name in resume.views where suspended[name] == nil {
+            return .rejected("\"\(catalog.name(of: name))\" is not suspended")
+        }
+        for name in resume.views { suspended[name] = nil }
+        return .accepted
+    }
+
+    private mutating func trap(_ trap: Trap) -> Verdict {
+        guard readsSnapshots else { return .rejected("a node runs a build that does not count traps") }
+        let names = trap.relations.filter { name in
+            catalog[name]?.isMaintained == true && suspended[name] == nil
+        }
+        guard !names.isEmpty else { return .rejected("it was not in a view that is still running") }
+        for name in names {
+            let earlier = traps[name] ?? []
+            if earlier.count < 2, !earlier.contains(trap) { traps[name] = earlier.filter(trap.repeats) + [trap] }
+        }
+        return .accepted
+    }
+
+    // MARK: Snapshots
+
+    private mutating func snapshot(_ record: ControlRecord.Snapshot) -> Verdict {
+        if let made = record.made, made.imported != nil { return bringBack(made) }
+        if let refusal = refusal(author: record.author) { return refusal }
+        for epoch in record.gone where !snapshots.contains(where: { $0.epoch == epoch }) {
+            return .rejected("there is no snapshot of epoch \(epoch)")
+        }
+        var kept = snapshots
+        if let made = record.made {
+            guard readsSnapshots else { return .rejected("a node runs a build that cannot begin from snapshots") }
+            // Nobody counts on what an earlier driver was still writing: its files may be gone.
+            if let newest = snapshots.last, made.epoch <= newest.epoch || made.term < newest.term {
+                return .stale(expected: made.epoch.rawValue)
+            }
+            guard made.files.first == made.epoch, Frontier(token: made.frontier) != nil else {
+                return .rejected("it names no files or no frontier")
+            }
+            if made.files.count > 1, !snapshots.contains(where: { $0.run == made.run && $0.epoch == made.files[1] }) {
+                return .rejected("the snapshot that it adds to is no longer kept")
+            }
+            kept.append(made)
+        }
+        kept.removeAll { record.gone.contains($0.epoch) }
+        if kept.isEmpty,
+            let topic = orderedTopics.first(where: { !$0.trimmed.isEmpty && hasConsumers($0) || needsSnapshot($0) })
+        {
+            return .rejected(
+                "it is the last one, and what it knows of topic \"\(topic.plan.name)\" cannot be read from the log again"
+            )
+        }
+        snapshots = kept
+        return .accepted
+    }
+
+    /// An imported snapshot counts if a start can go on from it. It needs no author, because no node may be left.
+    private mutating func bringBack(_ manifest: SnapshotManifest) -> Verdict {
+        guard readsSnapshots else { return .rejected("a node runs a build that cannot begin from snapshots") }
+        guard manifest.files.first == manifest.epoch, let frontier = Frontier(token: manifest.frontier) else {
+            return .rejected("it names no files or no frontier")
+        }
+        let name = "snapshot of epoch \(manifest.epoch)"
+        if let place = snapshots.firstIndex(where: { $0.epoch == manifest.epoch }) {
+            guard snapshots[place].run == manifest.run else { return .rejected("the log has another \(name)") }
+            snapshots[place].imported = manifest.imported
+            return .accepted
+        }
+        func tooOld(_ reason: String) -> Verdict {
+            .rejected("the log cannot go on from the \(name): \(reason); import a newer one")
+        }
+        for topic in orderedTopics where needsSnapshot(topic) {
+            for partition in topic.partitions {
+                guard let end = topic.trimmed[partition.partition], end > frontier[partition] else { continue }
+                return tooOld("records \(frontier[partition]) to \(end - 1) of \(partition) were deleted")
+            }
+        }
+        let missing = Set(catalog.ordered.filter { !manifest.has($0) }.map(\.id))
+        if let table = cutTable(neededFor: dependents(of: missing)) {
+            return tooOld(
+                "it lacks relations that read \"\(catalog.name(of: table))\", whose first records were deleted")
+        }
+        snapshots = (snapshots + [manifest]).sorted { $0.epoch < $1.epoch }
+        return .accepted
+    }
+
+    /// Whether all members write snapshots and can begin from them.
+    private var readsSnapshots: Bool { member(below: WireVersions.snapshots) == nil }
+
+    /// Records may be deleted if every start that is possible from now on begins behind them.
+    private mutating func trim(_ trim: ControlRecord.Trim) -> Verdict {
+        if let refusal = refusal(author: trim.author) { return refusal }
+        guard let below = Frontier(token: trim.below), !below.offsets.isEmpty else {
+            return .rejected("it names no offsets")
+        }
+        if let member = member(below: WireVersions.snapshots) {
+            return .rejected("\(member) runs a build that would miss the records: upgrade that node first")
+        }
+        for partition in below.partitions {
+            guard let topic = topics[partition.topic], topic.plan.origin.isStored,
+                partition.partition < topic.partitionCount
+            else { return .rejected("no table reads \(partition)") }
+            let readers = readers(ofTopic: partition.topic)
+            if let reason = need(of: partition, below: below[partition], by: readers) { return .rejected(reason) }
+        }
+        for partition in below.partitions {
+            guard var topic = topics[partition.topic] else { continue }
+            let (number, end) = (partition.partition, max(topic.trimmed[partition.partition] ?? 0, below[partition]))
+            for (index, table) in topic.tables.enumerated() where end > topic.start(of: table)[number] ?? 0 {
+                catalog.cut(table.schema.id, upTo: trim.time ?? 0)
+                if let origins: Origins = trim.origins?[table.schema.id]?[number] {
+                    topic.tables[index].origins = (table.origins ?? [:]).merging([number: origins]) { $1 }
+                }
+                guard let time = trim.highest?[table.schema.id]?[number] else { continue }
+                topic.tables[index].highest = (table.highest ?? [:]).merging([number: time]) { $1 }
+            }
+            topic.trimmed[number] = end
+            // Of tables without keys that nobody reads yet, what is left are the rows. Later views begin with them.
+            if readers(ofTopic: partition.topic).isEmpty {
+                for index in topic.tables.indices where topic.tables[index].schema.primaryKey.isEmpty {
+                    topic.tables[index].start[number] = max(topic.tables[index].start[number] ?? 0, end)
+                }
+            }
+            topics[partition.topic] = topic
+        }
+        wire = max(wire, WireVersions.snapshots)
+        return .accepted
+    }
+}

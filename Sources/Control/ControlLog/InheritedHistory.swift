@@ -1,0 +1,82 @@
+internal import Cluster
+internal import Dataflow
+
+/// A new version mostly has the history of the one before it: a table its amendments, and a sink its former inputs. Its
+/// record only names these. So the record does not grow with the history, and all versions share its memory.
+package struct InheritedHistory: Hashable, Sendable, Codable {
+    let from: RelationID
+    /// Their places in that relation's list, as the offsets of partition 0.
+    let places: OffsetSet
+
+    /// Takes them out of a list that is in the order of `key`. nil if there are none.
+    fileprivate init?<Item: Equatable, Key: Comparable>(
+        outOf list: inout [Item], _ former: [Item], of id: RelationID, by key: (Item) -> Key
+    ) {
+        guard zip(list, list.dropFirst()).allSatisfy({ key($0) < key($1) }) else { return nil }
+        var rest: ArraySlice<Item> = former[...]
+        var found: [Int64] = []
+        list = list.filter { item in
+            rest = rest.drop { key($0) < key(item) }
+            guard rest.first == item else { return true }
+            found.append(Int64(rest.startIndex))
+            return false
+        }
+        guard !found.isEmpty else { return nil }
+        from = id
+        places = OffsetSet(offsets: [0: found])
+    }
+
+    /// nil if the former list lacks one.
+    fileprivate func added<Item, Key: Comparable>(to list: [Item], _ former: [Item], by key: (Item) -> Key) -> [Item]? {
+        let ranges: [Range<Int64>] = places.ranges[0] ?? []
+        guard ranges.last?.upperBound ?? 0 <= Int64(former.count) else { return nil }
+        return (ranges.joined().map { former[Int($0)] } + list).sorted { key($0) < key($1) }
+    }
+}
+
+extension ControlRecord.Change {
+    /// Leaves out what the fold can find itself.
+    package mutating func leaveOutHistory(in state: ControlState) {
+        var all: [RelationID: InheritedHistory] = [:]
+        for case (let place, .create(var new)) in operations.enumerated() {
+            if var list: [Amendment] = new.relation.schema?.amendments, let id: RelationID = new.succeeds {
+                let former: [Amendment] = state.catalog[id]?.schema?.amendments ?? []
+                all[new.relation.id] = InheritedHistory(outOf: &list, former, of: id, by: \.number)
+                new.set(amendments: list)
+            } else if var list: [SinkInput] = new.relation.history?.inputs,
+                let id: RelationID = list.last?.nodes.last?.owner
+            {
+                let former: [SinkInput] = state.catalog[id]?.history?.inputs ?? []
+                all[new.relation.id] = InheritedHistory(outOf: &list, former, of: id, by: \.sequence)
+                new.relation.history?.inputs = list
+            }
+            operations[place] = .create(new)
+        }
+        guard !all.isEmpty else { return }
+        inherited = all
+        wire = max(wire, WireVersions.workflows)
+    }
+
+    /// Puts it back, from the catalog before the change. Returns false if that does not have it.
+    mutating func restoreHistory(from catalog: CatalogState) -> Bool {
+        guard let all: [RelationID: InheritedHistory] = inherited.take() else { return true }
+        for case (let place, .create(var new)) in operations.enumerated() {
+            guard let history: InheritedHistory = all[new.relation.id] else { continue }
+            let old: Relation? = catalog[history.from]
+            if let own: [SinkInput] = new.relation.history?.inputs {
+                guard let list: [SinkInput] = history.added(to: own, old?.history?.inputs ?? [], by: \.sequence) else {
+                    return false
+                }
+                new.relation.history?.inputs = list
+            } else {
+                let own: [Amendment] = new.relation.schema?.amendments ?? []
+                guard let list: [Amendment] = history.added(to: own, old?.schema?.amendments ?? [], by: \.number) else {
+                    return false
+                }
+                new.set(amendments: list)
+            }
+            operations[place] = .create(new)
+        }
+        return true
+    }
+}

@@ -1,0 +1,286 @@
+internal import Actors
+package import Cluster
+internal import Dataflow
+package import Log
+
+/// Begins, commits and recovers the epochs of one generation, and brings backfills up to them. It is a value without I/O.
+/// Each generation gets a new one.
+///
+/// ```
+/// gathering ──all take part──► opening ──► installing ──► measuring ──► replaying ──the last recorded epoch──► looking
+///                                          installing ──a snapshot──► restoring ──► measuring
+/// looking ──input──► fixing ──► running ──recorded, and done by all──► looking
+/// looking ──a change, between two epochs──► changing ──► looking
+/// looking ──a backfill is nearly done──► closing ──► changing
+/// ```
+/// The shell carries out the effects in order and reports their results. The main lane does one thing at a time, except
+/// that an epoch's record is written during its step. Backfills go on by themselves.
+///
+/// An epoch is committed when its record is durable *and* all workers have finished its step. A failed call ends the
+/// generation, and the next one goes back to the recorded state.
+///
+/// What the epochs are for is the ``Pipeline``'s business. The driver calls it at fixed points.
+package struct EpochDriver: Sendable {
+    private enum Phase: Sendable {
+        /// Another node drives the generation, or none has begun.
+        case resting
+        /// The nodes that do not take part yet, with how often each was asked.
+        case gathering([NodeID: Int64], until: Instant)
+        case opening, installing, restoring, measuring, replaying
+        case looking, fixing
+        /// `reports` is nil while workers are still running the epoch.
+        case running(EpochRecord, isRecorded: Bool, reports: [StepReport]?)
+        case changing
+        /// The main lane stands still while a backfill takes its state, or runs its last steps.
+        case tapping(LaneID), closing(LaneID)
+        case over
+    }
+
+    package let generation: Generation
+    private var term: Term = 0
+    private var phase: Phase = .resting
+    package private(set) var lane: MainLane
+    private var recovery = Recovery()
+    private var pipeline: Pipeline
+    private var timeline = RecoveryTimeline()
+
+    /// - Parameter pending: changes that an earlier generation left unfinished.
+    package init(generation: Generation, settings: Settings, pending: Set<Int64> = []) {
+        self.generation = generation
+        lane = MainLane(generation: generation, settings: settings)
+        pipeline = Pipeline(settings: settings, pending: pending)
+    }
+
+    package var committed: Committed { lane.committed }
+    /// Whether the generation covers everything that the log held when it began.
+    package var isCaughtUp: Bool { lane.catchUp.isDone }
+    package var progress: EpochProgress {
+        EpochProgress(term: term, inherited: recovery.last, lane: lane, parts: pipeline.parts)
+    }
+
+    /// The news for queries and other nodes.
+    package func notice(_ fold: ControlState) -> CommitNotice { pipeline.notice(lane, fold) }
+
+    /// How long each step of this generation's start has taken so far.
+    package func recoverySteps(now: Instant) -> [RecoveryStep] { timeline.steps(now: now) }
+
+    /// - Parameter fold: the control state after all records so far.
+    package mutating func handle(_ event: Event, fold: ControlState, now: Instant) -> [Effect] {
+        var pass = Pass(fold: fold, now: now)
+        if pipeline.take(request: event, &lane, &pass) { return pass.effects }
+        if case .over = phase { return [] }
+        proceed(event, &pass)
+        if case .end? = pass.effects.last {
+            phase = .over
+        } else {
+            pipeline.settle(&lane, &pass)
+            timeline.note(recoveryStep, now: now)
+        }
+        return pass.effects
+    }
+
+    private mutating func proceed(_ event: Event, _ pass: inout Pass) {
+        switch (event, phase) {
+        case (.begin(let others), _):
+            pass.effects += others.map { .begin($0, after: 0) }
+            gather(Dictionary(others.map { ($0, 0) }) { $1 }, until: pass.now + lane.settings.beginLimit, &pass)
+        case (.began(let node), .gathering(var missing, let limit)):
+            missing[node] = nil
+            gather(missing, until: limit, &pass)
+        case (.unreached(let node, let error), .gathering(var missing, let limit)):
+            guard error.code == .superseded else { return pass.effects.append(.end(error)) }
+            guard pass.now < limit else { return pass.effects += [.unreported(node), .end(error)] }
+            pass.effects.append(.begin(node, after: min(200_000, 5_000 << min(missing[node] ?? 0, 6))))
+            missing[node]? += 1
+            gather(missing, until: limit, &pass)
+        case (.began, _), (.unreached, _): break
+        case (.opened(let opening), _): open(opening, &pass)
+        case (.looked(let look), .measuring):
+            lane.take(look)
+            lane.catchUp.ends = look.ends
+            if recovery.begin(lane, needsStep: pipeline.needsReports, pass.fold) {
+                replay(&pass)
+            } else {
+                recovered([], &pass)
+            }
+        case (.looked(let look), .looking): looked(look, &pass)
+        case (.fixed(let frontier, let tick), _): run(to: frontier, tick: tick, &pass)
+        case (.recorded, .running(let record, _, let reports)): commit(record, isRecorded: true, reports, &pass)
+        case (.looked, _), (.recorded, _): preconditionFailure("nobody asked for \(event)")
+        case (.done(.main, let reports), .installing), (.done(.main, let reports), .restoring),
+            (.done(.main, let reports), .changing):
+            done(.main, reports, &pass)
+        case (.done(let id, let reports), _):
+            if pipeline.accepts(reports, of: id, &lane, &pass) { done(id, reports, &pass) }
+        case (.failed(let id, let error), _):
+            // A source that cannot be read affects only the relations that read it.
+            guard id != .main, error.code == .sourceFailed else { return pass.effects.append(.end(error)) }
+            lane.backfills[id]?.abort(.failed(error))
+            advance(id, &pass)
+        default:
+            if let (id, reports) = pipeline.take(answer: event, &lane, &pass) { done(id, reports, &pass) }
+        }
+    }
+
+    /// All workers have carried out a lane's command.
+    private mutating func done(_ id: LaneID, _ reports: [StepReport], _ pass: inout Pass) {
+        guard id == .main else {
+            lane.backfills[id]?.finishStep(reports)
+            return advance(id, &pass)
+        }
+        switch phase {
+        case .installing, .restoring:
+            if case .installing = phase, let snapshot: SnapshotStart = recovery.snapshot {
+                phase = .restoring
+                return pass.effects.append(.command(.restore(snapshot.source), .main))
+            }
+            lane.catchUp.reached = lane.catchUp.restored
+            phase = .measuring
+            pass.effects.append(.look(.none))
+        case .replaying:
+            lane.sources.take(reports, &pass)
+            if recovery.finishStep(&lane) { return recovered(reports, &pass) }
+            pipeline.publish(lane, &pass)
+            if pipeline.changeWithinReplay(&lane, &pass) { phase = .changing } else { replay(&pass) }
+        case .running(let record, let isRecorded, _): commit(record, isRecorded: isRecorded, reports, &pass)
+        case .changing:
+            pipeline.changed(reports, &lane, &pass)
+            if lane.isLive { changeOrLook(&pass) } else { replay(&pass) }
+        case .resting, .gathering, .opening, .measuring, .looking, .fixing, .tapping, .closing, .over:
+            preconditionFailure("the main lane had nothing to do")
+        }
+    }
+
+    // MARK: Recovery
+
+    private mutating func gather(_ missing: [NodeID: Int64], until limit: Instant, _ pass: inout Pass) {
+        phase = missing.isEmpty ? .opening : .gathering(missing, until: limit)
+        if missing.isEmpty { pass.effects.append(.open) }
+    }
+
+    private mutating func open(_ opening: Opening, _ pass: inout Pass) {
+        term = opening.term
+        lane.open(opening, pass.fold)
+        let (absent, stops) = pipeline.open(opening, &lane, pass.fold)
+        recovery = Recovery(last: opening.last, snapshot: opening.snapshot, stops: stops)
+        phase = .installing
+        lane.installAll(but: absent, isRestored: opening.snapshot != nil, &pass)
+    }
+
+    private mutating func replay(_ pass: inout Pass) {
+        var (plan, records) = recovery.nextStep(&lane, pass)
+        pipeline.guardStep(&plan, records: records, lane, pass.fold)
+        phase = .replaying
+        pass.effects.append(.command(.run(plan), .main))
+    }
+
+    /// The workers have the state of the last recorded epoch. Epochs and changes follow.
+    private mutating func recovered(_ reports: [StepReport], _ pass: inout Pass) {
+        lane.recovered(to: recovery.last)
+        pipeline.review(recovery, reports, &lane, &pass)
+        lane.isLive = true
+        if !lane.isForced { lane.catchUp.check(lane.committed.frontier, &pass) }
+        pipeline.begin(isRestored: recovery.snapshot != nil, &lane, &pass)
+        changeOrLook(&pass)
+    }
+
+    /// nil once the generation has caught up.
+    private var recoveryStep: RecoveryStep.Kind? {
+        switch phase {
+        case .resting, .gathering, .opening: .gather
+        case .installing, .restoring, .measuring: .restore
+        default: isCaughtUp ? nil : lane.isLive ? .catchUp : .replay
+        }
+    }
+
+    // MARK: Epochs
+
+    private mutating func looked(_ look: Look, _ pass: inout Pass) {
+        lane.take(look)
+        if pipeline.wantsEpoch(lane, pass.fold) { lane.isForced = true }
+        let input: EpochClock.Event = .ends(look.ends, paced: look.paced, isForced: lane.isForced)
+        switch lane.clock.handle(input, now: pass.now.microseconds).first {
+        case .begin(_, let frontier, let limited):
+            phase = .fixing
+            pass.effects.append(.fix(frontier, limited: limited))
+        case .wake(let time): changeOrLook(&pass, wait: .until(Instant(microseconds: time)))
+        case .rest(let time): changeOrLook(&pass, wait: .rest(Instant(microseconds: time)))
+        case nil: changeOrLook(&pass, wait: .news)
+        }
+    }
+
+    /// Makes all workers run the new epoch, while its record becomes durable.
+    private mutating func run(to frontier: Frontier, tick: Int64?, _ pass: inout Pass) {
+        if let tick, let time = lane.time, tick < time { pipeline.clockWentBack(&lane, &pass) }
+        var (plan, records) = lane.beginEpoch(to: frontier, tick: tick, isSettled: pipeline.isSettled, pass.fold)
+        var record = EpochRecord(
+            epoch: plan.epoch, frontier: lane.clock.frontier, controlVersion: pass.fold.version, generation: generation,
+            term: term)
+        pipeline.prepare(&plan, &record, lane, pass)
+        pipeline.guardStep(&plan, records: records, lane, pass.fold)
+        phase = .running(record, isRecorded: false, reports: nil)
+        pass.effects += [.record(record), .command(.run(plan), .main)]
+    }
+
+    /// Commits the epoch if its record is durable and all workers are done.
+    private mutating func commit(_ record: EpochRecord, isRecorded: Bool, _ reports: [StepReport]?, _ pass: inout Pass)
+    {
+        phase = .running(record, isRecorded: isRecorded, reports: reports)
+        guard isRecorded, let reports else { return }
+        let before: Committed = lane.committed
+        lane.commit(record, reports, &pass)
+        pipeline.committed(reports, after: before, &lane, &pass)
+        changeOrLook(&pass)
+    }
+
+    /// Between two epochs, makes the next possible change, or else looks for input.
+    private mutating func changeOrLook(_ pass: inout Pass, wait: Wait = .none) {
+        let wasForced: Bool = lane.isForced
+        lane.followTopics(pass.fold)
+        if let id: LaneID = lane.endingBackfill { return close(id, &pass) }
+        switch pipeline.change(orWait: lane.isForced && !wasForced ? .none : wait, &lane, &pass) {
+        case .changing: phase = .changing
+        case .tapping(let id): phase = .tapping(id)
+        case .look(let wait):
+            phase = .looking
+            pass.effects.append(.look(wait))
+        }
+    }
+
+    // MARK: Backfills
+
+    /// A backfill has finished its command. It goes on with steps until it is at most one epoch behind.
+    private mutating func advance(_ id: LaneID, _ pass: inout Pass) {
+        if case .closing(id) = phase { return close(id, &pass) }
+        let (head, most) = (lane.head, lane.settings.limits.recordsMax)
+        let isEnding: Bool = lane.backfills[id]?.endIfNear(head, recordsMax: most, now: pass.now) == true
+        if !isEnding { step(id, isClosing: false, &pass) }
+        if case .tapping(id) = phase { return changeOrLook(&pass) }
+        if isEnding { return pass.effects.append(.hurry) }
+        // Other nodes learn of a backfill with each epoch. Without input, there is none.
+        if lane.backfills[id]?.isProgressDue(now: pass.now) == true, isCaughtUp { pipeline.publish(lane, &pass) }
+    }
+
+    private mutating func step(_ id: LaneID, isClosing: Bool, _ pass: inout Pass) {
+        let (head, most) = (lane.head, lane.settings.limits.recordsMax)
+        let isNearlyDone: Bool = lane.backfills[id]?.hasFewRecordsLeft(to: head) == true
+        guard var plan = lane.backfills[id]?.nextStep(head, recordsMax: most, isClosing: isClosing, now: pass.now)
+        else { preconditionFailure("lane \(id.rawValue) has no backfill") }
+        pipeline.guardStep(&plan, records: 0, lane, pass.fold)
+        // The main lane waits for the last steps, so these must not rest.
+        if isClosing || isNearlyDone { for index in plan.shares?.indices ?? 0..<0 { plan.shares?[index].cpu = nil } }
+        pass.effects.append(.command(.run(plan), id))
+    }
+
+    /// Between two epochs, brings a backfill to the main lane's frontier. Then the pipeline says what becomes of it.
+    private mutating func close(_ id: LaneID, _ pass: inout Pass) {
+        if lane.backfills[id]?.isBehind(lane.head) == true {
+            phase = .closing(id)
+            step(id, isClosing: true, &pass)
+        } else if let backfill: Backfill = lane.backfills.removeValue(forKey: id) {
+            phase = .changing
+            let command: Command = pipeline.use(backfill, &lane, &pass)
+            pass.effects.append(.command(command, .main))
+        }
+    }
+}

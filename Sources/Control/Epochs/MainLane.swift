@@ -1,0 +1,312 @@
+internal import Actors
+internal import Cluster
+package import Dataflow
+internal import Log
+
+/// What the main lane has, how far it is, and the backfills that run beside it.
+///
+/// It is all that the driver and the ``Pipeline`` share.
+package struct MainLane: Sendable {
+    let generation: Generation
+    package let settings: EpochDriver.Settings
+
+    /// The last epoch that began, and what it covers.
+    package var clock: EpochClock
+    /// The last tick below that epoch's frontier.
+    private(set) var time: Int64?
+    private(set) var committed = EpochDriver.Committed()
+    var catchUp = CatchUp()
+    /// Whether the recovery is over, so that queries see the committed rows.
+    var isLive: Bool = false
+    /// An epoch is wanted even without input.
+    var isForced: Bool = false
+    /// What queries are told of the views that they must read at an earlier epoch.
+    var holds: [ViewHold] = []
+    private var step: Int64 = 0
+    /// The oldest epoch that a query is reading.
+    private var pinned: Epoch?
+    /// When epochs were committed, oldest first.
+    private var history: [(epoch: Epoch, time: Instant)] = []
+
+    package var sources = LaneSources()
+    package private(set) var nodes: Set<OperatorID> = []
+    /// Nodes whose state has moved: see ``StateMove``.
+    var spread: Set<OperatorID> = []
+    /// Relations with operators here, and the epoch from which their rows are correct.
+    private(set) var activeSince: [RelationID: Epoch] = [:] {
+        didSet { activeVersion += 1 }
+    }
+    private(set) var activeVersion: Int64 = 0
+    /// How many relations have come since the recovery, and the first epoch of those that came last.
+    private(set) var activations: (count: Int, epoch: Epoch) = (0, .min)
+    /// Relations that become active at the end of the recovery.
+    private var recovering: Set<RelationID> = []
+    /// For views that are no longer kept up to date, the last epoch with correct rows.
+    private var stale: [RelationID: CommitNotice.Stale] = [:]
+    /// What goes with the next step: rows of views for their new readers, and relations that leave.
+    private var seeds: [StepPlan.Seed] = []
+    private(set) var leaving: [StepPlan.SetAside] = []
+
+    var backfills: [LaneID: Backfill] = [:]
+    private var nextLane = LaneID(1)
+    /// The epochs of snapshots that the generation could not begin with. Backfills try them last.
+    private(set) var doubtedSnapshots: Set<Epoch> = []
+
+    init(generation: Generation, settings: EpochDriver.Settings) {
+        self.generation = generation
+        self.settings = settings
+        clock = EpochClock(limits: settings.limits, epoch: 0, frontier: Frontier())
+    }
+
+    /// The news for queries and other nodes.
+    func notice(switching: Set<Int64>, _ fold: ControlState) -> CommitNotice {
+        var progress: [RelationID: Progress] = [:]
+        for backfill in backfills.values {
+            for id in backfill.progressNames { progress[id] = backfill.progress(to: clock.frontier) }
+        }
+        var notice = CommitNotice(
+            generation: generation, controlVersion: fold.version, epoch: committed.epoch, frontier: committed.frontier,
+            clock: committed.clock, activeSince: activeSince, isReady: catchUp.isDone, replay: catchUp.total,
+            builds: progress, stale: stale.isEmpty ? nil : stale)
+        notice.activeVersion = activeVersion
+        notice.holds = holds.isEmpty ? nil : holds
+        notice.switching = switching.isEmpty ? nil : switching
+        return notice
+    }
+
+    // MARK: Recovery
+
+    mutating func open(_ opening: EpochDriver.Opening, _ fold: ControlState) {
+        time = opening.clock
+        doubtedSnapshots = Set(fold.snapshots.map(\.epoch).filter { $0 > opening.snapshot?.manifest.epoch ?? .min })
+        guard let snapshot: SnapshotStart = opening.snapshot else { return }
+        sources.reports.take([StepReport(worker: 0, sources: snapshot.reports, bytesRead: [:])])
+        spread = snapshot.spread
+        catchUp.restored = snapshot.frontier
+    }
+
+    /// Everything accepted until now is in the control state, so it belongs to the generation from its start.
+    mutating func installAll(but absent: Set<RelationID>, isRestored: Bool, _ pass: inout Pass) {
+        let missing = Set(pass.fold.nodes(onlyFor: absent).map(\.id))
+        recovering = Set(pass.fold.catalog.relations.keys).subtracting(absent)
+        var setup = LaneSetup(nodes: pass.fold.nodes.filter { !missing.contains($0.id) }, sources: [])
+        setup.spread = spread.isEmpty ? nil : spread
+        for topic in pass.fold.orderedTopics where pass.fold.isRead(topic) {
+            var source = LaneSetup.Source(topic, tables: topic.tables.filter { !absent.contains($0.schema.id) })
+            if isRestored { source.start(behind: sources.reports) }
+            if !source.tables.isEmpty { setup.sources.append(source) }
+        }
+        install(setup, isNew: true, &pass)
+    }
+
+    mutating func recovered(to last: EpochRecord?) {
+        if let last {
+            clock = EpochClock(limits: settings.limits, epoch: last.epoch, frontier: last.frontier)
+            committed = EpochDriver.Committed(epoch: last.epoch, frontier: last.frontier, clock: time)
+        }
+        for id in exchange(&recovering, with: []) { activeSince[id] = committed.epoch }
+        // Constant rows and aggregates of nothing appear with the first epoch. What was detached leaves with it.
+        isForced = !leaving.isEmpty || last == nil && !nodes.isEmpty
+    }
+
+    // MARK: Epochs
+
+    mutating func take(_ look: EpochDriver.Look) {
+        sources.ends = look.ends
+        pinned = look.pinned
+    }
+
+    /// Asks for an epoch at once, even without input.
+    mutating func force(_ pass: inout Pass) {
+        isForced = true
+        pass.effects.append(.hurry)
+    }
+
+    /// The plan of the next step, of the recovery or of an epoch.
+    mutating func nextStep(
+        epoch: Epoch, bounds: [TopicPartition: SourceBound], watermarks: [RelationID: Int64], clock: Int64?,
+        forgetBefore: Epoch
+    ) -> StepPlan {
+        step += 1
+        return StepPlan(
+            lane: .main, step: step, epoch: epoch, bounds: bounds, watermarks: watermarks, clock: clock,
+            seeds: exchange(&seeds, with: []), forgetBefore: forgetBefore,
+            setAside: leaving.isEmpty ? nil : exchange(&leaving, with: []))
+    }
+
+    /// Returns the epoch's plan, and how many records are new.
+    ///
+    /// - Parameter isSettled: false while a change waits. Then the lane may still feed a table that the fold no longer has.
+    mutating func beginEpoch(to frontier: Frontier, tick: Int64?, isSettled: Bool, _ fold: ControlState)
+        -> (StepPlan, records: Int64)
+    {
+        clock.align(frontier)
+        time = tick ?? time
+        isForced = false
+        let moved: [TopicPartition: Int64] = clock.frontier.moved(since: committed.frontier)
+        let touched: Set<String>? = exchange(&sources.touched, with: isSettled ? [] : nil)
+        let named: Set<String>? = isSettled ? touched : nil
+        let bounds: [TopicPartition: SourceBound] =
+            named.map { sources.bounds(clock.frontier, of: moved.keys, and: $0, fold) }
+            ?? sources.bounds(clock.frontier, fold)
+        let watermarks: [RelationID: Int64] = sources.reports.takeWatermarks(onlyChanged: named != nil, fold)
+        var plan: StepPlan = nextStep(
+            epoch: clock.epoch, bounds: bounds, watermarks: watermarks, clock: time,
+            forgetBefore: min(committed.epoch, pinned ?? .max, history.first?.epoch ?? .max))
+        plan.isBrief = named == nil ? nil : true
+        if isSettled {
+            let topics = Set(moved.keys.map(\.topic))
+            plan.changed = Set(topics.flatMap { fold.topic(inFrontiers: $0)?.tables.map(\.node) ?? [] })
+        }
+        return (plan, moved.reduce(0) { $0 + max(0, $1.value - committed.frontier[$1.key]) })
+    }
+
+    mutating func commit(_ record: EpochRecord, _ reports: [StepReport], _ pass: inout Pass) {
+        let before: Frontier = committed.frontier
+        committed = EpochDriver.Committed(epoch: record.epoch, frontier: record.frontier, clock: time)
+        history.append((record.epoch, pass.now))
+        while history.count > 1, history[1].time <= pass.now + -settings.keptTime { history.removeFirst() }
+        sources.take(reports, &pass)
+        var bytesRead: [TopicPartition: Int] = [:]
+        for report in reports { bytesRead.merge(report.bytesRead) { $0 + $1 } }
+        _ = clock.handle(.finished(bytesRead: bytesRead), now: pass.now.microseconds)
+        pass.effects.append(.committed(after: before, isLive: catchUp.isDone))
+        catchUp.reached = record.frontier
+        catchUp.check(record.frontier, &pass)
+    }
+
+    /// Between two epochs: the frontier names the topics that tables read, and no others.
+    mutating func followTopics(_ fold: ControlState) {
+        // So a table on such a topic is backfilled, and has these records when it comes. No look takes them for input
+        // now, and a table that begins behind them needs no epoch of its own.
+        for ends in sources.takeFound(fold) {
+            clock.skip(to: ends)
+            isForced = true
+        }
+        guard sources.mayHaveUnread else { return }
+        func isUnread(_ name: String) -> Bool {
+            name != PlatformTopic.clock.topic && fold.topic(inFrontiers: name) == nil
+        }
+        // No epoch will cover these.
+        if !catchUp.isDone { catchUp.ends = catchUp.ends.filter { !isUnread($0.key.topic) } }
+        sources.mayHaveUnread = false
+        var unread = Set(clock.frontier.topics.filter(isUnread))
+        guard !unread.isEmpty else { return }
+        // A table that a change replaces keeps its feeds until the names switch.
+        unread.subtract(sources.reports.topics.union(backfills.values.flatMap(\.topics)))
+        clock.forget(unread)
+        if !unread.isEmpty { isForced = true }
+    }
+
+    // MARK: Relations that come
+
+    /// The lane has the relation, or is given it at the end of the recovery.
+    func has(_ id: RelationID) -> Bool { activeSince[id] != nil || recovering.contains(id) }
+
+    /// Whether the relation's rows are correct at the committed epoch.
+    func isCommitted(_ id: RelationID) -> Bool { activeSince[id] ?? .max <= committed.epoch }
+
+    mutating func install(_ setup: LaneSetup, isNew: Bool = false, _ pass: inout Pass) {
+        nodes.formUnion(setup.nodes.map(\.id))
+        sources.open(setup.sources.map(\.name))
+        pass.effects.append(.command(.install(setup, isNew: isNew), .main))
+    }
+
+    mutating func adopt(_ backfill: Backfill, tables: Set<RelationID>) -> EpochDriver.Command {
+        nodes.formUnion(backfill.nodes)
+        sources.open(backfill.topics)
+        sources.reports.merge(backfill.reports, tables: tables)
+        return .adopt(backfill.nodes, tables: tables, from: backfill.lane)
+    }
+
+    /// The relations' operators are here. They get the rows of the views that they read with the next epoch.
+    mutating func activate(_ ids: Set<RelationID>, reading views: [RelationID: GraphInputs.Seed], atOnce: Bool) {
+        for (id, view) in views.sorted(by: { $0.key < $1.key }) {
+            seeds.append(StepPlan.Seed(view: id, output: view.output, consumers: view.consumers, epoch: clock.epoch))
+        }
+        for id in ids {
+            activeSince[id] = atOnce ? clock.epoch : clock.epoch + 1
+            stale[id] = nil
+        }
+        activations.count += ids.count
+        guard !atOnce else { return }
+        activations.epoch = clock.epoch + 1
+        isForced = true
+        clock.beginSlowly()
+    }
+
+    // MARK: Relations that go
+
+    /// The relations are no longer active, and these operators are gone.
+    mutating func forget(_ ids: Set<RelationID>, nodes gone: Set<OperatorID> = []) {
+        for id in ids { activeSince[id] = nil }
+        recovering.subtract(ids)
+        nodes.subtract(gone)
+    }
+
+    /// Removes relations with their rows.
+    mutating func drop(_ ids: Set<RelationID>, _ removed: [GraphNode], _ pass: inout Pass) {
+        let gone = Set(removed.map(\.id))
+        forget(ids, nodes: gone)
+        stopFeeding(ids, gone)
+        for id in ids { stale[id] = nil }
+        let hasTables: Bool = removed.contains { if case .source = $0.kind { true } else { false } }
+        sources.reports.remove(ids)
+        let topics: Set<String> = hasTables ? sources.closeUnread(pass.fold) : []
+        pass.effects.append(.command(.remove(ids, nodes: gone, topics: topics), .main))
+    }
+
+    /// The relations leave with the next step, and so do their operators `gone` and the `others` that need these.
+    ///
+    /// Their rows of the last correct epoch stay, until they are backfilled or dropped, or the generation ends.
+    mutating func detach(
+        _ ids: Set<RelationID>, with others: Set<RelationID>, nodes gone: Set<OperatorID>, _ pass: inout Pass
+    ) {
+        abortBackfills(.outdated) { !$0.ids.isDisjoint(with: ids) || $0.seeds.keys.contains(where: ids.contains) }
+        for id in ids where isLive && isCommitted(id) { stale[id] = CommitNotice.Stale(committed) }
+        forget(ids.union(others), nodes: gone)
+        guard !gone.isEmpty else { return }
+        abortBackfills(.outdated) { !$0.shared.isDisjoint(with: gone) }
+        stopFeeding(ids, gone)
+        leaving.append(StepPlan.SetAside(names: ids.union(others), nodes: gone, epoch: isLive ? committed.epoch : nil))
+        force(&pass)
+    }
+
+    private mutating func stopFeeding(_ ids: Set<RelationID>, _ gone: Set<OperatorID>) {
+        for index in seeds.indices { seeds[index].consumers.subtract(gone) }
+        seeds.removeAll { ids.contains($0.view) || $0.consumers.isEmpty }
+    }
+
+    // MARK: Backfills
+
+    /// Where backfills must get to.
+    var head: EpochDriver.Committed { .init(epoch: committed.epoch, frontier: clock.frontier, clock: time) }
+
+    /// One that waits for its end. Copies have all their rows, but relations that have just come get theirs with the next
+    /// epoch.
+    var endingBackfill: LaneID? {
+        backfills.values.filter { $0.isEnding && (!$0.hasCopies || activations.epoch <= clock.epoch) }.map(\.lane).min()
+    }
+
+    mutating func takeLane() -> LaneID { exchange(&nextLane, with: LaneID(nextLane.rawValue + 1)) }
+
+    /// A replay for the next backfill. Tables whose first records are gone begin with rows `below` a frontier, or the newest.
+    func replay(
+        _ nodes: [GraphNode], from start: Replay.Start, below limit: Frontier? = nil, only slice: Replay.Slice = .whole,
+        own: Set<RelationID> = [], avoiding bad: [Epoch] = [], _ fold: ControlState
+    ) throws(Replay.Lost) -> Replay {
+        try Replay(
+            nodes, from: start, below: limit ?? clock.frontier, only: slice, own: own,
+            avoiding: doubtedSnapshots.union(bad),
+            in: nextLane, fold)
+    }
+
+    mutating func begin(_ backfill: Backfill, _ pass: inout Pass) {
+        backfills[takeLane()] = backfill
+        pass.effects.append(.command(.install(backfill.setup, isNew: true), backfill.lane))
+    }
+
+    mutating func abortBackfills(_ reason: Backfill.Abort, where isMeant: (Backfill) -> Bool) {
+        for (id, backfill) in backfills where isMeant(backfill) { backfills[id]?.abort(reason) }
+    }
+}

@@ -1,0 +1,68 @@
+internal import Cluster
+
+/// What happens until a new generation covers everything that the log held when it began.
+package struct RecoveryStep: Sendable, Hashable, Codable {
+    package enum Kind: String, Sendable, Hashable, Codable {
+        /// From the last word of a node to the record that removes it.
+        case detect
+        /// From the record that changed the nodes to the one that gives them their work.
+        case decide
+        /// All nodes take part, and the snapshot is chosen.
+        case gather
+        /// New workers read their state from it.
+        case restore
+        /// They read the records up to the last recorded epoch.
+        case replay
+        /// They read the records up to the log's end.
+        case catchUp
+    }
+
+    package var step: Kind
+    /// How long it took. If it is under way, how long it has taken so far.
+    package var microseconds: Int64
+
+    package init(step: Kind, microseconds: Int64) {
+        self.step = step
+        self.microseconds = microseconds
+    }
+}
+
+/// When each step of a generation's start began, and when the last one was over.
+struct RecoveryTimeline: Sendable {
+    private var begun: [(step: RecoveryStep.Kind, at: Instant)] = []
+    private var end: Instant?
+
+    /// `step` is nil once all are over.
+    mutating func note(_ step: RecoveryStep.Kind?, now: Instant) {
+        guard end == nil else { return }
+        guard let step else { return end = now }
+        if begun.last?.step != step { begun.append((step, now)) }
+    }
+
+    func steps(now: Instant) -> [RecoveryStep] {
+        let ends: [Instant] = begun.dropFirst().map(\.at) + [end ?? now]
+        return zip(begun, ends).map { RecoveryStep(step: $0.step, microseconds: $1 - $0.at) }
+    }
+}
+
+extension ControlHistory {
+    /// What makes a new generation necessary.
+    private static let causes: Set<String> = ["admit", "leave", "remove", "drain", "undrain", "rebalance"]
+
+    /// How long it took to decide the newest assignment. nil if the history does not say.
+    package static func decision(_ entries: [Entry]) -> RecoveryStep? {
+        lastChange(entries).map { RecoveryStep(step: .decide, microseconds: $0.assign.time - $0.cause.time) }
+    }
+
+    /// The newest assignment, and the record that made it necessary.
+    package static func lastChange(_ entries: [Entry]) -> (cause: Entry, assign: Entry)? {
+        let accepted = entries.filter { $0.refusal == nil }
+        guard let assigned = accepted.lastIndex(where: { $0.kind == "assign" }) else { return nil }
+        let before = accepted[..<assigned]
+        let since = before.lastIndex { $0.kind == "assign" } ?? before.startIndex
+        let found = before[since...].filter { causes.contains($0.kind) }
+        // A node that leaves has usually handed its work over before.
+        guard let cause = found.first(where: { $0.kind != "leave" }) ?? found.last else { return nil }
+        return (cause, accepted[assigned])
+    }
+}

@@ -1,0 +1,95 @@
+package import Cluster
+package import Dataflow
+
+/// A change of the catalog that the driver must decide.
+package struct ChangeRequest: Sendable, Hashable {
+    /// The catalog version that the operations were compiled for.
+    package var after: Int64
+    package var operations: [CatalogOperation]
+    /// See ``ControlRecord/Change/access``.
+    package var access: [AccessOperation]?
+    /// The node that the client asked, as its life. nil without a cluster.
+    package var askedOf: Incarnation?
+
+    package init(
+        after: Int64, operations: [CatalogOperation], access: [AccessOperation]? = nil, askedOf: Incarnation? = nil
+    ) {
+        self.access = access
+        (self.after, self.operations, self.askedOf) = (after, operations, askedOf)
+    }
+}
+
+/// What any node may ask of the driver.
+package enum DriverRequest: Sendable, Hashable {
+    case change(ChangeRequest)
+    /// Build suspended views again.
+    case resume([RelationID], askedOf: Incarnation?)
+    case snapshot
+    /// The newest snapshot is damaged, so the next one must be whole.
+    case replaceSnapshot
+}
+
+extension DriverRequest: Codable {
+    /// The message has had these fields since wire version 4. Only `operations` and `access` are newer.
+    private struct Message: Codable {
+        var after: Int64 = -1
+        var deployments: [Deployment] = []
+        var drops: [RelationID] = []
+        var resumes: [RelationID]?
+        var snapshot: Bool?
+        var isDamaged: Bool?
+        var askedOf: Incarnation?
+        /// nil if `deployments` and `drops` say the same.
+        var operations: [CatalogOperation]?
+        var access: [AccessOperation]?
+
+        var list: [CatalogOperation] {
+            operations ?? deployments.map(CatalogOperation.create) + (drops.isEmpty ? [] : [.drop(drops)])
+        }
+    }
+
+    package init(from decoder: any Decoder) throws {
+        let message: Message = try Message(from: decoder)
+        if message.isDamaged == true {
+            self = .replaceSnapshot
+        } else if message.snapshot == true {
+            self = .snapshot
+        } else if let views: [RelationID] = message.resumes {
+            self = .resume(views, askedOf: message.askedOf)
+        } else {
+            self = .change(
+                ChangeRequest(
+                    after: message.after, operations: message.list, access: message.access, askedOf: message.askedOf))
+        }
+    }
+
+    package func encode(to encoder: any Encoder) throws {
+        var message: Message = Message()
+        switch self {
+        case .change(let change):
+            (message.after, message.askedOf) = (change.after, change.askedOf)
+            message.access = change.access
+            (message.deployments, message.drops) = (change.operations.deployments, change.operations.dropped)
+            if !change.operations.onlyDrop, message.list != change.operations {
+                (message.deployments, message.drops, message.operations) = ([], [], change.operations)
+            }
+        case .resume(let views, let askedOf): (message.resumes, message.askedOf) = (views, askedOf)
+        case .snapshot: message.snapshot = true
+        case .replaceSnapshot: message.isDamaged = true
+        }
+        try message.encode(to: encoder)
+    }
+}
+
+/// The result of a decided change.
+package struct ChangeAnswer: Sendable, Hashable, Codable {
+    /// The version that the change created.
+    package var version: Int64
+    /// What has been committed since.
+    package var notice: CommitNotice
+
+    package init(version: Int64, notice: CommitNotice) {
+        self.version = version
+        self.notice = notice
+    }
+}

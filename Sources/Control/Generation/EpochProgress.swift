@@ -1,0 +1,87 @@
+internal import Actors
+package import Dataflow
+package import Log
+
+/// How far the epochs of this node's generation are, at one moment. It is all that other parts know of the driver.
+///
+/// It is empty on nodes that do not drive.
+package struct EpochProgress: Sendable {
+    /// The parts of the ``Pipeline`` that others ask about.
+    struct Parts: Sendable {
+        let changes: GraphChanges
+        let sinks: SinkRoster
+        let snapshots: SnapshotClock
+        let deadLetters: DeadLetterOrders
+        let replays: PartialReplays
+    }
+
+    /// The number of the epochs' writer.
+    package let term: Term
+    /// The last epoch that earlier generations recorded. nil if there is none, or before it is known.
+    package let inherited: EpochRecord?
+    private let lane: MainLane
+    private let parts: Parts
+
+    init(term: Term, inherited: EpochRecord?, lane: MainLane, parts: Parts) {
+        self.term = term
+        self.inherited = inherited
+        self.lane = lane
+        self.parts = parts
+    }
+
+    package var committed: EpochDriver.Committed { lane.committed }
+    /// The last epoch that began, and what it covers.
+    package var begun: (epoch: Epoch, frontier: Frontier) { (lane.clock.epoch, lane.clock.frontier) }
+    /// Whether the generation covers everything that the log held when it began, and how many of these records it does.
+    package var isCaughtUp: Bool { lane.catchUp.isDone }
+    package var replayProgress: [TopicPartition: Progress] { lane.catchUp.byPartition }
+    package var replayTotal: Progress { lane.catchUp.total }
+    /// What the snapshot covers that the generation began with. Nothing if it began with the log.
+    package var restored: Frontier { lane.catchUp.restored }
+    /// Whether workers have anything to do.
+    package var isBusy: Bool { !isCaughtUp || begun.epoch != committed.epoch || !lane.backfills.isEmpty }
+
+    /// Versions of the catalog that have not taken effect.
+    package var pending: Set<Int64> { parts.changes.pending }
+    /// Whether names are on their way to other versions.
+    package var isSwitching: Bool { parts.changes.switches.hasReleases }
+    /// The inputs that a sink's last batch named when its log was last opened.
+    package func inputs(writtenBy sink: Int64) -> Set<Int64> { parts.sinks.writtenInputs[sink] ?? [] }
+    /// Relations in the main lane, and the epoch from which their rows are correct.
+    package var activeSince: [RelationID: Epoch] { lane.activeSince }
+    /// The reason, by relation.
+    package var failedBuilds: [RelationID: String] { parts.changes.queue.failed }
+    package var sinks: SinkRoster { parts.sinks }
+    package var holds: [ViewHold] { lane.holds }
+
+    /// The frontier names of the topics that epochs read, and of those that have stopped.
+    package var readTopics: Set<String> { lane.sources.read }
+    package var stoppedSources: [String: StoppedSource] { lane.sources.stopped }
+    /// Their ends at the last look. Partitions without input may be missing.
+    package var ends: [TopicPartition: Int64] { lane.sources.ends }
+    package var reports: SourceReports { lane.sources.reports }
+
+    /// The epoch of the snapshot that has begun already. The next later one answers a request that comes now.
+    package var begunSnapshot: Epoch { parts.snapshots.epoch ?? .min }
+    /// Whether a file is damaged that the newest snapshot needs.
+    package var isSnapshotDamaged: Bool { parts.snapshots.isDamaged }
+
+    package func stoppedTables(under id: RelationID, _ fold: ControlState) -> [(
+        table: RelationID, source: StoppedSource
+    )] {
+        lane.sources.stoppedTables(under: id, fold)
+    }
+
+    /// nil if the relation is not being built.
+    package func progress(ofBuild name: RelationID) -> Progress? {
+        lane.backfills.values.first { $0.ids.contains(name) }?.progress(to: begun.frontier)
+    }
+
+    /// nil unless that partial replay was the last one of this generation, and has taken effect.
+    package func report(ofReplay version: Int64) -> SpliceReport? { parts.replays.report(of: version) }
+
+    /// Whether dead letters were dismissed that queries may still see.
+    package func hasDismissals(_ fold: ControlState) -> Bool {
+        parts.deadLetters.hasDismissals(committed: committed.epoch, fold)
+    }
+}

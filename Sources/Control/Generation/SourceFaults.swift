@@ -1,0 +1,48 @@
+package import Dataflow
+internal import Log
+
+/// Which sources have stopped, and which relations could not be built.
+extension EpochProgress {
+    /// Why a relation cannot answer. nil if it can.
+    package func lostReason(_ id: RelationID, _ fold: ControlState) -> String? {
+        if let message = failedBuilds[id] { return message }
+        guard let lost = stoppedTables(under: id, fold).first(where: { $0.source.isLost }) else { return nil }
+        return "its source \"\(fold.catalog.name(of: lost.table))\" has stopped: \(lost.source.message)"
+    }
+
+    /// Refuses a relation that cannot answer.
+    package func checkNotLost(_ id: RelationID, _ fold: ControlState) throws(CoordinationError) {
+        guard let reason = lostReason(id, fold) else { return }
+        throw CoordinationError(.sourceFailed, "\"\(fold.catalog.name(of: id))\" cannot be queried: \(reason)")
+    }
+
+    /// Refuses new relations that would read sources that cannot be read again.
+    package func checkReadable(_ deployments: [Deployment], _ fold: ControlState) throws(CoordinationError) {
+        if let table = fold.cutTable(neededBy: deployments.flatMap(\.graph.nodes), fold.catalog) {
+            throw CoordinationError(.refused, fold.cutReason(table))
+        }
+        for deployment in deployments {
+            if let schema: TableSchema = deployment.relation.schema, let topic = fold.topics[schema.topic],
+                let source = stoppedSources[topic.frontierName]
+            {
+                throw CoordinationError(
+                    .sourceFailed, "topic \"\(schema.topic)\" cannot be read again: \(source.message)")
+            }
+            for id in deployment.relation.dependencies {
+                if let reason = lostReason(id, fold) {
+                    throw CoordinationError(
+                        .sourceFailed, "\"\(fold.catalog.name(of: id))\" cannot be read: \(reason)")
+                }
+                guard let relation = fold.catalog[id] else { continue }
+                // A stale view's rows are correct as far as they go. A table would have to be read again from its
+                // start.
+                if relation.isQueryable { continue }
+                if let stopped = stoppedTables(under: id, fold).first {
+                    throw CoordinationError(
+                        .sourceFailed,
+                        "\"\(fold.catalog.name(of: stopped.table))\" cannot be read again: \(stopped.source.message)")
+                }
+            }
+        }
+    }
+}

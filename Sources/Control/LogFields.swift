@@ -1,0 +1,36 @@
+package import Log
+package import Logging
+internal import Synchronization
+
+/// The fields of every log line of a node: its life, its generation and its newest committed epoch.
+package final class LogFields: Sendable {
+    private struct Values {
+        var node = ""
+        var generation: Generation = 0
+        var epoch: Epoch = 0
+    }
+
+    private let values = Mutex(Values())
+
+    package init() {}
+
+    /// For a logger. It reads the values only when a line is written.
+    package var provider: Logger.MetadataProvider {
+        Logger.MetadataProvider { [self] in
+            let values = values.withLock { $0 }
+            guard !values.node.isEmpty else { return [:] }
+            return [
+                "node": "\(values.node)", "generation": "\(values.generation)", "epoch": "\(values.epoch)",
+            ]
+        }
+    }
+
+    package func set(node: String, generation: Generation) {
+        values.withLock {
+            $0.node = node
+            $0.generation = generation
+        }
+    }
+
+    package func set(epoch: Epoch) { values.withLock { $0.epoch = epoch } }
+}

@@ -1,0 +1,101 @@
+internal import Actors
+package import Dataflow
+
+/// An accepted control record that has not changed the graph yet.
+package struct Activation: Sendable {
+    enum Change: Sendable {
+        case deploy([RelationID], [GraphNode])
+        case drop([RelationID])
+        /// These relations existed before but have no operators. They are to be installed.
+        case build([RelationID], [GraphNode])
+    }
+
+    package internal(set) var version: Int64
+    var change: Change
+    /// The nodes that a drop removes.
+    var removed: [GraphNode] = []
+    /// For a change that creates relations and also drops or renames others: those that it drops. They go on until the
+    /// new ones have their rows.
+    var replaced: [RelationID]?
+    /// See ``NameSwitch/versions``. nil unless it is a switch or a rollback.
+    var versions: [RelationID: RelationID]?
+    /// The catalog right after the record.
+    let catalog: CatalogState
+    /// For a sink: the lane that has left changes for it, and how far these reach.
+    var departed: (lane: LaneID, progress: Resumption.Progress)?
+    /// See ``Deployment/splice``.
+    var slice: Splice?
+    /// Whether shared operators must run again, to find their row errors.
+    var repeatsErrors: Bool = false
+
+    /// nil for a record that does not change the graph.
+    package init?(version: Int64, record: ControlRecord, before: ControlState, after: ControlState) {
+        self.version = version
+        catalog = after.catalog
+        switch record {
+        case .change(let made):
+            // What it creates and drops again never runs.
+            let created: [RelationID] = made.operations.deployments.map(\.relation.id).filter {
+                after.catalog[$0] != nil
+            }
+            let dropped: [RelationID] = made.operations.dropped.filter { before.catalog[$0] != nil }
+            versions = made.operations.versions
+            slice = made.operations.deployments.lazy.compactMap(\.splice).first
+            let waits: Bool = !created.isEmpty || versions != nil
+            guard waits || !dropped.isEmpty else { return nil }
+            // Nodes that other relations share stay.
+            removed = before.catalog.nodes(ownedBy: Set(dropped)).filter { after.catalog.node($0.id) == nil }
+            let new: Set<OperatorID> = Set(made.operations.deployments.flatMap(\.graph.nodes).map(\.id))
+            change = waits ? .deploy(created, after.catalog.nodes(among: new)) : .drop(dropped)
+            if waits, !made.operations.onlyCreate { replaced = dropped }
+        case .resume:
+            let ids = before.idle.subtracting(after.idle)
+            guard !ids.isEmpty else { return nil }
+            change = .build(ids.sorted(), after.missing(ids, beside: after.idle))
+        case .cluster, .state, .suspend, .snapshot, .trim, .trap, .access:
+            return nil
+        }
+    }
+
+    /// Existing relations that have no operators. The `others` have none either, and neither have their readers, also those
+    /// that were created meanwhile.
+    init(backfilling ids: Set<RelationID>, beside others: Set<RelationID>, version: Int64, _ fold: ControlState) {
+        self.version = version
+        catalog = fold.catalog
+        change = .build(
+            ids.sorted(), fold.missing(ids, beside: others.union(fold.dependents(of: ids).subtracting(ids))))
+    }
+
+    /// The relations of a backfill that has ended without them.
+    init(again backfill: Backfill, _ fold: ControlState) {
+        self.init(backfilling: backfill.ids, beside: fold.idle, version: backfill.version, fold)
+        repeatsErrors = backfill.hasMetErrors
+    }
+
+    var isDrop: Bool { if case .drop = change { true } else { false } }
+
+    /// Whether it installs the operator.
+    func brings(_ id: OperatorID) -> Bool {
+        switch change {
+        case .deploy(_, let nodes), .build(_, let nodes): nodes.contains { $0.id == id }
+        case .drop: false
+        }
+    }
+
+    var ids: [RelationID] {
+        switch change {
+        case .deploy(let ids, _), .drop(let ids), .build(let ids, _): ids
+        }
+    }
+
+    /// The tables that it names.
+    package var tables: Set<RelationID> { Set(ids.filter { catalog[$0]?.schema != nil }) }
+}
+
+extension ControlState {
+    /// The operators to install for `ids`, if `others` have none either.
+    func missing(_ ids: Set<RelationID>, beside others: Set<RelationID>) -> [GraphNode] {
+        let absent = Set(nodes(onlyFor: others).map(\.id))
+        return nodes(onlyFor: ids.union(others)).filter { !absent.contains($0.id) }
+    }
+}

@@ -1,0 +1,283 @@
+internal import Actors
+internal import Cluster
+internal import Dataflow
+internal import Log
+
+/// Decides how the relations of a change get their rows. It changes nothing.
+struct BackfillPlanner {
+    enum Decision {
+        /// For relations that are being built, or for a sink's log.
+        case wait
+        /// They need no record that was read already. The main lane gets them at once, and feeds in these views.
+        case install(LaneSetup, reading: [RelationID: GraphInputs.Seed])
+        case backfill(Backfill)
+        /// These go together. The others follow in a change of their own.
+        case first(Set<RelationID>)
+        /// The others were suspended, dropped or built meanwhile.
+        case only(Set<RelationID>)
+        /// They have no rows in this generation, maybe because what they read has none.
+        case fail(String), failWithInput(String)
+        case suspend(String)
+    }
+
+    let change: Activation
+    let lane: MainLane
+    let queue: ChangeQueue
+    let sinks: SinkRoster
+    let fold: ControlState
+
+    func decide() -> Decision {
+        switch change.change {
+        case .deploy(_, let nodes): decide(nodes, resuming: nil)
+        case .build(_, let nodes): decide(again: nodes)
+        case .drop: preconditionFailure("a drop needs no rows")
+        }
+    }
+
+    /// `new` are the operators that the main lane lacks.
+    private func decide(_ new: [GraphNode], resuming resumption: Resumption?) -> Decision {
+        let inputs = GraphInputs(of: new, change.catalog)
+        let missing: Set<OperatorID> = inputs.shared.subtracting(lane.nodes)
+        let orphans: Set<OperatorID> = missing.filter { !isComing($0) }
+        // Whoever was to bring them has gone, so this change does.
+        guard orphans.isEmpty else {
+            return decide(change.catalog.nodes(among: orphans.union(new.map(\.id))), resuming: resumption)
+        }
+        if let id: RelationID = inputs.tables.union(inputs.views.keys).filter({ !lane.has($0) }).min() {
+            return (queue.failed[id] ?? fold.suspension(of: id)).map(Decision.failWithInput) ?? .wait
+        }
+        guard missing.isEmpty else { return .wait }
+        if let resumption { return backfill(new, on: resumption) }
+        if let table: RelationID = fold.cutTable(neededBy: new, change.catalog) { return .fail(fold.cutReason(table)) }
+        if let decision: Decision = backfillFromState(new, inputs) { return decision }
+        let own: Set<RelationID> = change.tables
+        // Shared operators may have rows even before the first record, such as a count of nothing.
+        guard inputs.shared.isEmpty, !wereRead(inputs.tables.union(own)) else { return backfillFromLog(new, inputs) }
+        var setup = LaneSetup(nodes: new, sources: [])
+        setup.inherited = change.departed.map { [change.ids[0]: $0.lane] }
+        for topic in fold.orderedTopics where fold.isRead(topic) {
+            let isNew: Bool = !lane.sources.read.contains(topic.frontierName)
+            // A table that is being backfilled brings its own feed. With a second one, its records would count twice.
+            let tables: [ControlState.Topic.Table] = topic.tables.filter {
+                own.contains($0.schema.id) || isNew && lane.has($0.schema.id)
+            }
+            if !tables.isEmpty { setup.sources.append(LaneSetup.Source(topic, tables: tables)) }
+        }
+        return .install(setup, reading: inputs.views)
+    }
+
+    /// Whether other relations that are being built, or are to be, bring the operator.
+    private func isComing(_ id: OperatorID) -> Bool {
+        let isBackfilled: Bool = lane.backfills.values.contains { backfill in
+            if case .cancelled? = backfill.aborted { return false }
+            return backfill.nodes.contains(id)
+        }
+        return isBackfilled || queue.waiting.contains { $0.version != change.version && $0.brings(id) }
+    }
+
+    /// Whether epochs have covered records that one of the tables must see.
+    private func wereRead(_ tables: Set<RelationID>) -> Bool {
+        fold.topics(of: tables).contains { topic in
+            topic.tables.contains { table in
+                tables.contains(table.schema.id)
+                    && topic.partitions.contains { lane.clock.frontier[$0] > table.start[$0.partition] ?? 0 }
+            }
+        }
+    }
+
+    // MARK: As if they were new
+
+    private func backfillFromLog(_ new: [GraphNode], _ inputs: GraphInputs) -> Decision {
+        let read: [OperatorID] =
+            change.catalog.nodes(ownedBy: inputs.tables).map(\.id) + inputs.views.values.map(\.output)
+        // Views that are fed in later are replaced by sources without records at first.
+        let given: [GraphNode] = change.catalog.nodes(among: inputs.shared.union(read)).map { node in
+            guard case .view(let view) = node.kind, inputs.views[view.id]?.output == node.id else { return node }
+            return GraphNode(
+                id: node.id, kind: .source(table: view.id), inputs: [], types: node.types, owner: node.owner)
+        }
+        return backfill(new, behind: given, from: .log, shared: inputs.shared, seeds: inputs.views)
+    }
+
+    /// For new versions of views: from the state of what they share (``Supply``). nil if they are built as all others.
+    private func backfillFromState(_ new: [GraphNode], _ inputs: GraphInputs) -> Decision? {
+        let catalog: CatalogState = change.catalog
+        guard change.ids.contains(where: { catalog[$0]?.sharesState == true }) || inputs.passesViews else { return nil }
+        func find(repeatsErrors: Bool) -> Supply {
+            Supply(for: new, catalog, repeatsErrors: repeatsErrors) {
+                lane.nodes.contains($0.id) && !lane.spread.contains($0.id) && lane.has($0.owner)
+            }
+        }
+        let supply: Supply = find(repeatsErrors: change.repeatsErrors)
+        if !supply.lost.isEmpty, let table = supply.tables.sorted().first(where: fold.isCut) {
+            return .fail(fold.cutReason(table))
+        }
+        guard !supply.taps.isEmpty else { return nil }
+        // The rows of a copy would not lie where the main lane has them.
+        let tapped = Set(supply.taps.filter { $0.port != nil }.map(\.standIn))
+        if supply.copies.contains(where: { lane.spread.contains($0.id) && !tapped.isSuperset(of: $0.inputs) }) {
+            guard inputs.passesViews || inputs.tables.contains(where: { catalog[$0]?.lostRows != nil }) else {
+                return nil
+            }
+            return .fail(
+                "an operator that it shares has moved to other workers, and its state lacks some rows; create it as a view of its own"
+            )
+        }
+        let owner: RelationID = change.ids[0]
+        let standIns: [GraphNode] = supply.taps.map {
+            GraphNode(id: $0.standIn, kind: .scan(relation: owner), inputs: [], types: $0.types, owner: owner)
+        }
+        let views: [OperatorID] =
+            inputs.views.values.map(\.output) + supply.taps.compactMap { $0.view.flatMap { catalog[$0]?.node } }
+        let fromViews: Bool = supply.taps.contains { tap in
+            catalog.node(tap.node).flatMap { catalog[$0.owner]?.schema } == nil
+        }
+        let donors: [RelationID: Set<RelationID>]? = donors(of: supply)
+        let taps = Backfill.Taps(
+            copiesErrors: donors != nil && !find(repeatsErrors: true).lost.isEmpty,
+            holdsWatermarks: fromViews || new.contains { if case .watermark = $0.kind { true } else { false } })
+        return backfill(
+            new, behind: catalog.nodes(ownedBy: supply.tables) + standIns + supply.copies, from: .state(supply.taps),
+            shared: inputs.shared.union(views), taps: taps, donors: donors)
+    }
+
+    /// See ``LaneSetup/donors``.
+    private func donors(of supply: Supply) -> [RelationID: Set<RelationID>]? {
+        var donors: [RelationID: Set<RelationID>] = [:]
+        for id in supply.fallible.isEmpty ? [] : change.ids {
+            var needed = Set(fold.nodes(of: id).flatMap(\.inputs))
+            for node in fold.nodes.reversed() where needed.contains(node.id) {
+                if case .view = node.kind { continue }
+                needed.formUnion(node.inputs)
+                if supply.fallible.contains(node.id) { donors[node.owner, default: []].insert(id) }
+            }
+        }
+        return donors.isEmpty ? nil : donors
+    }
+
+    /// `given` are the operators that the main lane does not take over.
+    private func backfill(
+        _ new: [GraphNode], behind given: [GraphNode], from start: Replay.Start, shared: Set<OperatorID>,
+        seeds: [RelationID: GraphInputs.Seed] = [:], taps: Backfill.Taps? = nil,
+        donors: [RelationID: Set<RelationID>]? = nil
+    ) -> Decision {
+        var replay: Replay
+        do throws(Replay.Lost) {
+            replay = try lane.replay(given + new, from: start, only: slice, own: change.tables, fold)
+        } catch { return .fail(fold.cutReason(error.table)) }
+        replay.setup.inherited = change.departed.map { [change.ids[0]: $0.lane] }
+        replay.setup.donors = donors
+        if taps == nil { replay.setup.place(asIn: lane.spread.intersection(shared)) }
+        return .backfill(
+            Backfill(
+                replay, taps: taps, then: .adopt(tables: change.tables), version: change.version, ids: Set(change.ids),
+                nodes: Set(new.map(\.id)), shared: shared, seeds: seeds))
+    }
+
+    /// The new versions of an amendment may need only a slice: see ``PartialVersions``.
+    private var slice: Replay.Slice {
+        guard let given: Splice = change.slice else { return .whole }
+        var views: [OperatorID: OperatorID] = [:]
+        for case let view? in change.ids.map({ change.catalog[$0] }) where view.isQueryable {
+            guard let new: OperatorID = view.node, let old: RelationID = view.standby?.serving, lane.has(old),
+                let node: OperatorID = change.catalog[old]?.node
+            else { return .whole }
+            views[new] = node
+        }
+        guard var slice: Splice = given.carried(to: views, change.catalog) else { return .whole }
+        slice.times = given.times
+        return .rows(slice)
+    }
+
+    // MARK: Relations that existed before
+
+    private func decide(again own: [GraphNode]) -> Decision {
+        let idle: Set<RelationID> = fold.idle
+        let relations: [Relation] = change.ids.compactMap { fold.catalog[$0] }.sorted { $0.sequence < $1.sequence }
+            .filter {
+                change.catalog[$0.id]?.sequence == $0.sequence && !idle.contains($0.id) && !lane.has($0.id)
+            }
+        guard let first: Relation = relations.first, relations.count == change.ids.count else {
+            return .only(Set(relations.map(\.id)))
+        }
+        if relations.count == 1, first.history != nil, change.departed == nil,
+            let handover: SinkHandover = sinks.handover(to: first.id, coming: queue.coming(lane), lane, fold)
+        {
+            // A sink that has only just come gets its input's rows with the next epoch.
+            guard lane.isCommitted(handover.former.sink), handover.next.inputs.allSatisfy({ lane.has($0.owner) }) else {
+                return .wait
+            }
+            var setup = LaneSetup(nodes: handover.next.nodes, sources: [])
+            setup.handover = handover
+            return .install(setup, reading: [:])
+        }
+        var batches: [RelationID: SinkRecord] = [:]
+        for case (let id, let sink?) in relations.map({ ($0.id, SinkDefinition($0, fold.catalog)) }) {
+            switch sinks.states[sink.id] {
+            case .resting(let last): batches[id] = sink.written(last)
+            case .failed(let reason, nil): return relations.count == 1 ? .fail(reason) : .first([first.id])
+            default: return .wait
+            }
+        }
+        let past: ControlState = fold.withFormerTables(of: first)
+        let planner = ResumePlanner(
+            lane: lane, badSnapshots: queue.badSnapshots, fold: past)
+        let (group, choice) = planner.choose(relations, batches, after: change.departed?.progress)
+        guard group.count == relations.count else { return .first(Set(group.map(\.id))) }
+        // It may have inherited operators that still run, from a relation that was dropped since.
+        let new: [GraphNode] = own.filter { !lane.nodes.contains($0.id) }
+        switch choice {
+        case .afresh: return decide(new, resuming: nil)
+        case .resume(let resumption):
+            return BackfillPlanner(change: change, lane: lane, queue: queue, sinks: sinks, fold: past)
+                .decide(new, resuming: resumption)
+        case .impossible(let reason): return .suspend(reason)
+        }
+    }
+
+    private func backfill(_ new: [GraphNode], on way: Resumption) -> Decision {
+        let ids = Set(change.ids)
+        let tables: Set<RelationID> = GraphInputs(of: way.nodes, fold.catalog).tables
+        var replay: Replay
+        do throws(Replay.Lost) {
+            replay = try lane.replay(
+                fold.catalog.nodes(ownedBy: tables) + way.nodes, from: way.snapshot.map(Replay.Start.snapshot) ?? .log,
+                below: way.stops.first?.frontier, avoiding: queue.badSnapshots[change.ids[0]]?.map(\.epoch) ?? [], fold)
+        } catch {
+            let (table, sink) = (fold.catalog.name(of: error.table), fold.catalog.name(of: change.ids[0]))
+            return .suspend(
+                "no snapshot has the rows that \"\(table)\" had at its last batch; ALTER SINK \(sink) RESYNC writes all rows anew"
+            )
+        }
+        let views = Set(way.nodes.compactMap { if case .view(let view) = $0.kind { view.id } else { nil } })
+        replay.setup.copies = LaneSetup.Copies(
+            views: views.subtracting(way.departure.map { $0.seeds?.map(\.view) ?? [] } ?? change.ids),
+            payer: fold.catalog.ordered.first { ids.contains($0.id) }?.id ?? change.ids[0],
+            departure: way.departure.map { .init(sink: $0.sink, remembersRows: $0.seeds == nil) })
+        if change.departed?.progress.owed != nil { replay.setup.copies?.departure?.onlyTakesBack = true }
+        replay.setup.inherited = change.departed.map { [way.departure?.sink ?? change.ids[0]: $0.lane] }
+        let heirs: [RelationID: Inheritance]? = way.snapshot.flatMap { fold.heirs(among: ids.union(tables), of: $0) }
+        replay.setup.baseline?.cuts = way.cuts
+        replay.setup.baseline?.heirs = heirs
+        var spread: Set<OperatorID> = lane.spread
+        for (new, old) in (heirs ?? [:]).values.flatMap(\.operators)
+        where spread.contains(OperatorID(old)) && !lane.nodes.contains(OperatorID(new)) {
+            spread.insert(OperatorID(new))
+        }
+        replay.setup.place(asIn: spread)
+        return .backfill(
+            Backfill(
+                replay, stops: way.stops, until: way.departure.map { .lastStop(takingBack: $0.seeds ?? []) } ?? .head,
+                then: way.departure.map { .passOn($0.progress) } ?? .adopt(tables: []),
+                version: change.version,
+                ids: ids, nodes: Set(new.map(\.id)), shared: lane.nodes.intersection(way.nodes.map(\.id))))
+    }
+}
+
+extension LaneSetup {
+    /// Rows must lie where the main lane has them.
+    mutating func place(asIn moved: Set<OperatorID>) {
+        let own: Set<OperatorID> = moved.intersection(nodes.map(\.id))
+        spread = own.isEmpty ? nil : own
+    }
+}

@@ -1,0 +1,133 @@
+internal import Actors
+package import Dataflow
+internal import Log
+
+/// Backfills a slice of running views, in a lane with copies of them. The slice then replaces theirs, which changes no
+/// relation and needs no record.
+package struct PartialReplays: Sendable {
+    /// The one that has not begun, and the last one.
+    private var waiting: (version: Int64, slice: Splice)?
+    private var last: (version: Int64, report: SpliceReport?)?
+    private var isJoining: Bool = false
+
+    var waitingVersion: Int64? { waiting?.version }
+
+    /// nil unless that replay was the last one, and has taken effect.
+    package func report(of version: Int64) -> SpliceReport? { last?.version == version ? last?.report : nil }
+
+    /// The name under which the progress of a view's replay is told.
+    package static func progressName(of view: RelationID) -> RelationID { RelationID(view.rawValue + " (replay)") }
+
+    mutating func request(
+        _ slice: Splice, version: Int64, _ changes: inout GraphChanges, _ lane: inout MainLane, _ pass: inout Pass
+    ) {
+        let isBusy: Bool = last.map { changes.pending.contains($0.version) } == true
+        changes.expect(version)
+        guard !isBusy else {
+            let error = CoordinationError(.refused, "another partial replay is running; wait for its end")
+            return changes.finish(version, error, &lane, &pass)
+        }
+        waiting = (version, slice)
+        last = (version, nil)
+        pass.effects.append(.hurry)
+    }
+
+    /// Between two epochs.
+    mutating func begin(_ changes: inout GraphChanges, _ lane: inout MainLane, _ pass: inout Pass) {
+        guard let (version, slice) = waiting.take() else { return }
+        do throws(CoordinationError) {
+            let backfill: Backfill = try Self.backfill(slice, version: version, lane, pass.fold)
+            lane.begin(backfill, &pass)
+        } catch { changes.finish(version, error, &lane, &pass) }
+    }
+
+    private static func backfill(_ given: Splice, version: Int64, _ lane: MainLane, _ fold: ControlState)
+        throws(CoordinationError) -> Backfill
+    {
+        var slice: Splice = given
+        let copies: [GraphNode] = fold.catalog.feeders(of: Set(slice.rests.keys))
+        let views: [GraphNode] = copies.filter { if case .view = $0.kind { true } else { false } }
+        let own: [RelationID] = views.filter { slice.rests[$0.id] != nil }.map(\.owner)
+        guard let first: RelationID = own.first, lane.nodes.isSuperset(of: slice.rests.keys),
+            own.allSatisfy({ lane.activeSince[$0] ?? .max <= lane.clock.epoch })
+        else { throw CoordinationError(.refused, "the view or one that reads it is not running now") }
+        func lost(_ table: RelationID) -> CoordinationError {
+            CoordinationError(
+                .refused,
+                "the first records of \"\(fold.catalog.name(of: table))\" were deleted; only a later range of time can be replayed"
+            )
+        }
+        let tables: Set<RelationID> = GraphInputs(of: copies, fold.catalog).tables
+        if let table: RelationID = fold.cutTable(neededBy: copies, fold.catalog) {
+            slice.cut = tables.filter { fold.isCut($0) && fold.catalog[$0]?.key.isEmpty == true }
+            guard slice.cut.contains(table) else { throw lost(table) }
+            if let table: RelationID = slice.cut.sorted().first(where: { slice.times[$0] == nil }) { throw lost(table) }
+        }
+        var replay: Replay
+        do throws(Replay.Lost) {
+            replay = try lane.replay(fold.catalog.nodes(ownedBy: tables) + copies, from: .log, only: .rows(slice), fold)
+        } catch { throw lost(error.table) }
+        replay.setup.copies = LaneSetup.Copies(views: Set(views.map(\.owner)).subtracting(own), payer: first)
+        replay.setup.place(asIn: lane.spread)
+        return Backfill(replay, then: .replaceSlice(of: own), version: version, shared: Set(slice.rests.keys))
+    }
+
+    /// Returns the slice that the main lane is to take. nil if the replay has failed.
+    mutating func end(
+        _ backfill: Backfill, of views: [RelationID], _ changes: inout GraphChanges, _ lane: inout MainLane,
+        _ pass: inout Pass
+    ) -> Splice? {
+        let fold: ControlState = pass.fold
+        isJoining =
+            backfill.aborted == nil && lane.nodes.isSuperset(of: backfill.shared)
+            && views.allSatisfy { fold.catalog[$0] != nil } && fold.idle.isDisjoint(with: views)
+        if isJoining { return backfill.setup.splice }
+        var error = CoordinationError(.refused, "the view was dropped or stopped during the replay")
+        if case .failed(let failure)? = backfill.aborted { error = failure }
+        changes.finish(backfill.version, error, &lane, &pass)
+        return nil
+    }
+
+    /// The main lane has carried out a command.
+    mutating func joined(_ reports: [StepReport]) {
+        guard exchange(&isJoining, with: false) else { return }
+        last?.report = reports.compactMap(\.spliced).reduce(into: SpliceReport()) { $0 += $1 }
+    }
+}
+
+/// New versions of views that run with only a slice, and take the rest from the old ones at their switch. No snapshot has
+/// them until then, so a later generation backfills them whole.
+struct PartialVersions: Sendable {
+    /// Each with the epoch from which its views have had it.
+    private var slices: [(slice: Splice, views: Set<RelationID>, since: Epoch)] = []
+
+    var views: Set<RelationID> { Set(slices.flatMap(\.views)) }
+
+    /// The main lane adopts a backfill.
+    mutating func add(_ backfill: Backfill, tables: Set<RelationID>, since: Epoch) {
+        if let slice: Splice = backfill.setup.splice { slices.append((slice, backfill.ids.subtracting(tables), since)) }
+    }
+
+    /// A slice whose versions have got their names, before queries see that. If the rest is gone, they are backfilled whole.
+    mutating func takeDue(_ changes: inout GraphChanges, _ lane: inout MainLane, _ pass: inout Pass) -> Splice? {
+        let fold: ControlState = pass.fold
+        // Copies of staged and previous versions still stand by then.
+        func hasSwitched(_ views: Set<RelationID>) -> Bool {
+            let present: [Relation] = views.compactMap { fold.catalog[$0] }
+            return present.isEmpty || present.contains { $0.standby == nil }
+        }
+        while let place: Int = slices.firstIndex(where: { hasSwitched($0.views) }) {
+            let (slice, views, since) = slices.remove(at: place)
+            let stopped = Set(fold.suspended.isEmpty ? [] : fold.nodes(onlyFor: fold.idle).map(\.id))
+            if slice.rests.values.allSatisfy({ lane.nodes.contains($0) && fold.catalog.node($0) != nil }),
+                views.allSatisfy({ lane.activeSince[$0] == since && fold.catalog[$0] != nil }),
+                stopped.isDisjoint(with: slice.rests.keys), stopped.isDisjoint(with: slice.rests.values)
+            {
+                return slice
+            }
+            let ids: Set<RelationID> = views.filter { fold.catalog[$0] != nil && lane.has($0) }
+            changes.backfillAgain(ids, detaching: fold.dependents(of: ids), beside: fold.idle, &lane, &pass)
+        }
+        return nil
+    }
+}

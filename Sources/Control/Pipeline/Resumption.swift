@@ -1,0 +1,296 @@
+package import Actors
+internal import Cluster
+package import Dataflow
+internal import Log
+
+/// How relations are built that must go on from where they were: views with state that only a snapshot has, and sinks
+/// that have written something.
+///
+/// Their lane has copies of all operators between them and the tables. It begins with a snapshot or with the log, and
+/// stops where the last batch of a sink began and ended. Then it either catches up with the main lane, which takes the
+/// relations over, or the sink *departs*: its changes take back all rows of that input, and the next lane adds those of
+/// the next input. What is left is exactly the difference.
+struct Resumption: Sendable {
+    /// In topological order, without those of tables.
+    var nodes: [GraphNode]
+    /// nil to begin with the log.
+    var snapshot: SnapshotManifest?
+    /// Where batches began and ended, as far as that is not after the snapshot.
+    var cuts: [RelationID: [Epoch]] = [:]
+    /// The later ones that the lane has still to reach.
+    var stops: [SinkStop] = []
+    var departure: Departure?
+
+    struct Departure: Sendable {
+        var sink: RelationID
+        /// The views whose rows are taken back. nil if the sink's shard must remember its rows instead.
+        var seeds: [StepPlan.Seed]?
+        var progress: Progress
+    }
+
+    /// How far a sink's lanes have come.
+    struct Progress: Sendable {
+        /// How many ends of its last batch lie behind them.
+        var pointsPassed: Int
+        /// A snapshot has a sink's changes, but not the rows that it has got. So after a lane that began with one, the next
+        /// lane may have to compute the rows of this input at this stop, only to take them back.
+        var owed: (input: SinkInput, stop: SinkStop)?
+    }
+}
+
+/// Chooses how relations go on.
+struct ResumePlanner {
+    let lane: MainLane
+    let badSnapshots: [RelationID: [(epoch: Epoch, reason: String)]]
+    let fold: ControlState
+
+    enum Choice {
+        /// It is built as if it were new.
+        case afresh
+        case resume(Resumption)
+        case impossible(String)
+    }
+
+    /// How the first of the relations is built, and which others go with it.
+    ///
+    /// - Parameter batches: the last batch of each sink that has written something.
+    func choose(_ relations: [Relation], _ batches: [RelationID: SinkRecord], after progress: Resumption.Progress?) -> (
+        group: [Relation], Choice
+    ) {
+        let first: Relation = relations[0]
+        let failure: String = badSnapshots[first.id]?.last.map { " (\($0.reason))" } ?? ""
+        if let last: SinkRecord = batches[first.id] {
+            if let progress, let (input, stop) = progress.owed {
+                let departure: Resumption.Departure = .init(
+                    sink: input.nodes.last?.owner ?? first.id, progress: .init(pointsPassed: progress.pointsPassed))
+                return ([first], .resume(Resumption(nodes: input.nodes, stops: [stop], departure: departure)))
+            }
+            let choice: Choice = choice(for: first, last, passed: progress?.pointsPassed)
+            guard case .impossible(let reason) = choice else { return ([first], choice) }
+            let remedy = "Import a snapshot that has it, or let it write all rows anew: ALTER SINK \(first.name) RESYNC"
+            return (
+                [first],
+                .impossible(
+                    "what it had written by epoch \(last.to.epoch) is not known: \(reason)\(failure). \(remedy)")
+            )
+        }
+        /// The first one and all that fit, unless they read one that does not.
+        func group(_ fits: ([Relation], Relation) -> Bool) -> [Relation] {
+            let ids = Set(relations.map(\.id))
+            var group: [Relation] = [first]
+            var left: Set<RelationID> = []
+            for relation in fold.catalog.ordered where relation.id != first.id {
+                if relation.dependencies.contains(where: left.contains) {
+                    left.insert(relation.id)
+                } else if ids.contains(relation.id) {
+                    if fits(group, relation) { group.append(relation) } else { left.insert(relation.id) }
+                }
+            }
+            return group
+        }
+        guard let snapshot: SnapshotManifest = baseline(of: first) else {
+            guard !failure.isEmpty, let table: RelationID = fold.cutTable(neededFor: [first.id]) else {
+                return (group { batches[$1.id] == nil && baseline(of: $1) == nil }, .afresh)
+            }
+            let problem =
+                "the first records of \"\(fold.catalog.name(of: table))\" were deleted, and no snapshot gives its state"
+            return ([first], .impossible(problem + failure))
+        }
+        let all: [Relation] = group {
+            fold.begins($1, with: snapshot) && resumption(of: $0 + [$1], batches, from: snapshot) != nil
+        }
+        return (all, resumption(of: all, batches, from: snapshot).map(Choice.resume) ?? .afresh)
+    }
+
+    /// Those that the relation's lane may begin with, the best first.
+    private func snapshots(for id: RelationID) -> [SnapshotManifest] {
+        let usable: [SnapshotManifest] = fold.snapshots.reversed().filter { snapshot in
+            snapshot.epoch <= lane.committed.epoch
+                && badSnapshots[id]?.contains { $0.epoch == snapshot.epoch } != true
+                && fold.frontier(of: snapshot).map(lane.committed.frontier.covers) == true
+        }
+        return usable.filter { !lane.doubtedSnapshots.contains($0.epoch) }
+            + usable.filter { lane.doubtedSnapshots.contains($0.epoch) }
+    }
+
+    /// The snapshot that a relation goes on from. nil to build it as if it were new.
+    ///
+    /// Views and upsert tables have their rows at hand. Then that is cheaper, and skips whatever came and went since.
+    private func baseline(of relation: Relation) -> SnapshotManifest? {
+        guard relation.schema == nil, fold.snapshots.contains(where: { fold.begins(relation, with: $0) }) else {
+            return nil
+        }
+        let own: [GraphNode] = fold.nodes(onlyFor: fold.dependents(of: [relation.id])).filter {
+            $0.owner == relation.id
+        }
+        let isComputable: Bool = fold.cutTable(neededBy: own, fold.catalog) == nil
+        let readsHistory: Bool = GraphInputs(of: own, fold.catalog).tables.contains {
+            fold.catalog[$0]?.schema?.primaryKey.isEmpty == true
+        }
+        guard !isComputable || readsHistory else { return nil }
+        let nodes = fold.catalog.feeders(of: Set(own.map(\.id)))
+        let usable = snapshots(for: relation.id).filter {
+            fold.begins(relation, with: $0) && hasRecords(for: nodes, behind: $0)
+        }
+        return usable.first { !goesBack(nodes, from: $0.clock, to: lane.time) } ?? (isComputable ? nil : usable.first)
+    }
+
+    /// How relations go on together from a snapshot. nil if one of their sinks needs a lane of its own.
+    private func resumption(
+        of relations: [Relation], _ written: [RelationID: SinkRecord], from snapshot: SnapshotManifest
+    )
+        -> Resumption?
+    {
+        let wanted = Set(relations.flatMap { fold.nodes(of: $0.id).map(\.id) })
+        var way = Resumption(nodes: fold.catalog.feeders(of: wanted), snapshot: snapshot)
+        var clock = snapshot.clock
+        for stop in SinkStop.all(written.filter { batch in relations.contains { $0.id == batch.key } }) {
+            guard stop.epoch > snapshot.epoch else {
+                for sink in stop.sinks { way.cuts[sink, default: []].append(stop.epoch) }
+                continue
+            }
+            if goesBack(way.nodes, from: clock, to: stop.clock) || goesBack(way.nodes, from: stop.clock, to: lane.time)
+            {
+                return nil
+            }
+            clock = stop.clock
+            way.stops.append(stop)
+        }
+        return hasRecords(for: way.nodes, behind: snapshot) ? way : nil
+    }
+
+    /// The next lane of a sink whose last batch is `written`, after those that have passed so many of its ends.
+    private func choice(for sink: Relation, _ written: SinkRecord, passed: Int?) -> Choice {
+        let first: Int64 = sink.history?.id ?? sink.sequence
+        var points: [Point] = []
+        for case let point? in [written.from, written.to] {
+            guard let frontier = Frontier(token: point.frontier) else {
+                return .impossible("its offsets cannot be read")
+            }
+            points.append(
+                Point(epoch: point.epoch, frontier: frontier, clock: point.clock, input: point.input ?? first))
+        }
+        guard let next = points.dropFirst(passed ?? 0).first else { return .afresh }
+        let inputs = SinkInput.all(of: sink, fold.catalog).filter(hasTables)
+        for snapshot in passed == nil ? snapshots(for: sink.id) : [] {
+            guard let sequence = snapshot.input(of: sink), let input = inputs.first(where: { $0.sequence == sequence }),
+                sequence >= next.input,
+                hasRecords(for: input.nodes, behind: snapshot)
+            else { continue }
+            var way = resumption(
+                of: sink, input, points, passed: points.count { $0.epoch <= snapshot.epoch }, snapshot)
+            if way.departure == nil || way.departure?.seeds != nil { return .resume(way) }
+            guard needsSnapshotRows(input), let frontier: Frontier = fold.frontier(of: snapshot) else { continue }
+            var stop: SinkStop =
+                way.stops.last ?? SinkStop(epoch: snapshot.epoch, frontier: frontier, clock: snapshot.clock, sinks: [])
+            stop.sinks = []
+            way.departure?.seeds = []
+            way.departure?.progress.owed = (input, stop)
+            return .resume(way)
+        }
+        guard let input = inputs.first(where: { $0.sequence == next.input }) else {
+            return .impossible("the input that it had then, or a table of it, is gone")
+        }
+        if let table = fold.cutTable(neededBy: input.nodes, fold.catalog) {
+            return .impossible(
+                "the first records of \"\(fold.catalog.name(of: table))\" were deleted, and no snapshot has what came of them"
+            )
+        }
+        return .resume(resumption(of: sink, input, points, passed: passed ?? 0, nil))
+    }
+
+    /// Whether the input can be computed again, but only from a snapshot on. The sink's last batch may be older than all.
+    private func needsSnapshotRows(_ input: SinkInput) -> Bool {
+        fold.cutTable(neededBy: input.nodes, fold.catalog) == nil
+            && !fold.cutUpsertTables(among: GraphInputs(of: input.nodes, fold.catalog).tables).isEmpty
+    }
+
+    private struct Point {
+        var epoch: Epoch
+        var frontier: Frontier
+        var clock: Int64?
+        var input: Int64
+    }
+
+    /// One input is followed for as long as the points are its own and the clock does not go back.
+    private func resumption(
+        of sink: Relation, _ input: SinkInput, _ points: [Point], passed: Int, _ snapshot: SnapshotManifest?
+    ) -> Resumption {
+        var way = Resumption(nodes: input.nodes, snapshot: snapshot)
+        let id: RelationID = input.nodes.last?.owner ?? sink.id
+        if snapshot != nil { way.cuts[id] = points.prefix(passed).map(\.epoch) }
+        var clock = snapshot?.clock
+        for next in points.dropFirst(passed) {
+            guard next.input == input.sequence, !goesBack(input.nodes, from: clock, to: next.clock) else { break }
+            clock = next.clock
+            way.stops.append(
+                SinkStop(epoch: next.epoch, frontier: next.frontier, clock: clock, sinks: [id]))
+        }
+        let reached: Int = passed + way.stops.count
+        let canCatchUp: Bool =
+            reached == points.count && input.sequence == sink.sequence
+            && !goesBack(input.nodes, from: clock, to: lane.time)
+        // With seeds, departing skips whatever the views have gone through since, such as what made them too large.
+        if !canCatchUp || input.seeds(fromTables: []) != nil {
+            way.departure = .init(
+                sink: id, seeds: input.seeds(fromTables: fold.seedingTables), progress: .init(pointsPassed: reached))
+        }
+        return way
+    }
+
+    /// Rows that have expired cannot come back.
+    private func goesBack(_ nodes: [GraphNode], from: Int64?, to: Int64?) -> Bool {
+        guard let from, let to, to < from else { return false }
+        return nodes.contains { if case .temporal = $0.kind { true } else { false } }
+    }
+
+    private func hasTables(_ input: SinkInput) -> Bool {
+        Set(input.nodes.flatMap(\.inputs)).subtracting(input.nodes.map(\.id)).isSubset(of: fold.nodes.map(\.id))
+    }
+
+    private func hasRecords(for nodes: [GraphNode], behind snapshot: SnapshotManifest) -> Bool {
+        let tables = GraphInputs(of: nodes, fold.catalog).tables
+        guard let frontier = Frontier(token: snapshot.frontier) else { return false }
+        return fold.orderedTopics.allSatisfy { topic in
+            !topic.tables.contains { tables.contains($0.schema.id) }
+                || topic.trimmed.allSatisfy { frontier[TopicPartition(topic.frontierName, $0.key)] >= $0.value }
+        }
+    }
+}
+
+extension ControlState {
+    /// The nodes of tables with a key, if all workers can take their rows back from a sink.
+    package var seedingTables: [GraphNode] {
+        guard member(below: WireVersions.releases) == nil else { return [] }
+        return nodes.filter { if case .upsert = $0.kind { true } else { false } }
+    }
+}
+
+extension SinkInput {
+    /// What takes all rows back from the sink. nil unless they come from materialized views or these nodes of tables,
+    /// through operators without state.
+    package func seeds(fromTables tables: [GraphNode]) -> [StepPlan.Seed]? {
+        var seeds: [OperatorID: StepPlan.Seed] = [:]
+        var open: [GraphNode] = nodes.suffix(1)
+        while let node = open.popLast() {
+            switch node.kind {
+            case .sink, .filter, .project, .unionAll, .exchange(_, nil): break
+            default: return nil
+            }
+            for id in node.inputs {
+                guard let input = (nodes + tables).first(where: { $0.id == id }) else { return nil }
+                var owner: RelationID = input.owner
+                if case .view(let view) = input.kind {
+                    owner = view.id
+                } else if !tables.contains(input) {
+                    open.append(input)
+                    continue
+                }
+                seeds[id, default: StepPlan.Seed(view: owner, output: id, consumers: [], epoch: .max)]
+                    .consumers.insert(node.id)
+                seeds[id]?.isNegated = true
+            }
+        }
+        return seeds.values.sorted { $0.output < $1.output }
+    }
+}

@@ -1,0 +1,144 @@
+internal import Actors
+package import Dataflow
+package import Log
+
+/// A violated expectation, and the last epoch without a violation.
+///
+/// The views behind it are still computed, so they go on at once. But queries, subscribers and sinks get that epoch.
+package struct ViewHold: Sendable, Codable, Hashable {
+    package var expectation: RelationID
+    package var since: CommitNotice.Stale
+    package var behind: Set<RelationID>
+    /// Whether the shards still have that epoch.
+    package var isKept: Bool
+
+    package var moment: Moment { Moment(epoch: since.epoch, frontier: since.frontier, clock: since.clock) }
+
+    package func reason(for id: RelationID, _ catalog: CatalogState) -> String {
+        "expectation \"\(catalog.name(of: expectation))\" holds \"\(catalog.name(of: id))\" at epoch \(since.epoch)"
+    }
+}
+
+extension [ViewHold] {
+    /// The oldest one that holds any of these relations.
+    package func oldest(over ids: [RelationID]) -> ViewHold? {
+        filter { ids.contains(where: $0.behind.contains) }.min { $0.since.epoch < $1.since.epoch }
+    }
+}
+
+/// What the record of an epoch says about the epoch before it. A new generation goes on from there.
+package struct RecordedHolds: Sendable, Codable, Hashable {
+    /// The expectations that have had their rows.
+    var checked: Set<RelationID>
+    var since: [RelationID: CommitNotice.Stale]
+}
+
+/// Expectations that hold views. Workers tell with each step which ones have rows, so no bad epoch is ever shown.
+struct ViewHolds: Sendable {
+    private var holds: [ViewHold] = []
+    /// nil if there are none.
+    private(set) var watched: Set<RelationID>?
+    private var rules: [(id: RelationID, twin: RelationID?, isFormer: Bool, behind: Set<RelationID>)] = []
+    private var checked: Set<RelationID> = []
+    private var catalogVersion: Int64?
+    /// Whether the catalog has changed since the last review.
+    private var isOutdated: Bool = false
+    /// The epoch before the last recorded one.
+    private var beforeRecovered = EpochDriver.Committed()
+
+    /// Shards keep a held epoch for so many later epochs and records. Then queries compute it from a snapshot.
+    private static let (heldEpochsMax, heldRecordsMax): (Int64, Int64) = (2_000, 1_000_000)
+
+    /// Returns the holds that an earlier generation has recorded.
+    mutating func open(_ opening: EpochDriver.Opening, _ fold: ControlState) -> [ViewHold] {
+        read(fold)
+        checked = opening.last?.holds?.checked ?? []
+        holds = (opening.last?.holds?.since ?? [:]).map {
+            ViewHold(expectation: $0.key, since: $0.value, behind: [], isKept: false)
+        }
+        if let record: EpochRecord = opening.beforeLast {
+            beforeRecovered = EpochDriver.Committed(epoch: record.epoch, frontier: record.frontier, clock: record.clock)
+        }
+        return holds
+    }
+
+    private mutating func read(_ fold: ControlState) {
+        guard exchange(&catalogVersion, with: fold.catalogVersion) != fold.catalogVersion else { return }
+        let all: [Relation] = fold.catalog.relations(with: .expectation).filter { $0.expectation?.action == .hold }
+        rules = all.map { own in
+            let twin: RelationID? = own.standby?.serving ?? all.last { $0.standby?.serving == own.id }?.id
+            return (own.id, twin, own.standby?.role == .previous, fold.catalog.behind(own))
+        }
+        isOutdated = !holds.isEmpty
+        watched = all.isEmpty ? nil : Set(all.map(\.id))
+    }
+
+    /// Whether the holds need an epoch, to be reviewed.
+    mutating func isDue(_ fold: ControlState) -> Bool {
+        read(fold)
+        return isOutdated
+    }
+
+    mutating func prepare(_ plan: inout StepPlan, _ record: inout EpochRecord, _ fold: ControlState) {
+        read(fold)
+        for hold in holds where hold.isKept { plan.forgetBefore = min(plan.forgetBefore, hold.since.epoch) }
+        guard watched != nil else { return }
+        record.holds = RecordedHolds(
+            checked: checked, since: Dictionary(holds.map { ($0.expectation, $0.since) }) { $1 })
+    }
+
+    /// An epoch is committed. Returns the holds from now on.
+    ///
+    /// - Parameters:
+    ///   - last: the epoch before it. nil after the recovery, where the shards do not have that.
+    ///   - partial: views that have only a slice of their rows.
+    mutating func review(
+        _ stepReports: [StepReport], after last: EpochDriver.Committed?, _ lane: MainLane, partial: Set<RelationID>,
+        isSwitching: Bool, _ fold: ControlState
+    ) -> [ViewHold] {
+        read(fold)
+        guard watched != nil || !holds.isEmpty else { return [] }
+        let violated: Set<RelationID> = Set(stepReports.flatMap { $0.violated ?? [] })
+        var next: [ViewHold] = []
+        for (id, twin, isFormer, behind) in rules {
+            let isKnown: Bool = lane.isCommitted(id) && !partial.contains(id)
+            let own: ViewHold? = holds.first { $0.expectation == id }
+            // A new version goes on with the hold of the old one, since a mending may have left violations.
+            let isNew: Bool = !checked.contains(id)
+            let known: ViewHold? = own ?? (next + holds).first { isNew && $0.expectation == twin }
+            // One that has stopped lets nothing through. In a switch, the former version may have given its state away.
+            let isHeld: Bool =
+                isKnown ? violated.contains(id) || isFormer && own != nil && isSwitching : known != nil || !isNew
+            if isKnown { checked.insert(id) }
+            guard isHeld else { continue }
+            let since: CommitNotice.Stale =
+                known?.since ?? .init(last ?? beforeRecovered)
+            var hold = ViewHold(
+                expectation: id, since: since, behind: behind, isKept: known?.isKept ?? (last != nil))
+            if hold.isKept, known != nil {
+                hold.isKept =
+                    since.epoch.distance(to: lane.committed.epoch) <= Self.heldEpochsMax
+                    && lane.committed.frontier.total &- since.frontier.total <= Self.heldRecordsMax
+            }
+            next.append(hold)
+        }
+        checked.formIntersection(watched ?? [])
+        holds = next
+        isOutdated = false
+        return holds
+    }
+}
+
+extension ControlState {
+    /// The snapshots from which held rows are computed, each with the expectation that needs it.
+    package func heldSnapshots(by holds: [ViewHold]) -> [Epoch: Relation] {
+        var found: [Epoch: Relation] = [:]
+        for hold in holds {
+            guard let expectation: Relation = catalog.entry(hold.expectation),
+                let snapshot: SnapshotManifest = snapshots.last(where: { $0.epoch <= hold.since.epoch })
+            else { continue }
+            found[snapshot.epoch] = expectation
+        }
+        return found
+    }
+}

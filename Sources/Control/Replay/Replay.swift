@@ -1,0 +1,132 @@
+package import Actors
+package import Cluster
+package import Dataflow
+package import Log
+
+/// Computes operators again: from a start, up to an end, whole or for a slice. By the law, that gives one result.
+///
+/// It is a value without I/O, which says what a lane installs and what each of its steps reads. The driver runs it on the
+/// workers of the cluster, and ``Replays`` on workers of its own.
+package struct Replay: Sendable {
+    package enum Start: Sendable {
+        /// The records that the log has. Upsert tables that have lost some take their rows from a snapshot.
+        case log
+        /// The state of all operators in a snapshot, and the records behind it.
+        case snapshot(SnapshotManifest)
+        /// The same as ``log``, but some inputs come from running operators.
+        case state([Supply.Tap])
+    }
+
+    package enum Slice: Sendable {
+        case whole
+        case vnodes(VNodeCut)
+        case rows(Splice)
+    }
+
+    /// No snapshot has what came of this table's deleted records.
+    package struct Lost: Error {
+        package let table: RelationID
+    }
+
+    package let lane: LaneID
+    package let start: Start
+    package var setup: LaneSetup
+    package var cursor: ReplayCursor
+    package private(set) var reports = SourceReports()
+    /// How many steps have begun.
+    private(set) var step: Int64 = 0
+    /// The last tick that a step was told.
+    package private(set) var clock: Int64?
+
+    /// Reads the sources of `setup` from their starts.
+    package init(_ setup: LaneSetup, in lane: LaneID) {
+        self.setup = setup
+        self.lane = lane
+        start = .log
+        cursor = ReplayCursor(from: setup.starts)
+    }
+
+    /// Reads the tables whose sources are among `nodes`.
+    ///
+    /// - Parameters:
+    ///   - limit: upsert tables take their rows from no snapshot beyond this frontier, and last from those to avoid.
+    ///   - own: the tables whose rows and dead letters it keeps. They begin empty, unless they inherit rows.
+    package init(
+        _ nodes: [GraphNode], from start: Start, below limit: Frontier, only slice: Slice = .whole,
+        own: Set<RelationID> = [], avoiding: Set<Epoch> = [], in lane: LaneID, _ fold: ControlState
+    ) throws(Lost) {
+        var setup = LaneSetup(nodes: nodes, sources: [])
+        var position: [TopicPartition: Int64] = [:]
+        var tables: Set<RelationID> = []
+        for var topic in fold.topics(readBy: nodes) {
+            let read: [ControlState.Topic.Table] = topic.tables
+            if case .snapshot(let snapshot) = start {
+                guard let frontier: Frontier = fold.frontier(of: snapshot) else { throw Lost(table: read[0].schema.id) }
+                for partition in topic.partitions {
+                    position[partition] = frontier[partition]
+                    // A hold may keep records that the control log has given up.
+                    let trimmed: Int64? = topic.trimmed[partition.partition]
+                    topic.trimmed[partition.partition] = trimmed.map { min($0, frontier[partition]) }
+                }
+            }
+            tables.formUnion(read.map(\.schema.id))
+            setup.sources.append(LaneSetup.Source(topic, tables: read, keeping: own))
+        }
+        switch slice {
+        case .whole: break
+        case .vnodes(let cut): setup.cut = cut
+        case .rows(let splice): setup.splice = splice
+        }
+        if case .state(let taps) = start { setup.taps = taps }
+        if case .snapshot(let snapshot) = start {
+            setup.baseline = LaneSetup.Baseline(epoch: snapshot.epoch, cuts: [:])
+        } else {
+            tables.subtract(own.filter { fold.catalog[$0]?.inheritance?.rows == nil })
+            if let table: RelationID = setup.takeRows(of: tables, in: lane, below: limit, avoid: avoiding, fold) {
+                throw Lost(table: table)
+            }
+            position = setup.starts
+        }
+        self.setup = setup
+        self.lane = lane
+        self.start = start
+        cursor = ReplayCursor(from: position)
+    }
+
+    /// Begins the next step towards an end. Its rows get a number below all epochs.
+    package mutating func nextStep(
+        until end: Frontier, clock: Int64?, readAhead: Frontier? = nil, most: Int64, now: Instant
+    )
+        -> StepPlan
+    {
+        step += 1
+        self.clock = clock
+        return StepPlan(
+            lane: lane, step: step, epoch: ViewShard.replayEpoch + step,
+            bounds: cursor.advance(until: end, readAhead: readAhead ?? end, most: most, now: now),
+            watermarks: watermarks, clock: clock, forgetBefore: ViewShard.replayEpoch + step - 1)
+    }
+
+    /// - Throws: `sourceFailed` if a source has not given all records of the step.
+    package mutating func finishStep(_ stepReports: [StepReport]) throws(CoordinationError) {
+        if let failure: SourceFailure = stepReports.flatMap(\.failures.values).first(where: \.isShort) {
+            throw CoordinationError(.sourceFailed, failure.message)
+        }
+        reports.take(stepReports)
+        cursor.finishStep()
+    }
+
+    /// For each table, the lowest of its partitions' watermarks. Missing while a partition has none.
+    private var watermarks: [RelationID: Int64] {
+        var watermarks: [RelationID: Int64] = [:]
+        for source in setup.sources {
+            for table in source.tables where table.schema.eventTime != nil {
+                let times: [Int64] = (0..<source.partitionCount).compactMap {
+                    reports[table.schema.id, TopicPartition(source.name, $0)]?.highestEventTime
+                }
+                if times.count == source.partitionCount { watermarks[table.schema.id] = times.min() }
+            }
+        }
+        return watermarks
+    }
+}

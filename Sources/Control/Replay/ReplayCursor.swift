@@ -1,0 +1,64 @@
+internal import Actors
+internal import Cluster
+package import Log
+
+/// How far a replay has read, and how much it reads next.
+package struct ReplayCursor: Sendable {
+    private let start: [TopicPartition: Int64]
+    /// Where the last step that began ends.
+    private(set) var position: [TopicPartition: Int64]
+    /// Where the last finished step ended.
+    private var finished: [TopicPartition: Int64]
+    /// When the last step began, and the most records that it took from one partition.
+    private(set) var began: Instant = Instant(microseconds: 0)
+    private var stepRecords: Int64 = 0
+
+    /// Fewer records of a partition are not worth a step.
+    private static let stepRecordsMin: Double = 16_384
+
+    init(from start: [TopicPartition: Int64]) {
+        self.start = start
+        position = start
+        finished = start
+    }
+
+    /// Begins a step of about a second, with at most `most` records of each partition. Between steps, progress is told
+    /// and memory is counted.
+    mutating func advance(until end: Frontier, readAhead: Frontier, most: Int64, now: Instant)
+        -> [TopicPartition: SourceBound]
+    {
+        let perSecond: Double = Double(stepRecords) * 1e6 / Double(max(now - began, 1))
+        let records = Int64(min(Double(most), max(perSecond, Self.stepRecordsMin)))
+        began = now
+        stepRecords = min(lag(to: end), records)
+        var bounds: [TopicPartition: SourceBound] = [:]
+        for (partition, from) in position {
+            let to: Int64 = min(max(from, end[partition]), from + records)
+            bounds[partition] = SourceBound(end: to, readAheadEnd: readAhead[partition])
+            position[partition] = to
+        }
+        return bounds
+    }
+
+    mutating func finishStep() { finished = position }
+
+    mutating func stopReading(_ topic: String) { position = position.filter { $0.key.topic != topic } }
+
+    /// How many records it is behind, in the partition where that is most.
+    package func lag(to end: Frontier) -> Int64 { position.reduce(0) { max($0, end[$1.key] - $1.value) } }
+
+    /// How many microseconds the rest takes, at the speed of the last step.
+    func timeLeft(to end: Frontier, now: Instant) -> Double {
+        Double(now - began) * Double(lag(to: end)) / Double(max(stepRecords, 1))
+    }
+
+    package func progress(to end: Frontier) -> Progress {
+        var progress = Progress(done: 0, total: 0)
+        for (partition, position) in position {
+            let from: Int64 = start[partition, default: 0]
+            progress.done += finished[partition, default: from] - from
+            progress.total += max(end[partition], position) - from
+        }
+        return progress
+    }
+}

@@ -1,0 +1,162 @@
+package import Actors
+package import Dataflow
+package import Log
+internal import Reading
+
+/// Tables whose first records were deleted. What was made of these records is in snapshots only.
+///
+/// A later view begins with the records that are left, and with all rows of an upsert table. No more records are deleted
+/// until every kept snapshot has that view. So until then, it can be built again with the same rows.
+extension ControlState {
+    /// Whether a start needs a snapshot.
+    package var hasCutTables: Bool { orderedTopics.contains(where: needsSnapshot) }
+
+    func needsSnapshot(_ topic: Topic) -> Bool {
+        !topic.trimmed.isEmpty && topic.tables.contains { topic.isCut($0) && isNeeded(table: $0.schema.id) }
+    }
+
+    /// The shortest retention of all tables, in microseconds. nil if none has one.
+    package var retention: Int64? { orderedTopics.compactMap(\.retention).min() }
+
+    /// Whether the table's first records may be gone.
+    package func isCut(_ id: RelationID) -> Bool {
+        guard let schema = schema(of: id), let topic = topics[schema.topic] else { return false }
+        return topic.tables.contains { $0.schema.id == id && topic.isCut($0) }
+    }
+
+    private func schema(of table: RelationID) -> TableSchema? {
+        if let schema: TableSchema = catalog[table]?.schema { schema } else { nil }
+    }
+
+    /// Whether anybody counts on what came of the table's deleted records.
+    private func isNeeded(table id: RelationID) -> Bool {
+        if let schema = schema(of: id), !schema.primaryKey.isEmpty, schema.retention != nil { return true }
+        return catalog.hasConsumers([id])
+    }
+
+    /// A table whose deleted records these relations would need, if they had to be built now.
+    package func cutTable(neededFor ids: Set<RelationID>) -> RelationID? {
+        guard hasCutTables else { return nil }
+        let idle = idle
+        return ids.sorted().first { isCut($0) && isNeeded(table: $0) && !canBuildAgain(table: $0) }
+            ?? cutTable(neededBy: missing(ids.subtracting(idle), beside: idle), catalog)
+    }
+
+    /// The same for operators, whose inputs are in `catalog`.
+    package func cutTable(neededBy nodes: [GraphNode], _ catalog: CatalogState) -> RelationID? {
+        guard orderedTopics.contains(where: { !$0.trimmed.isEmpty }) else { return nil }
+        // A snapshot has the rows of an upsert table, but not its versions.
+        for node in nodes { if case .records(let table) = node.kind, isCut(table) { return table } }
+        let tables = GraphInputs(of: nodes, catalog).tables
+        let keyed = cutUpsertTables(among: tables)
+        if !keyed.isEmpty, snapshots(withRowsOf: keyed).isEmpty { return keyed.min() }
+        return tables.sorted().first { id in
+            guard isCut(id), let cut = self.catalog[id]?.lostRows else { return false }
+            let older = nodes.filter { cut.wasSeen(by: $0.id) }
+            return GraphInputs(of: older, catalog).tables.contains(id)
+        }
+    }
+
+    func cutUpsertTables(among tables: Set<RelationID>) -> Set<RelationID> {
+        tables.filter { isCut($0) && schema(of: $0)?.primaryKey.isEmpty == false }
+    }
+
+    /// The snapshots behind which these tables can read on, the newest last.
+    package func snapshots(withRowsOf tables: Set<RelationID>) -> [(epoch: Epoch, frontier: Frontier)] {
+        snapshots.compactMap { snapshot in
+            guard let frontier = Frontier(token: snapshot.frontier) else { return nil }
+            let hasAll = tables.allSatisfy { id in
+                guard let table = catalog[id], begins(table, with: snapshot), let topic = schema(of: id)?.topic else {
+                    return false
+                }
+                return topics[topic]?.trimmed.allSatisfy { frontier[TopicPartition(topic, $0.key)] >= $0.value } == true
+            }
+            return hasAll ? (snapshot.epoch, frontier) : nil
+        }
+    }
+
+    /// What to tell whoever needs a table's deleted records.
+    package func cutReason(_ table: RelationID) -> String {
+        let remedy =
+            cutUpsertTables(among: [table]).isEmpty
+            ? "drop the view and create it again"
+            : "no snapshot has its \(snapshots(withRowsOf: [table]).isEmpty ? "rows" : "versions"), so create another table over its topic"
+        return
+            "the first records of \"\(catalog.name(of: table))\" were deleted; \(remedy): it begins with the records that are left"
+    }
+}
+
+extension ControlState.Topic {
+    /// How long the log keeps a record, in microseconds. nil for ever.
+    package var retention: Int64? {
+        let all = tables.compactMap(\.schema.retention)
+        return all.count == tables.count ? all.max() : nil
+    }
+
+    /// Where reading of each partition begins for a table.
+    package func start(of table: Table) -> [Int: Int64] {
+        trimmed.isEmpty ? table.first : table.first.merging(trimmed, uniquingKeysWith: max)
+    }
+
+    /// What a reader that begins there must know of the records before.
+    package func known(of table: Table) -> [Int: SourceReport]? {
+        var known: [Int: SourceReport] = [:]
+        for number in 0..<partitionCount where table.highest?[number] != nil || table.origins?[number] != nil {
+            known[number] = SourceReport(
+                table: table.schema.id, partition: TopicPartition(frontierName, number), position: trimmed[number] ?? 0,
+                counters: SourceCounters(), highestEventTime: table.highest?[number])
+            known[number]?.origins = table.origins?[number]
+        }
+        return known.isEmpty ? nil : known
+    }
+
+    fileprivate func isCut(_ table: Table) -> Bool { trimmed.contains { $0.value > table.first[$0.key] ?? 0 } }
+}
+
+extension ControlState.Topic.Table {
+    /// Where its records begin in each partition, whether they are still there or not.
+    package var first: [Int: Int64] {
+        schema.amendments == nil ? start : start.merging(schema.truncatedBelow, uniquingKeysWith: max)
+    }
+}
+
+extension LaneSetup {
+    /// Lets those of the upsert tables whose first records are gone begin with the newest snapshot below `frontier`.
+    /// Those to `avoid` come last. Returns one of the tables if there is no such snapshot.
+    mutating func takeRows(
+        of tables: Set<RelationID>, in lane: LaneID, below frontier: Frontier, avoid: Set<Epoch>, _ fold: ControlState
+    ) -> RelationID? {
+        let tables = fold.cutUpsertTables(among: tables)
+        guard !tables.isEmpty else { return nil }
+        let partitions = starts.keys
+        let usable = fold.snapshots(withRowsOf: tables).filter { snapshot in
+            partitions.allSatisfy { snapshot.frontier[$0] <= frontier[$0] }
+        }
+        guard let snapshot = usable.last(where: { !avoid.contains($0.epoch) }) ?? usable.last else {
+            return tables.min()
+        }
+        rows = SnapshotRows(epoch: snapshot.epoch, tables: tables, lane: lane)
+        rows?.heirs = fold.snapshots.first { $0.epoch == snapshot.epoch }.flatMap { fold.heirs(among: tables, of: $0) }
+        for (place, source) in sources.enumerated() {
+            for index in source.tables.indices where tables.contains(source.tables[index].schema.id) {
+                for partition in 0..<source.partitionCount {
+                    let end = snapshot.frontier[TopicPartition(source.name, partition)]
+                    sources[place].tables[index].start[partition] = max(end, source.tables[index].start[partition] ?? 0)
+                }
+            }
+        }
+        return nil
+    }
+
+    /// Where reading of each partition begins.
+    package var starts: [TopicPartition: Int64] {
+        var starts: [TopicPartition: Int64] = [:]
+        for source in sources {
+            for partition in 0..<source.partitionCount {
+                starts[TopicPartition(source.name, partition)] =
+                    source.tables.map { $0.start[partition] ?? 0 }.min() ?? 0
+            }
+        }
+        return starts
+    }
+}

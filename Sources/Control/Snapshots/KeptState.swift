@@ -1,0 +1,142 @@
+package import Actors
+internal import Cluster
+package import Dataflow
+package import Log
+
+/// Relations that the newest snapshot lacks, such as suspended views, keep their state in the last ones that have them.
+extension ControlState {
+    /// The epochs of the snapshots that are no longer kept once `made` is. See ``SnapshotManifest/expired(_:last:retention:)``.
+    package func expiredSnapshots(after made: SnapshotManifest, last: Int?) -> [Epoch] {
+        let needed = lastCopies(beside: made)
+        return SnapshotManifest.expired(snapshots + [made], last: last, retention: retention).filter {
+            needed[$0] == nil
+        }
+    }
+
+    /// Relations that `newest` lacks, each under the epochs of the last `count` snapshots that have it. The very last
+    /// one may be damaged.
+    ///
+    /// Such a snapshot holds up all retentions. So if there is one, relations that can be computed again do not count.
+    package func lastCopies(beside newest: SnapshotManifest, count: Int = 3) -> [Epoch: Relation] {
+        var found: [Epoch: Relation] = [:]
+        for relation in catalog.ordered.reversed() where !newest.has(relation) {
+            let copies: [SnapshotManifest] = snapshots.filter { $0.input(of: relation) != nil }
+            guard !copies.isEmpty else { continue }
+            let isOnlyThere: Bool = readsCutTable(relation.id)
+            guard retention == nil || relation.history != nil || isOnlyThere else { continue }
+            for copy in copies.suffix(isOnlyThere ? count : 1) { found[copy.epoch] = relation }
+        }
+        return found
+    }
+
+    /// A view or sink that is suspended or being backfilled, of which nothing would be left without this snapshot.
+    package func suspendedRelation(onlyIn epoch: Epoch) -> Relation? {
+        let idle = idle
+        return catalog.ordered.first { relation in
+            (idle.contains(relation.id) || snapshots.last?.has(relation) != true) && readsCutTable(relation.id)
+                && snapshots.filter { $0.input(of: relation) != nil }.map(\.epoch) == [epoch]
+        }
+    }
+
+    package func readsCutTable(_ name: RelationID) -> Bool { tables(under: name).contains { isCut($0.id) } }
+
+    /// Why it cannot be found out what was written before a new sink. nil if it can, or if it follows no other.
+    package func obstacle(toFollowing sink: Relation) -> String? {
+        guard let inputs = sink.history?.inputs, let input = inputs.last, input.seeds(fromTables: seedingTables) == nil,
+            // Its last batch may be of an earlier input, and no snapshot of this one shows that.
+            let table = cutTable(neededBy: input.nodes, catalog)
+                ?? (!inputs.dropLast().allSatisfy(hasAllRecords) ? catalog.ordered.map(\.id).first(where: isCut) : nil)
+        else { return nil }
+        return
+            "sink \"\(sink.name)\" cannot take back what it has written, because the first records of \"\(catalog.name(of: table))\" were deleted and no materialized view has its rows; create another sink"
+    }
+
+    private func hasAllRecords(of input: SinkInput) -> Bool {
+        input.tables?.allSatisfy { $0.deployment.relation.schema.flatMap { topics[$0.topic]?.trimmed } == [:] } == true
+    }
+
+    /// Why the tables must stay that a change drops. nil if they may go.
+    ///
+    /// - Parameter hasDeparted: whether a sink no longer needs its former input.
+    package func obstacle(toDroppingTablesFor after: ControlState, hasDeparted: (Relation) -> Bool) -> String? {
+        for sink in after.catalog.relations(with: .sink) {
+            guard let input = sink.history?.inputs.last, input.tables == nil, !hasDeparted(sink) else { continue }
+            let read = Set(input.nodes.flatMap(\.inputs)).subtracting(input.nodes.map(\.id))
+            guard let gone = nodes.first(where: { read.contains($0.id) && after.catalog[$0.owner] == nil }) else {
+                continue
+            }
+            return
+                "sink \"\(sink.name)\" needs \"\(catalog.name(of: gone.owner))\" to take back the rows of its former input; drop that table once the sink has written the difference and a snapshot has it"
+        }
+        return nil
+    }
+
+    /// Those of the relations that a lane can take from a snapshot.
+    package func resumable(_ names: Set<RelationID>) -> Set<RelationID> {
+        names.filter { name in
+            guard let relation = catalog[name] else { return false }
+            if relation.schema != nil { return false }
+            return snapshots.contains { $0.input(of: relation) != nil || begins(relation, with: $0) }
+        }
+    }
+}
+
+extension SnapshotManifest {
+    /// The place in the order of creation under which it has a relation: for a sink, that may be the place of a former
+    /// input. nil if it does not have it.
+    func input(of relation: Relation) -> Int64? { inputThen(of: relation).flatMap { without.contains($0) ? nil : $0 } }
+
+    /// The same, also if it lacks the relation's state.
+    package func inputThen(of relation: Relation) -> Int64? {
+        ((relation.history?.inputs.map(\.sequence) ?? []) + [relation.sequence]).last { $0 >> 16 <= controlVersion }
+    }
+}
+
+extension LaneSetup {
+    /// Lets the lane go on behind its baseline. Returns what its workers are to read.
+    ///
+    /// - Parameter owners: per vnode, the number of the worker that has it now.
+    /// - Throws: `sourceFailed` if the state cannot be put where the main lane will look for it.
+    package mutating func begin(
+        with manifest: SnapshotManifest, _ content: SnapshotContent, in lane: LaneID, owners: [Int32]
+    ) throws(CoordinationError) -> SnapshotSource {
+        var content: SnapshotContent = content
+        for (id, heir) in baseline?.heirs ?? [:] { content.add(heir, as: id) }
+        let before = Set(content.spread).intersection(nodes.map(\.id))
+        let move = content.owners == owners ? StateMove([]) : StateMove(nodes)
+        let needed = before.union(move.spread)
+        // Nothing of a departure stays but the sink's changes, which are netted.
+        if copies?.departure != nil { spread = needed }
+        guard move.bound.isEmpty, needed.isSubset(of: spread ?? []) else {
+            throw CoordinationError(
+                .sourceFailed, "the state of epoch \(manifest.epoch) needs the nodes and workers that wrote it")
+        }
+        var reports = SourceReports()
+        reports.take([StepReport(worker: 0, sources: content.reports, bytesRead: [:])])
+        for index in sources.indices {
+            let tables = sources[index].tables
+            sources[index].start(behind: reports)
+            let read = Set(sources[index].tables.map(\.node))
+            sources[index].tables += tables.filter { !read.contains($0.node) }
+        }
+        var source = SnapshotSource(
+            epoch: manifest.epoch, clock: manifest.clock, owners: content.owners, files: manifest.stateFiles,
+            cold: manifest.cold,
+            cuts: baseline?.cuts ?? [:])
+        (source.lane, source.isSpreadFurther) = (lane, spread ?? [] != before)
+        source.heirs = baseline?.heirs
+        return source
+    }
+}
+
+extension SnapshotContent {
+    /// What it says of a former version also holds for this one.
+    fileprivate mutating func add(_ heir: Inheritance, as id: RelationID) {
+        spread += heir.operators.filter { spread.contains(OperatorID($0.value)) }.keys.map { OperatorID($0) }
+        for var report in reports where report.table == heir.from {
+            report.table = id
+            if !heir.keepsTimes { (report.highestEventTime, report.origins) = (nil, nil) }
+            reports.append(report)
+        }
+    }
+}

@@ -1,0 +1,151 @@
+internal import Actors
+internal import Cluster
+internal import Dataflow
+package import Log
+
+/// Decides when a snapshot begins, and whether it is whole or adds to the ones before. It is pure and has no clock of
+/// its own.
+///
+/// A snapshot begins with an epoch, so without input there is none. One follows the other.
+/// The state at the end of an epoch's step is written in the background. It counts once the epoch is committed and the
+/// control log has the manifest.
+package struct SnapshotClock: Sendable {
+    /// The shortest time between two, in microseconds. nil to make none.
+    private let interval: Int64?
+    /// The next epoch has one, because the relations have changed.
+    private var isDue = false
+    /// An operator waits for one.
+    private var isWanted = false
+    /// A join or a drain waits for one.
+    private var isBeforeMove = false
+    /// One of the files was found damaged, so nothing more is added to them.
+    private(set) var isDamaged = false
+    /// From then until a snapshot without these files is saved.
+    private(set) var isInDoubt: Bool = false
+    /// The epoch whose state is being written. nil if none is.
+    package private(set) var epoch: Epoch?
+    /// The epochs whose files the newest snapshot needs, its own first.
+    private var files: [Epoch] = []
+    /// See ``SnapshotManifest/coldSince``.
+    private var coldSince: Epoch?
+    private var nextRewrite: Instant = Instant(microseconds: 0)
+    /// About what a whole snapshot would take, and what the files have beyond that.
+    private var bytes = (whole: 0, more: 0)
+    private var next = Instant(microseconds: 0)
+    /// When one may begin because of a change.
+    private var soon = Instant(microseconds: 0)
+    private var failures: Int64 = 0
+    /// How many relations had come when the last one began.
+    private var activations: Int = 0
+
+    /// Cold state is written anew once a day, so that one bad block does not spoil the snapshots of all days.
+    private static let rewriteInterval: Int64 = 86_400_000_000
+    /// So many files of a worker at most. A start reads them all.
+    private static let filesMax = 64
+    /// Microseconds after which another change has a snapshot of its own.
+    private static let changeInterval: Int64 = 1_000_000
+    /// Microseconds that a join may take to prepare. The next snapshot waits as long, because the node that joins reads
+    /// this one.
+    package static let moveTime: Int64 = 30_000_000
+    /// After failures, the interval grows up to 2 to the power of this many times.
+    private static let delayMost: Int64 = 5
+
+    /// A snapshot visits all relations. So it is due only once one in so many is new.
+    private static let relationsPerChange: Int = 200
+    /// Each relation beyond so many delays the next snapshot by `pausePerRelation` microseconds, so that workers keep up.
+    private static let manyRelations: Int = 5_000
+    private static let pausePerRelation: Int64 = 5_000
+
+    init(interval: Int64?) { self.interval = interval }
+
+    /// The workers have the state of the last recorded epoch, and have nothing written yet.
+    mutating func begin(isRestored: Bool, _ lane: inout MainLane, _ pass: inout Pass) {
+        guard let interval else { return }
+        (next, nextRewrite) = (pass.now + interval, pass.now + Self.rewriteInterval)
+        isDue = !isRestored
+        // After a long replay, there is one even without input, so that the next start is short.
+        let (reached, restored) = (lane.catchUp.reached, lane.catchUp.restored)
+        let replayed: Int64 = reached.offsets.reduce(0) { $0 + $1.value - restored[$1.key] }
+        if replayed > lane.settings.limits.recordsMax { request(&lane, &pass) }
+    }
+
+    /// The next epoch has one, and begins even without input.
+    mutating func request(isBeforeMove: Bool = false, _ lane: inout MainLane, _ pass: inout Pass) {
+        isWanted = true
+        if isBeforeMove { self.isBeforeMove = true }
+        lane.force(&pass)
+    }
+
+    /// State has changed that no replay would bring back.
+    mutating func noteChange() { isDue = true }
+
+    mutating func noteDamage() {
+        isDamaged = true
+        isInDoubt = true
+    }
+
+    /// What the step of the epoch that begins does for a snapshot. nil for nothing.
+    mutating func order(_ lane: MainLane, _ pass: Pass) -> SnapshotOrder? {
+        let (epoch, now) = (lane.clock.epoch, pass.now)
+        // A start from an older snapshot would have to build new relations again.
+        if (lane.activations.count - activations) * Self.relationsPerChange >= max(lane.activeSince.count, 1) {
+            isDue = true
+        }
+        guard let interval, self.epoch == nil, isWanted || now >= next || isDue && now >= soon && failures == 0
+        else { return nil }
+        self.epoch = epoch
+        (isDue, isWanted) = (false, false)
+        activations = lane.activations.count
+        let pause: Int64 = Int64(max(0, lane.activeSince.count - Self.manyRelations)) * Self.pausePerRelation
+        next = now + (pause + interval << min(failures, Self.delayMost))
+        soon = now + (pause + Self.changeInterval)
+        // So that at most twice the state is written, and read by a start.
+        if files.count >= Self.filesMax || bytes.more > bytes.whole || isDamaged { files = [] }
+        let rewrites: Bool = exchange(&isDamaged, with: false) || now >= nextRewrite
+        if rewrites { nextRewrite = now + Self.rewriteInterval }
+        files.insert(epoch, at: 0)
+        var order = SnapshotOrder(isWhole: files.count == 1)
+
+        order.writesChanges = pass.fold.member(below: WireVersions.rowChanges) == nil
+        order.cold = rewrites ? .rewritten : .shared
+        if order.cold == .rewritten { coldSince = epoch }
+        guard isBeforeMove else { return order }
+        (order.isBeforeMove, isBeforeMove) = (true, false)
+        next = max(next, now + Self.moveTime)
+        return order
+    }
+
+    /// An epoch is committed. If the workers are putting out its state, it is written now.
+    ///
+    /// - Parameter unfit: relations whose state is of no use, although the main lane may have some under their names.
+    func save(_ lane: MainLane, _ pass: inout Pass, unfit: () -> Set<RelationID>) {
+        let (committed, fold) = (lane.committed, pass.fold)
+        guard epoch == committed.epoch else { return }
+        let unfit: Set<RelationID> = unfit()
+        let without: [Relation] = fold.catalog.ordered.filter { relation in
+            unfit.contains(relation.id) || !lane.isCommitted(relation.id)
+                || lane.sources.stoppedTables(under: relation.id, fold).contains(where: \.source.isLost)
+        }
+        var manifest = SnapshotManifest(
+            epoch: committed.epoch, frontier: committed.frontier.token, clock: committed.clock,
+            controlVersion: fold.version, without: without.map(\.sequence), files: files)
+        manifest.coldSince = coldSince
+        pass.effects.append(
+            .save(manifest, SnapshotContent(reports: lane.sources.reports.all, spread: lane.spread.sorted())))
+    }
+
+    /// The snapshot is in the control log, with so many bytes. nil if it failed: then the next one is whole.
+    mutating func saved(bytes written: Int?, grown: Int, _ lane: inout MainLane, _ pass: inout Pass) {
+        epoch = nil
+        // Somebody has asked for a later one meanwhile.
+        if isWanted { lane.force(&pass) }
+        guard let written else {
+            failures += 1
+            (files, coldSince) = ([], nil)
+            return
+        }
+        failures = 0
+        isInDoubt = isDamaged
+        bytes = files.count == 1 ? (written, 0) : (bytes.whole + grown, bytes.more + written - grown)
+    }
+}

@@ -1,0 +1,161 @@
+package import Actors
+package import Cluster
+package import Dataflow
+package import Log
+package import Reading
+
+/// The control log's record of a snapshot: the epoch whose state it has, and the files that have it.
+///
+/// What only a start needs is a file of its own beside them: ``SnapshotContent``.
+package struct SnapshotManifest: Hashable, Sendable, Codable {
+    package var epoch: Epoch
+    /// As a token.
+    package var frontier: String
+    /// The last tick below the frontier. nil before the first.
+    package var clock: Int64?
+    /// The control version of the relations that it has.
+    package var controlVersion: Int64
+    /// Relations of that version that it does not have: their places in the order of creation.
+    package var without: [Int64]
+    /// The epochs whose files it needs, its own first. Each adds to the one behind it.
+    package var files: [Epoch]
+    /// The files of cold state have nothing of rows that had gone by this epoch. nil if that is not known.
+    package var coldSince: Epoch?
+
+    // Whoever writes it adds this.
+
+    /// The names of those files. nil for none.
+    package var cold: [String]?
+    /// The text that begins the files' names, and the number of the epochs' writer.
+    package var run = ""
+    package var term: Term = 0
+    /// How many workers wrote a file each.
+    package var workers = 0
+    /// What was written for this snapshot, without the files that it adds to.
+    package var bytes = 0
+    /// When, in microseconds since 1970.
+    package var time: Int64 = 0
+    /// When an operator brought it back. nil if nobody did.
+    package var imported: Int64?
+
+    package init(
+        epoch: Epoch, frontier: String, clock: Int64?, controlVersion: Int64, without: [Int64] = [], files: [Epoch]
+    ) {
+        (self.epoch, self.frontier, self.clock) = (epoch, frontier, clock)
+        (self.controlVersion, self.without, self.files) = (controlVersion, without, files)
+    }
+
+    /// Whether it has the relation's state.
+    package func has(_ relation: Relation) -> Bool {
+        // A relation's place begins with the offset of its record.
+        relation.sequence >> 16 <= controlVersion && !without.contains(relation.sequence)
+    }
+
+    /// Per worker, the files with its state: the newest first.
+    package var stateFiles: [[String]] {
+        (0..<workers).map { worker in
+            files.map { SnapshotFile.Owner(run: run, epoch: $0, worker: worker).file }
+        }
+    }
+
+    /// All files that it needs.
+    package var allFiles: [String] {
+        [SnapshotFile.Owner(run: run, epoch: epoch, worker: -1).file] + stateFiles.flatMap { $0 } + (cold ?? [])
+    }
+}
+
+extension SnapshotManifest {
+    /// Daily ones stay for a week unless tables have a retention, and a month at most.
+    private static let (keptDays, keptDaysMax): (Int64, Int64) = (7, 31)
+
+    /// The epochs of snapshots that are no longer kept: all but the `last` ones, and the newest of each of the last days.
+    /// Imported ones stay for a day.
+    ///
+    /// - Parameter retention: the shortest one of all tables, in microseconds. An older snapshot would hold it up.
+    package static func expired(_ snapshots: [SnapshotManifest], last: Int? = nil, retention: Int64? = nil) -> [Epoch] {
+        let day: Int64 = 86_400_000_000
+        let now = snapshots.last?.time ?? 0
+        let since = retention.map { now - min($0, keptDaysMax * day) } ?? (now / day - keptDays + 1) * day
+        var kept = Set(snapshots.suffix(last ?? SnapshotSettings.keptDefault).map(\.epoch))
+        for those in Dictionary(grouping: snapshots.filter { $0.time >= since }, by: { $0.time / day }).values {
+            if let newest = those.map(\.epoch).max() { kept.insert(newest) }
+        }
+        let recently = max(since, now - day)
+        kept.formUnion(snapshots.filter { $0.imported ?? .min >= recently }.map(\.epoch))
+        return snapshots.map(\.epoch).filter { !kept.contains($0) }
+    }
+
+    /// The oldest snapshots that must go for the others to fit, and the bytes that are left. Shared files count once.
+    package static func surplus(
+        of snapshots: [SnapshotManifest], but needed: Set<Epoch>, sizes: [String: Int], bytesMax: Int
+    ) -> (epochs: [Epoch], bytes: Int) {
+        var gone: [Epoch] = []
+        var bytes: Int {
+            Set(snapshots.filter { !gone.contains($0.epoch) }.flatMap(\.allFiles)).reduce(0) {
+                $0 + sizes[$1, default: 0]
+            }
+        }
+        for snapshot in snapshots where !needed.contains(snapshot.epoch) && bytes > bytesMax {
+            gone.append(snapshot.epoch)
+        }
+        return (gone, bytes)
+    }
+}
+
+/// What a start needs of a snapshot besides the workers' files.
+package struct SnapshotContent: Hashable, Sendable, Codable {
+    /// Per vnode the number of the worker that had it.
+    package var owners: [Int32] = []
+    /// What was read of each partition, for each table.
+    package var reports: [SourceReport]
+    /// Nodes whose state has moved before (``StateMove``), in order.
+    package var spread: [OperatorID]
+
+    package init(reports: [SourceReport], spread: [OperatorID] = []) {
+        (self.reports, self.spread) = (reports, spread)
+    }
+}
+
+extension ControlRecord {
+    /// A snapshot counts from here on, and others no longer do.
+    package struct Snapshot: Hashable, Sendable, Codable {
+        /// See ``Change/author``.
+        package var author: Incarnation?
+        /// nil if others only go.
+        package var made: SnapshotManifest?
+        /// The epochs of snapshots that are no longer kept.
+        package var gone: [Epoch]
+
+        package init(made: SnapshotManifest?, gone: [Epoch] = [], author: Incarnation? = nil) {
+            (self.made, self.gone, self.author) = (made, gone, author)
+        }
+    }
+
+    /// Records below these offsets may be deleted.
+    package struct Trim: Hashable, Sendable, Codable {
+        /// See ``Change/author``.
+        package var author: Incarnation?
+        /// As a frontier's token.
+        package var below: String
+        /// The append time of the newest of these records.
+        package var time: Int64?
+        /// Their highest event times, by table and partition. nil if no table has late records.
+        package var highest: [RelationID: [Int: Int64]]?
+        /// Their origins, where they had marks.
+        package var origins: [RelationID: [Int: Origins]]?
+
+        package init(below: Frontier, author: Incarnation? = nil) { (self.below, self.author) = (below.token, author) }
+
+        /// Keeps what decides which of the records that are left are late.
+        package mutating func keepTimes(of reports: [SourceReport]) {
+            var times: [RelationID: [Int: Int64]] = [:]
+            var marked: [RelationID: [Int: Origins]] = [:]
+            for report in reports {
+                let partition: Int = report.partition.partition
+                if let time: Int64 = report.highestEventTime { times[report.table, default: [:]][partition] = time }
+                if let origins: Origins = report.origins { marked[report.table, default: [:]][partition] = origins }
+            }
+            (highest, origins) = (times.isEmpty ? nil : times, marked.isEmpty ? nil : marked)
+        }
+    }
+}

@@ -1,0 +1,63 @@
+package import Actors
+package import Dataflow
+package import Log
+
+/// A snapshot that a generation begins with, and the relations whose state it has for it. The others are built from
+/// their sources.
+package struct SnapshotStart: Sendable {
+    package let manifest: SnapshotManifest
+    package let frontier: Frontier
+    package let relations: Set<RelationID>
+    package let reports: [SourceReport]
+    package let spread: Set<OperatorID>
+    package let source: SnapshotSource
+
+    /// - Parameters:
+    ///   - owners: per vnode, the number of the worker that has it now.
+    ///   - clock: the last tick below the last recorded epoch's frontier.
+    ///   - sinks: for each sink, the last batch that it wrote.
+    ///   - isComplete: false if relations may be missing that cannot be built any more, or sinks that then do not go on.
+    /// - Throws: ``CoordinationError`` with the reason if everything must be replayed instead, or an older snapshot taken.
+    package init(
+        _ manifest: SnapshotManifest, _ content: SnapshotContent, _ fold: ControlState, owners: [Int32], clock: Int64?,
+        sinks: [RelationID: SinkRecord] = [:], isComplete: Bool = true
+    ) throws(CoordinationError) {
+        guard let frontier = fold.frontier(of: manifest), content.owners.count == owners.count else {
+            throw CoordinationError(.log, "it names no frontier, or no owners")
+        }
+        let idle = fold.idle
+        var sinks = sinks
+        for sink in fold.sinks where sink.forgetsUpTo != nil {
+            sinks[sink.relation] = sink.written(sinks[sink.relation])
+        }
+        var missing = Set(fold.catalog.ordered.filter { !manifest.has($0) }.map(\.id))
+        var spread = Set(content.spread)
+        if content.owners != owners {
+            let move = StateMove(fold.nodes)
+            spread.formUnion(move.spread)
+            if !move.bound.isEmpty { missing.formUnion(fold.readers { move.bound.contains($0.id) }) }
+        }
+        // What expired by a clock that was ahead cannot come back.
+        if let clock, let before = manifest.clock, clock < before { missing.formUnion(fold.clockReaders) }
+        missing = fold.dependents(of: missing)
+        let older = fold.resumable(missing.filter { fold.catalog[$0].map(manifest.has) == false })
+        if isComplete, let table = fold.cutTable(neededFor: missing.subtracting(fold.dependents(of: older))) {
+            throw CoordinationError(
+                .refused,
+                "it lacks relations that read \"\(fold.catalog.name(of: table))\", whose first records were deleted")
+        }
+        relations = Set(fold.catalog.relations.keys).subtracting(missing).subtracting(idle)
+        (self.manifest, self.frontier, self.spread) = (manifest, frontier, spread)
+        reports = content.reports.filter { [relations] in relations.contains($0.table) }
+        var cuts: [RelationID: [Epoch]] = [:]
+        for stop in SinkStop.all(sinks) where stop.epoch <= manifest.epoch {
+            for sink in stop.sinks { cuts[sink, default: []].append(stop.epoch) }
+        }
+        var source = SnapshotSource(
+            epoch: manifest.epoch, clock: manifest.clock, owners: content.owners, files: manifest.stateFiles,
+            cold: manifest.cold, cuts: cuts
+        )
+        if !content.spread.isEmpty { source.spread = content.spread }
+        self.source = source
+    }
+}

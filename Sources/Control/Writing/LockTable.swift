@@ -1,0 +1,92 @@
+package import Cluster
+
+/// Which transaction has the lock of each topic, and which ones wait. It is a value without I/O.
+///
+/// It belongs to one writer of the log, and ends with it. A lock is known by the ticket of its request, so no later table
+/// takes it for one of its own.
+package struct LockTable: Sendable {
+    /// A transaction. `node` is nil for those of the driver's node.
+    package struct Holder: Hashable, Sendable {
+        package let node: NodeID?
+        package let number: UInt64
+
+        package init(node: NodeID?, number: UInt64) {
+            self.node = node
+            self.number = number
+        }
+    }
+
+    private struct Request {
+        let holder: Holder
+        let topic: String
+        let ticket: UInt64
+        let since: Int64
+    }
+
+    private var locks: [String: Request] = [:]
+    /// The one that has waited longest comes first.
+    private var waiting: [Request] = []
+    /// They keep their locks until the log has answered.
+    private var committing: Set<Holder> = []
+
+    package init() {}
+
+    package var topics: some Sequence<String> { locks.keys }
+
+    package func holder(of topic: String) -> Holder? { locks[topic]?.holder }
+
+    /// Whether all these locks still count.
+    package func has(_ tickets: WriteRequest.Tickets) -> Bool {
+        tickets.allSatisfy { locks[$0.key]?.ticket == $0.value }
+    }
+
+    /// Puts a request in line. Returns false if that would be a deadlock.
+    package mutating func request(_ topic: String, for holder: Holder, ticket: UInt64, since: Int64) -> Bool {
+        var blocker: Holder? = locks[topic]?.holder
+        for _ in waiting where blocker != holder {
+            guard let awaited: String = waiting.first(where: { $0.holder == blocker })?.topic else { break }
+            blocker = locks[awaited]?.holder
+            if blocker == holder { return false }
+        }
+        let place: Int = waiting.firstIndex { $0.since > since } ?? waiting.count
+        waiting.insert(Request(holder: holder, topic: topic, ticket: ticket, since: since), at: place)
+        return true
+    }
+
+    /// Grants what can be granted, and returns these tickets. Call it after each change.
+    ///
+    /// - Parameter lacksRows: whether a committed transaction's rows are still on their way from the journal to a topic.
+    package mutating func grant(unless lacksRows: (String) -> Bool) -> [UInt64] {
+        var granted: [UInt64] = []
+        for request in waiting where !committing.contains(request.holder) {
+            // A holder asks again if it has lost the answer.
+            guard holder(of: request.topic).map({ $0 == request.holder }) ?? !lacksRows(request.topic) else { continue }
+            locks[request.topic] = request
+            granted.append(request.ticket)
+        }
+        waiting.removeAll { granted.contains($0.ticket) }
+        return granted
+    }
+
+    /// Takes back a request, granted or not, whose holder has not got the ticket.
+    package mutating func withdraw(_ topic: String, ticket: UInt64) {
+        waiting.removeAll { $0.ticket == ticket }
+        if locks[topic]?.ticket == ticket { locks[topic] = nil }
+    }
+
+    /// Ends the locks of these transactions, unless their appends are under way.
+    package mutating func release(where hasEnded: (Holder) -> Bool) {
+        locks = locks.filter { committing.contains($0.value.holder) || !hasEnded($0.value.holder) }
+    }
+
+    /// Returns whether the holder may append. It may do so once.
+    package mutating func beginCommit(of holder: Holder, with tickets: WriteRequest.Tickets) -> Bool {
+        has(tickets) && committing.insert(holder).inserted
+    }
+
+    /// The log has taken or refused the append. If it does not say which, the whole table must end instead.
+    package mutating func endCommit(of holder: Holder) {
+        committing.remove(holder)
+        release { $0 == holder }
+    }
+}

@@ -1,0 +1,67 @@
+package import Dataflow
+package import Log
+
+/// What nodes ask each other for the transactions of their sessions. `holder` is the number of a ``TableTurn``.
+package enum WriteRequest: Sendable, Equatable, Codable {
+    /// The ticket of each topic whose turn a transaction has.
+    package typealias Tickets = [String: UInt64]
+
+    /// Records for one partition.
+    package struct Part: Sendable, Equatable, Codable {
+        package let partition: TopicPartition
+        package let records: PackedRecords
+
+        package init(partition: TopicPartition, records: PackedRecords) {
+            self.partition = partition
+            self.records = records
+        }
+    }
+
+    // To the driver.
+
+    /// Waits for a moment at most. `since` is when the transaction began to wait, or nil if it does not wait.
+    case take(holder: UInt64, topic: String, held: Tickets, since: Int64?)
+    /// Brings the first parts of a commit that is too large for one message.
+    case stage(holder: UInt64, held: Tickets, parts: [Part])
+    /// `count` is the number of all parts.
+    case commit(holder: UInt64, held: Tickets, parts: [Part], count: Int)
+    case release(holder: UInt64)
+    case draw(draw: NumberDraw)
+
+    // To any node.
+
+    /// Is the transaction still there?
+    case isOpen(holder: UInt64)
+    /// Returns when queries see this frontier, this version of the catalog, and the rows of these relations.
+    case reach(frontier: String, version: Int64, relations: [RelationID])
+    /// Holds back pushes to these topics, or lets them go on if there are none. `granted` covers the earlier ones.
+    case holdPushes(holder: UInt64, topics: [String])
+}
+
+package enum WriteAnswer: Sendable, Equatable, Codable {
+    /// `frontier` covers all that earlier holders have written.
+    case granted(ticket: UInt64, frontier: String)
+    case deadlock
+    case appended(result: AppendResult)
+    case drawn(first: Int64)
+    case yes
+    case no
+}
+
+/// A request for the next numbers of a serial or identity column.
+package struct NumberDraw: Sendable, Equatable, Codable {
+    package var table: RelationID
+    package var column: String
+    /// How far the next number moves.
+    package let span: Int64
+    /// The first number, if none was drawn before.
+    package var start: Int64?
+    /// Whether ``start`` counts even if some were.
+    package var restarts: Bool = false
+    /// From one number to the next. Numbers that are skipped after a restart keep to it.
+    package var step: Int64?
+
+    package init(table: RelationID, column: String, span: Int64) {
+        (self.table, self.column, self.span) = (table, column, span)
+    }
+}

@@ -1,0 +1,24 @@
+internal import Actors
+internal import Dataflow
+internal import Log
+
+/// What the rows of some relations depend on.
+struct Lineage: Sendable {
+    let topics: [ControlState.Topic]
+    let readsClock: Bool
+    private let names: Set<String>
+
+    init(of relations: [RelationID], _ state: ControlState) {
+        let read: Set<String> = Set(relations.flatMap { state.tables(under: $0) }.map(\.topic))
+        topics = read.sorted().compactMap { state.topics[$0] }
+        readsClock = !state.clockReaders.isDisjoint(with: relations)
+        names = Set(topics.map(\.frontierName) + (readsClock ? [PlatformTopic.clock.topic] : []))
+    }
+
+    /// The part of a moment that matters to these relations.
+    func part(of moment: Moment) -> Moment {
+        Moment(
+            epoch: moment.epoch, frontier: moment.frontier.part(of: names),
+            clock: readsClock ? moment.clock : nil)
+    }
+}

@@ -1,0 +1,19 @@
+/// What a part needs that lets clients in.
+package protocol AccessService: Sendable {
+    var lastPolicy: Policy? { get }
+    var currentPolicy: Policy? { get }
+    func policy() async throws(CoordinationError) -> Policy
+    func watchUsers(_ take: @escaping @Sendable (Bool) -> Void)
+    @NodeActor func readAccessNews() async
+    @NodeActor func audit(often entry: AuditEntry)
+}
+
+/// What a part needs that turns clients away while the node starts.
+package protocol Readiness: Sendable {
+    var lastPolicy: Policy? { get }
+    @NodeActor var awaitsPipeline: Bool { get }
+    @NodeActor var knowsCatalog: Bool { get }
+    @NodeActor var catchingUp: CoordinationError { get }
+}
+
+extension Coordinator: AccessService, Readiness {}

@@ -1,0 +1,78 @@
+/// Whether the brokers keep the log safe, and can do all that it needs.
+extension KafkaLog {
+    package func dangers(to partitions: [String: Int]) async throws(LogError) -> [String] {
+        let (brokers, topics) = try await asker.layout()
+        let names: [String] =
+            topics.keys.filter { $0.hasPrefix(prefix + Self.ownPrefix) } + partitions.keys.map { prefix + $0 }
+        let all: [String: [String: String]] = try await asker.configurations(of: names)
+        var found: [String: [String]] = [:]
+        for full in names.sorted() {
+            guard let (count, copies) = topics[full] else { continue }
+            let name = String(full.dropFirst(prefix.count))
+            var needed: [String: String] = ["unclean.leader.election.enable": "false"]
+            if ![Self.noticeTopic, Self.keyTopic, Self.writerTopic, KafkaRegister.topic].contains(name) {
+                for key in ["cleanup.policy", "retention.ms", "retention.bytes"] { needed[key] = Self.created[key] }
+            }
+            if copies >= 3, all[full]?["min.insync.replicas"] == "1" { needed["min.insync.replicas"] = "2" }
+            for (key, value) in needed where all[full]?[key] ?? value != value {
+                found["\(key)=\(all[full]?[key] ?? "") can lose records; set it to \(value)", default: []].append(full)
+            }
+            if copies == 1, brokers > 1, options.replicas != 1 {
+                found["with one replica, one lost disk loses the records; add replicas", default: []].append(full)
+            }
+            if let read: Int = partitions[name], count > read {
+                found["partitions were added, and no table reads them; write only to the first \(read)", default: []]
+                    .append(full)
+            }
+        }
+        return found.sorted { $0.key < $1.key }.map { problem, names in
+            "in \(names[0])\(names.count > 1 ? " and \(names.count - 1) other topics" : ""), \(problem)"
+        }
+    }
+}
+
+extension LogLocation {
+    /// Tries all that a log needs of Kafka on a topic of its own, and returns what fails.
+    ///
+    /// - Throws: if no broker answers.
+    package func tryBrokers() async throws(LogError) -> [String] {
+        guard case .kafka(let settings, let prefix, let given) = self else { return [] }
+        let asker: KafkaConsumer = try .asker(settings)
+        let partition = TopicPartition("\(prefix).\(KafkaLog.ownPrefix)check.\(KafkaRegistrations.token())", 0)
+        let usual: Int? = try await asker.usualReplicas(beside: partition.topic)
+        var lacks: [String] = []
+        func attempt(_ need: String, _ step: () async throws -> Void) async {
+            do { try await step() } catch { lacks.append("\(need): \((error as? LogError)?.message ?? "\(error)")") }
+        }
+        await attempt("creating topics that keep their records (Create)") {
+            try await asker.createTopic(
+                partition.topic, partitions: 1, replicas: given ?? usual, configuration: KafkaLog.created)
+        }
+        guard lacks.isEmpty else { return lacks }
+        await attempt("the settings of topics (DescribeConfigs)") {
+            let found: [String: String] = try await asker.configurations(of: [partition.topic])[partition.topic] ?? [:]
+            for (key, value) in KafkaLog.created where found[key] != value {
+                throw LogError(.storage, "\(key) is \(found[key] ?? "not told"), and not \(value)")
+            }
+        }
+        await attempt("transactions (Write and Read, also on transactional ids)") {
+            let producer = try KafkaProducer(settings, transactionalID: partition.topic)
+            var records = RecordSet()
+            records.append(value: [0])
+            try await producer.fence()
+            _ = try await producer.append([KafkaAppend(topic: partition.topic, partition: 0, records: records)])
+            await producer.close()
+            _ = try await asker.landmarks(from: [partition: 0])
+        }
+        await attempt("deleting records (Delete)") { try await asker.deleteRecords([partition: 0]) }
+        await attempt("deleting topics (Delete)") { try await asker.deleteTopic(partition.topic) }
+        await attempt("compacted topics") {
+            try await asker.createTopic(
+                partition.topic + "c", partitions: 1, replicas: given ?? usual,
+                configuration: ["cleanup.policy": "compact"])
+            try await asker.deleteTopic(partition.topic + "c")
+        }
+        await asker.close()
+        return lacks
+    }
+}

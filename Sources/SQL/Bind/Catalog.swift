@@ -1,0 +1,132 @@
+package import Dataflow
+
+/// What one statement is bound against: the replicated state, what its client may see of that, and how it is compiled.
+@dynamicMemberLookup
+package struct Catalog: CatalogView, Equatable {
+    package var state: CatalogState
+    /// A node that lacks the operators and types of this release.
+    package var olderNode: String?
+    /// What is known of a relation's rows.
+    package var statistics: (@Sendable (RelationID) -> RowStatistics?)?
+    /// Whether a new version only gets a new plan.
+    package var replans: Bool = false
+
+    /// Says why the client who is binding a statement may not use a relation so. nil if the client may do everything.
+    package var refusal: (@Sendable (Use, RelationID) -> String?)?
+    /// What that client's queries may read of a relation that it may not read whole. nil if there is no such part.
+    package var restriction: (@Sendable (RelationID) -> Restriction?)?
+
+    /// The relations and functions of the node itself.
+    package var system: SystemObjects = SystemObjects()
+
+    /// The schemas in which names are looked up.
+    package var searchPath: [String] = [Namespace.standard]
+    /// Whether a new table leaves out the records of a former one.
+    package var emptiesNewTables: Bool = false
+
+    /// The relation of which a new version is compiled.
+    package var replaced: RelationID?
+    /// Whether that version calls the same versions of plug-ins' functions, and not the newest.
+    package var keepsPlugins: Bool = false
+    /// How the columns of a table's new version come from the old ones. nil to find that out from their names.
+    package var columnChanges: ColumnChanges?
+    /// The new names of columns, as far as the user has said them. An empty one stands for a drop.
+    package var columnFates: [String: String] = [:]
+    /// What a new view may share with others.
+    package var sharing: Sharing = .ordinary
+
+    package enum Sharing: Sendable {
+        /// Operators that a replay gives again.
+        case ordinary
+        /// All equal operators, and it is built from their state.
+        case withState
+        /// Nothing: all is computed again.
+        case nothing
+    }
+
+    /// Whether the statement runs with `as_of`.
+    package var readsPast: Bool = false
+    /// Answers of recorded functions that the present query has got.
+    package var answers: [RelationID: [(arguments: [Datum], result: Datum)]] = [:]
+
+    package enum Use: Sendable { case see, read, readDeadLetters, write, call }
+
+    package init(_ state: CatalogState = CatalogState()) { self.state = state }
+
+    package static func == (first: Catalog, second: Catalog) -> Bool { first.state == second.state }
+
+    package func name(of id: RelationID) -> String {
+        if let owner: String = id.ownerOfDeadLetters { return name(of: RelationID(owner)) + RelationID.deadSuffix }
+        return self[id] == nil || isShown(id) ? state.name(of: id) : "(hidden)"
+    }
+
+    /// The names that the client may see. Those of functions and types are left out.
+    package var names: [String] {
+        state.bindings.filter { self[$0.value]?.isDefinition != true && isShown($0.value) }.map(\.key)
+    }
+
+    /// The relations that the client may see, in order of creation. Functions and types are left out.
+    package var shown: [Relation] { state.ordered.filter { !$0.isDefinition && isShown($0.id) } }
+
+    private func isShown(_ id: RelationID) -> Bool { refusal?(.see, id) == nil }
+
+    /// The schemas of the search path that exist. New relations go into the first.
+    package var schemasInPath: [String] { searchPath.filter { state.namespaces[$0] != nil } }
+
+    /// What a statement means by a name. A name without a schema is looked up along `path`, or the ``searchPath``.
+    package func relation(_ name: String, in schema: String?, path: [String]? = nil) -> Relation? {
+        if let schema { return self[named: Namespace.fullName(name, in: schema)] }
+        for schema in path ?? searchPath {
+            if let found: Relation = self[named: Namespace.fullName(name, in: schema)] { return found }
+        }
+        // Routes and commands give a full name as one text.
+        return name.utf8.contains(UInt8(ascii: ".")) ? self[named: name] : nil
+    }
+
+    /// The index with this name. Without a schema, it is looked up along the ``searchPath``.
+    package func index(_ name: String, in schema: String?) -> (relation: Relation, index: RelationIndex)? {
+        for schema in schema.map({ [$0] }) ?? searchPath {
+            for relation in relations(with: .index(name)) where relation.schemaName == schema {
+                if let index: RelationIndex = relation.indexes?.first(where: { $0.name == name }) {
+                    return (relation, index)
+                }
+            }
+        }
+        return nil
+    }
+
+    package func with(_ system: SystemObjects) -> Catalog {
+        var catalog: Catalog = self
+        catalog.system = system
+        return catalog
+    }
+
+    // MARK: The state
+
+    package subscript(id: RelationID) -> Relation? { state[id] }
+    package subscript(named name: String) -> Relation? { state[named: name] }
+    package subscript<Value>(dynamicMember path: KeyPath<CatalogState, Value>) -> Value { state[keyPath: path] }
+    package var ordered: [Relation] { state.ordered }
+    package var entries: [Relation] { state.entries }
+    package var releases: Releases { state.releases }
+    package var namespaces: [String: Namespace] { state.namespaces }
+    package var nextOperator: Int { state.nextOperator }
+    package var connections: [String: Connection] { state.connections }
+    package var nodes: [GraphNode] { state.nodes }
+    package func entry(_ id: RelationID) -> Relation? { state.entry(id) }
+    package func entries(with trait: Relation.Trait) -> [Relation] { state.entries(with: trait) }
+    package func standsBy(_ id: RelationID) -> Bool { state.standsBy(id) }
+    package func serving(for id: RelationID) -> RelationID { state.serving(for: id) }
+    package func relations(with trait: Relation.Trait) -> [Relation] { state.relations(with: trait) }
+    package func relations(among ids: Set<RelationID>) -> [Relation] { state.relations(among: ids) }
+    package func relations(in schema: String) -> [Relation] { state.relations(in: schema) }
+    package func readers(of id: RelationID) -> [RelationID] { state.readers(of: id) }
+    package func nodes(upTo wanted: Set<OperatorID>) -> [GraphNode] { state.nodes(upTo: wanted) }
+    package func newID(for name: String) -> RelationID { state.newID(for: name) }
+    package mutating func apply(_ operation: CatalogOperation) { state.apply(operation) }
+    package mutating func apply(_ deployment: Deployment) { state.apply(deployment) }
+    package func applying(_ operations: [CatalogOperation]) -> Catalog {
+        operations.reduce(into: self) { $0.apply($1) }
+    }
+    package mutating func remove(_ ids: Set<RelationID>) { state.remove(ids) }
+}

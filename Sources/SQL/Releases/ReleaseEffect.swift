@@ -1,0 +1,226 @@
+package import Dataflow
+
+/// One thing that a switch or a rollback does. See `docs/decisions/0105-effects.md`.
+package struct ReleaseEffect: Hashable, Sendable, Codable {
+    package enum Verdict: String, Sendable, Codable {
+        case harmless, accepted
+        /// It is harmful, but its release asks for no consent.
+        case warning
+        case blocked
+    }
+
+    /// What a user names to accept it, such as `drop:orders.email`.
+    package let id: String
+    package let text: String
+    package private(set) var verdict: Verdict
+
+    /// `verdict` is what holds for a release that neither asks for consent nor gives any.
+    package init(_ id: String, _ text: String, _ verdict: Verdict = .harmless) {
+        self.id = id
+        self.text = text
+        self.verdict = verdict
+    }
+
+    package func judged(by terms: Release.Terms) -> ReleaseEffect {
+        guard verdict != .harmless else { return self }
+        let isAccepted: Bool = terms.accepted.contains(id) || terms.isForced && !terms.needsConsent
+        return ReleaseEffect(id, text, isAccepted ? .accepted : terms.needsConsent ? .blocked : verdict)
+    }
+}
+
+/// They are read from the change itself, so that what is shown is what is done.
+extension ReleaseExchange {
+    private var toNew: Bool { release.state == .switched }
+
+    /// Each relation of the release before the change, and after it.
+    package var versions: [(member: Release.Member, from: Relation?, to: Relation?)] {
+        release.members.map { member in
+            let (gone, serving) = release.sides(of: member)
+            return (member, gone.flatMap { before[named: $0.name] }, serving.flatMap { catalog[named: $0.name] })
+        }
+    }
+
+    /// Those on relations and connections. `isSeen` says whether the client may know of a relation.
+    package func effects(isSeen: (RelationID) -> Bool) -> [ReleaseEffect] {
+        var effects: [ReleaseEffect] = []
+        for (member, from, to) in versions {
+            switch (from, to) {
+            case (let from?, _) where member.change == .follows && !isSeen(from.id):
+                effects.append(ReleaseEffect("rebuild:(hidden)", "a relation that you may not see follows"))
+            case (let from?, let to?): effects += changes(member.change, from, to)
+            case (let from?, nil): effects.append(drop(of: from))
+            case (nil, let to?): effects.append(addition(of: to))
+            case (nil, nil): break
+            }
+        }
+        for case .connection(let name, let new?) in operations {
+            let old: [String: String] = before.connections[name]?.options ?? [:]
+            let options: String = Set(old.keys).union(new.options.keys).filter { old[$0] != new.options[$0] }.sorted()
+                .joined(separator: ", ")
+            effects.append(
+                ReleaseEffect(
+                    "connection:\(name)", "connection \"\(name)\" gets other options (\(options)), for all that use it",
+                    toNew ? .blocked : .harmless))
+        }
+        for name in toNew ? release.losses(in: before) : [] {
+            effects.append(
+                ReleaseEffect("history:\(name)", "\"\(name)\" loses what came of records that were deleted", .blocked))
+        }
+        return effects
+            + droppedCopies.map { ReleaseEffect("drop:\($0)", "\"\($0)\" is dropped until its copy is applied again") }
+    }
+
+    /// The names of the tables below a relation that its other version does not read. Empty if there are none.
+    package func newTables(of new: Relation, after old: Relation) -> String {
+        func tables(_ relation: Relation, _ all: Catalog) -> [Relation] {
+            var seen: Set<RelationID> = []
+            var open: [RelationID] = relation.dependencies
+            while let id: RelationID = open.popLast() {
+                if seen.insert(id).inserted { open += all[id]?.dependencies ?? [] }
+            }
+            return all.relations(among: seen).filter { $0.schema != nil }
+        }
+        let known: [String?] = tables(old, before).map(\.schema?.topic)
+        return tables(new, catalog).filter { !known.contains($0.schema?.topic) }.map { "\"\($0.name)\"" }.joined(
+            separator: ", ")
+    }
+
+    private func drop(of old: Relation) -> ReleaseEffect {
+        let loss: String? =
+            old.kind == .sink
+            ? "its target gets no more changes" : old.schema != nil && old.alert == nil ? "its rows go with it" : nil
+        return ReleaseEffect(
+            "drop:\(old.name)", "\(old.title) is dropped" + (loss.map { ": \($0)" } ?? ""),
+            loss == nil ? .harmless : .warning)
+    }
+
+    private func addition(of new: Relation) -> ReleaseEffect {
+        guard let target: String = catalog.target(of: new) else {
+            return ReleaseEffect("add:\(new.name)", "\(new.title) is added")
+        }
+        if new.history != nil {
+            return ReleaseEffect("add:\(new.name)", "\(new.title) goes on where it stopped, at \(target)")
+        }
+        guard !toNew || release.rolledBack != nil else {
+            let isFirst: Bool =
+                release.formerFile == nil
+                && release.members.allSatisfy { member in
+                    member.new?.id.flatMap { catalog[$0] }?.dependencies.allSatisfy(release.ids.contains) != false
+                } && new.dependencies.allSatisfy(release.ids.contains)
+            return ReleaseEffect(
+                "sink:\(new.name)", "\(new.title) is added, and writes all rows to \(target)",
+                isFirst ? .harmless : .warning)
+        }
+        return ReleaseEffect(
+            "sink:\(new.name)",
+            "\(new.title) was dropped, so it writes all rows to \(target) again, and misses the deletions since; empty that first",
+            .blocked)
+    }
+
+    private func changes(_ change: Release.Member.Change, _ old: Relation, _ new: Relation) -> [ReleaseEffect] {
+        var effects: [ReleaseEffect] = []
+        func rename(_ from: String, to: String, _ text: String, isGuess: Bool) {
+            let id: String = "rename:\(from)=\(to)"
+            let other: String =
+                isGuess && release.terms?.accepted.contains(id) != true
+                ? ". If that is another one, apply with --accept drop:\(from)" : ""
+            effects.append(ReleaseEffect(id, text + other, isGuess ? .warning : .harmless))
+        }
+        if old.name != new.name {
+            rename(
+                old.name, to: new.name,
+                "\(old.title) is renamed to \"\(new.name)\"" + (old.schema == nil ? "" : ", which gets its rows"),
+                isGuess: toNew && old.schema != nil)
+        }
+        guard change != .renamed else { return effects }
+        effects.append(
+            change == .changed
+                ? ReleaseEffect("change:\(new.name)", "\(new.title) is changed")
+                : ReleaseEffect("rebuild:\(new.name)", "\(new.title) follows"))
+        if let target: String = catalog.target(of: new) {
+            let more: [String] = new.columns.map(\.name).filter { name in !old.columns.contains { $0.name == name } }
+            let tables: String = newTables(of: new, after: old)
+            let what: String? =
+                new.history == nil
+                ? "all rows"
+                : !tables.isEmpty ? "rows of \(tables)" : more.isEmpty ? nil : "also \(more.joined(separator: ", "))"
+            if let what {
+                effects.append(ReleaseEffect("sink:\(new.name)", "\(new.title) writes \(what) to \(target)", .warning))
+            }
+        }
+        guard case .table(let was) = old.kind else { return effects }
+        guard let table: TableSchema = new.schema, table.topic == was.topic else {
+            return effects + [ReleaseEffect("drop:\(old.name)", "\(old.title) no longer shows its records", .warning)]
+        }
+        let names: [String: String] = old.columnNames(in: new)
+        for name in old.columns.map(\.name) where names[name] != name {
+            let subject: String = "column \"\(name)\" of \"\(new.name)\""
+            if let heir: String = names[name] {
+                rename(
+                    "\(new.name).\(name)", to: heir, "\(subject) is renamed to \"\(heir)\", which gets its values",
+                    isGuess: toNew)
+            } else {
+                effects.append(ReleaseEffect("drop:\(new.name).\(name)", "\(subject) is dropped", .warning))
+            }
+        }
+        for column in old.columns where toNew {
+            guard let heir: ColumnSchema = new.columns.first(where: { $0.name == names[column.name] }),
+                let how: String = heir.change(ofValuesOf: column)
+            else { continue }
+            effects.append(
+                ReleaseEffect(
+                    "values:\(new.name).\(heir.name)", "column \"\(heir.name)\" of \"\(new.name)\" \(how)", .warning))
+        }
+        if table.retention ?? .max < was.retention ?? .max {
+            effects.append(
+                ReleaseEffect(
+                    "retention:\(new.name)",
+                    "\(new.title) deletes its records after \(table.options["retention"] ?? "")", .warning))
+        }
+        return effects
+    }
+}
+
+extension ColumnSchema {
+    /// nil if all values stay, or are refused.
+    fileprivate func change(ofValuesOf old: ColumnSchema) -> String? {
+        let isExact: Bool =
+            type == old.type
+            ? modifier == old.modifier || modifier == nil || type == .text
+                || numeric?.scale ?? -1 >= old.numeric?.scale ?? .max
+            : [.smallint, .integer, .bigint].contains(old.type)
+                && [.smallint, .integer, .bigint, .numeric].contains(type)
+        guard isExact else { return "is read as \(typeName), so its values may change" }
+        return type != old.type || defaultValue == old.defaultValue
+            ? nil : "has another default, also for earlier records without it"
+    }
+}
+
+extension Relation {
+    fileprivate var title: String { "\(kind.word) \"\(name)\"" }
+}
+
+extension Catalog {
+    /// Where a sink writes. nil for other relations. An address may hold a secret, so only its host is shown.
+    fileprivate func target(of relation: Relation) -> String? {
+        guard case .sink(let sink)? = state.node(relation.node)?.kind, sink.connector != "blackhole" else { return nil }
+        let host: Substring? = sink.options["url"]?.split(separator: "/").dropFirst().first?.prefix { $0 != "?" }.split(
+            separator: "@"
+        ).last
+        let places: [String] = ["connection", "path", "folder", "topic", "table", "index"].compactMap {
+            sink.options[$0]
+        }
+        return ([sink.connector] + (host.map { [String($0)] } ?? []) + places).joined(separator: " ")
+    }
+}
+
+extension [ReleaseEffect] {
+    /// How to go on. nil if nothing is blocked.
+    package var consentHint: String? {
+        let ids: String = Set(filter { $0.verdict == .blocked }.map(\.id)).sorted().joined(separator: ",")
+        return ids.isEmpty
+            ? nil : "If that is meant, add --accept '\(ids)'. In project.yaml and in SQL, the option is accept too."
+    }
+
+    package var warnings: [String] { filter { $0.verdict == .warning }.map(\.text) }
+}

@@ -1,0 +1,59 @@
+/// A `real[]` without NULLs, read as a vector. It is borrowed, like ``ArrayBytes``.
+package struct VectorBytes {
+    private let values: UnsafeRawPointer
+    package let count: Int
+
+    /// pgvector's limit.
+    package static let dimensionsMax: Int = 16_000
+
+    package init(_ raw: UnsafeRawBufferPointer) throws(RowFailure) {
+        count = Int(raw.loadUnaligned(as: UInt32.self))
+        guard (1...Self.dimensionsMax).contains(count), let base: UnsafeRawPointer = raw.baseAddress else {
+            throw Self.failure("a vector is a list of 1 to \(Self.dimensionsMax) numbers, without NULLs")
+        }
+        values = base + 4
+    }
+
+    private static func failure(_ message: String) -> RowFailure { RowFailure(.dataException, message) }
+
+    package subscript(place: Int) -> Float { values.loadUnaligned(fromByteOffset: 4 &* place, as: Float.self) }
+
+    package func check(dimensions: Int?) throws(RowFailure) {
+        if let dimensions, dimensions != count { throw Self.failure("expected \(dimensions) dimensions, not \(count)") }
+        for place in 0..<count where !self[place].isFinite {
+            throw Self.failure("\(self[place].isNaN ? "NaN" : "infinite value") not allowed in vector")
+        }
+    }
+
+    package func check(like other: VectorBytes) throws(RowFailure) {
+        guard count == other.count else {
+            throw Self.failure("different vector dimensions \(count) and \(other.count)")
+        }
+    }
+
+    package func dot(_ other: VectorBytes) -> Double { sum(other) { $0 * $1 } }
+    package func squaredDistance(_ other: VectorBytes) -> Double { sum(other) { ($0 - $1) * ($0 - $1) } }
+    package func taxicabDistance(_ other: VectorBytes) -> Double { sum(other) { pointwiseMax($0 - $1, $1 - $0) } }
+
+    /// The order of additions is fixed, so all processors give the same bits.
+    @inline(__always)
+    private func sum(_ other: VectorBytes, _ term: (SIMD16<Float>, SIMD16<Float>) -> SIMD16<Float>) -> Double {
+        var sums: SIMD16<Float> = .zero
+        for block in 0..<count / 16 {
+            sums += term(
+                values.loadUnaligned(fromByteOffset: 64 &* block, as: SIMD16<Float>.self),
+                other.values.loadUnaligned(fromByteOffset: 64 &* block, as: SIMD16<Float>.self))
+        }
+        var total: Float = sums.sum()
+        for place in count & ~15..<count {
+            total += term(SIMD16(repeating: self[place]), SIMD16(repeating: other[place]))[0]
+        }
+        return Double(total)
+    }
+
+    /// Turns the text of an array, which begins at `start`, into that of a vector.
+    package static func bracket(_ text: inout [UInt8], from start: Int = 0) {
+        text[start] = UInt8(ascii: "[")
+        text[text.count - 1] = UInt8(ascii: "]")
+    }
+}

@@ -1,0 +1,171 @@
+"""A log in Kafka owns only its own topics, and can be moved, restored and followed. KAFKA_BROKERS names real brokers to try."""
+
+import json
+import os
+import shutil
+import subprocess
+
+import kafka
+import pytest
+from node import Refused
+from support import Bare, until
+
+pytestmark = pytest.mark.seconds(20)
+ADMIN = """
+import sys
+from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient, NewPartitions, NewTopic
+client, topic = {"bootstrap.servers": sys.argv[1]}, sys.argv[2]
+admin = AdminClient(client)
+"""
+SHOP = """CREATE TABLE orders (id bigint, who text) WITH (partitions = 2{});
+CREATE MATERIALIZED VIEW total AS SELECT count(*) AS n FROM orders"""
+ARCHIVED = ", archive = true, archive_interval = '1 second'"
+RECORDS = "SELECT id, _partition, _offset, _append_time FROM orders ORDER BY id"
+
+
+class Site:
+    """Starts nodes, each with a new disk."""
+
+    def __init__(self, folder, brokers, monkeypatch):
+        self.folder, self.brokers, self.patch, self.count = folder, brokers, monkeypatch, 0
+
+    def flags(self, name):
+        (self.folder / name).mkdir(exist_ok=True)
+        return ["--log", self.brokers.log(name), "--snapshots", str(self.folder / name)]
+
+    def start(self, name, *more):
+        self.count += 1
+        (self.folder / str(self.count)).mkdir()
+        node = Bare(self.folder / str(self.count))
+        self.patch.setenv("TEST_LOG", self.brokers.log(name) if name else "")
+        node.extra = [*(self.flags(name)[2:] if name else []), *map(str, more)]
+        return node.start()
+
+    def neighbour(self, topic, script):
+        command = [os.path.join(kafka.VENV, "bin", "python"), "-c", ADMIN + script, self.brokers.address, self.brokers.prefix + topic]
+        return subprocess.check_output(command, text=True).strip()
+
+
+@pytest.fixture
+def site(folder, monkeypatch):
+    monkeypatch.setenv("LD_LIBRARY_PATH", kafka.install())
+    brokers = kafka.brokers(str(folder / "broker"))
+    yield Site(folder, brokers, monkeypatch)
+    brokers.stop()
+
+
+def push(node, ids):
+    token = node.append("orders", [{"id": id, "who": f"person {id}"} for id in ids])["token"]
+    node.sql("TABLE total", after=token)
+    return token
+
+
+def recount(node, name="again"):
+    node.sql(f"CREATE MATERIALIZED VIEW {name} AS SELECT count(DISTINCT who) AS n FROM orders")
+    return node.sql(f"TABLE {name}")[0]["n"]
+
+
+def test_a_topic_of_others_is_kept_until_it_is_adopted(site):
+    node = site.start("a")
+    site.neighbour("a.orders", "admin.create_topics([NewTopic(topic, 2, 1, config={'retention.ms': '-1', 'retention.bytes': '-1',"
+                   "'message.timestamp.type': 'LogAppendTime'})])[topic].result()")
+    node.sql(SHOP.format(""))
+    with pytest.raises(Refused, match="ADOPT TOPIC"):
+        node.sql("ALTER TABLE orders SET (retention = '1 second')")
+    node.sql("ADOPT TOPIC orders")
+    node.sql("ALTER TABLE orders SET (retention = '1 second')")
+
+
+def test_added_partitions_raise_the_alert(site):
+    node = site.start("a")
+    node.sql(SHOP.format(""))
+    node.stop()
+    site.neighbour("a.orders", "admin.create_partitions([NewPartitions(topic, 3)])[topic].result()")
+    node.start()
+    until("the metric", lambda: b"dataprism_topics_unsafe 1" in node.request("GET", "/metrics")[2])
+    assert "partitions were added" in str(node.sql("TABLE dataprism.jobs"))
+
+
+def test_a_log_moves_twice_with_its_offsets_tokens_and_sinks(site, folder):
+    (folder / "out").mkdir()
+    old, log, tokens = site.start(None, "--files", folder), None, []
+    old.sql(SHOP.format("") + f"; CREATE SINK copy FROM orders WITH (connector = 'file', path = '{folder}/out', interval = '1 second')")
+    for name in "ab":
+        tokens.append(push(old, range(len(tokens) * 50, len(tokens) * 50 + 50)))
+        before = old.sql(RECORDS)
+        old.stop()
+        old.command("log", "move", *site.flags(name)[1:], "--log", log or f"embedded:{old.data}/log")
+        with pytest.raises(RuntimeError, match="moved"):
+            old.start()
+        old, log = site.start(name, "--files", folder), site.brokers.log(name)
+        assert old.sql(RECORDS, after=tokens) == before
+    push(old, [100])
+    assert recount(old) == 101 == old.sql("TABLE total")[0]["n"]
+    until("each row once", lambda: sum(file.read_text().count("person") for file in (folder / "out").rglob("[!.]*json*")) == 101)
+
+
+def test_a_backup_brings_back_a_lost_kafka(site, folder):
+    node = site.start("a")
+    node.sql(SHOP.format(""))
+    for ids in (range(30), range(30, 40)):
+        push(node, ids)
+        node.command("snapshot", "create")
+        node.command("backup", "create", folder / "backups", "--records", "--data", node.data, *site.flags("a"))
+    before = node.sql(RECORDS)
+    push(node, [99])
+    node.kill()
+    shutil.rmtree(folder / "a")
+    node.command("verify", "--backup", folder / "backups")
+    assert "total: 1 rows" in node.command("backup", "restore", folder / "backups", "--test", "--data", folder / "trial")
+    assert "lost are" in node.command("backup", "restore", folder / "backups", "--data", folder / "none", *site.flags("b"))
+    node = site.start("b")
+    assert node.sql(RECORDS) == before
+    push(node, [40])
+    assert recount(node) == 41
+
+
+def test_a_standby_has_the_archive_of_a_lost_region(site, folder):
+    node = site.start("a", "--archive", folder / "lake")
+    node.sql(SHOP.format(ARCHIVED))
+    push(node, range(30))
+    until("the archive", lambda: node.sql("SELECT rows FROM dataprism.archives") == [{"rows": 30}])
+    node.command("snapshot", "create")
+    node.command("backup", "create", folder / "backups", "--records", "--data", node.data, *site.flags("a"))
+    follow = ["standby", "follow", folder / "backups", folder / "west", "--archive", folder / "lake", "--every", 0, "--json"]
+    assert json.loads(node.command(*follow))["backup"] == 1
+    node.kill()
+    for lost in ("a", "lake", "backups"):
+        shutil.rmtree(folder / lost)
+    node.command("standby", "promote", folder / "west", "--data", folder / "none", *site.flags("b"))
+    assert recount(site.start("b", "--archive", folder / "west" / "archive")) == 30
+    with pytest.raises(Refused, match="promoted"):
+        node.command(*follow)
+
+
+def test_an_erasure_takes_the_records_out_of_kafka(site, folder):
+    node = site.start("a", "--archive", folder / "lake")
+    node.sql(SHOP.format(ARCHIVED).replace("partitions = 2", "partitions = 1"))
+    push(node, range(30))
+    node.command("erase", "orders", "--where", "id = 7", "--yes")
+    assert int(site.neighbour("a.orders", "print(Consumer(client | {'group.id': 'g'}).get_watermark_offsets(TopicPartition(topic, 0))[0])")) > 7
+    assert recount(node) == 29
+
+
+def test_the_check_tries_the_brokers_and_leaves_no_topic(site, bare):
+    bare.command("node", "--check", "--data", bare.data, *site.flags("a"))
+    until("no topic", lambda: site.neighbour("a.", "print([t for t in admin.list_topics().topics if t.startswith(topic)])") == "[]")
+
+
+def test_a_running_node_prevents_a_move_and_is_fenced_by_a_promotion(site, folder):
+    node = site.start("a")
+    node.sql(SHOP.format(""))
+    push(node, range(3))
+    with pytest.raises(Refused, match="stop them first"):
+        node.command("log", "move", *site.flags("b")[1:], "--log", site.brokers.log("a"))
+    node.command("snapshot", "create")
+    node.command("backup", "create", folder / "backups", "--records", "--data", node.data, *site.flags("a"))
+    node.command("standby", "follow", folder / "backups", folder / "west", "--every", 0)
+    node.command("standby", "promote", folder / "west", "--data", folder / "none", *site.flags("c"), "--fence", site.brokers.log("a"))
+    until("its end", lambda: node.process.poll() == 1)
+    assert recount(site.start("c")) == 3
