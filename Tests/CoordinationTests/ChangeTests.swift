@@ -67,8 +67,8 @@ struct ChangeTests {
         let entry = ControlCodec.decode(try ControlCodec.encode(.state(fold.folded)))
         #expect(later.apply(entry, offset: 9, appendTime: 0) == .accepted)
         #expect(later.catalog == fold.catalog)
-        #expect(later.catalog.relation("t", in: "s")?.comment == "kept")
-        #expect(later.catalog.relation("t", in: nil) == nil)
+        #expect(later.catalog[named: "s.t"]?.comment == "kept")
+        #expect(later.catalog[named: "t"] == nil)
     }
 
     @Test func onlyWhatEarlierBuildsCannotReadHasTheNewVersion() throws {

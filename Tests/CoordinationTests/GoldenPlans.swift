@@ -169,13 +169,15 @@ enum GoldenPlans {
             .materializedView, .table(schema), .view, .sink, .alert(Alert(query: "q"), states: schema),
             .recordedFunction(RecordedFunction(version: 1, code: "c", options: [:]), answers: schema),
             .expectation(Expectation(action: .exclude, targets: ["t"], check: nil)),
-            .function(FunctionHead(name: "f", schema: "s", parameters: [], returnsSet: true)), .type, .sequence,
+            .function(FunctionHead(name: "f", schema: "s", parameters: [], returnsSet: true)), .type,
+            .sequence(isOwned: false),
         ]
         var numbered = ColumnSchema(name: "n", type: .bigint)
         numbered.identity = .init(.serial)
         return kinds.map { kind in
             Relation(
-                name: "r", kind: kind, columns: kind == .sequence ? [numbered] : columns, node: OperatorID(9),
+                name: "r", kind: kind, columns: kind == .sequence(isOwned: false) ? [numbered] : columns,
+                node: OperatorID(9),
                 key: [0, 1], isAppendOnly: true,
                 eventTimes: [EventTimeColumn(column: 2, offset: 3, sources: ["t"])], dependencies: ["t", "u"],
                 statement: "CREATE …", sequence: 0)
@@ -186,7 +188,7 @@ enum GoldenPlans {
         .numeric(NumericModifier(precision: 5, scale: -2)), .length(5), .fraction(3),
         .fields(IntervalFields(first: .day, last: .second, digits: 4)),
         .enumeration(EnumType(oid: 16_390, schema: "s", name: "level", labels: ["low", "high"])), .searchVector,
-        .searchQuery, .inet, .cidr, .record([RecordField(name: "f", type: .text, ownType: .inet)]),
+        .searchQuery, .inet, .cidr, .record([RecordField(name: "f", type: .text, ownType: .inet)]), .vector(3),
     ]
 
     private static func relation(_ modifier: TypeModifier) -> Relation {
@@ -202,7 +204,7 @@ enum GoldenPlans {
     private enum Name: String, CaseIterable {
         case source, scan, values, filter, project, unionAll, upsert, join, aggregate, topN, expand, session, over,
             temporal, asOf, records, versions, watermark, gate, process, exchange, broadcast, repeated, view, sink
-        case index, lookup, paths, recursion, inet, cidr, record
+        case index, lookup, paths, recursion, inet, cidr, record, vector
         case table, materializedView, inlinedView, sinkRelation, alert, recordedFunction, expectation, function, type,
             sequence
         case numericModifier, length, fraction, fields, enumeration, searchVector, searchQuery
@@ -276,6 +278,7 @@ enum GoldenPlans {
                 case .inet: .inet
                 case .cidr: .cidr
                 case .record: .record
+                case .vector: .vector
                 }
         }
 

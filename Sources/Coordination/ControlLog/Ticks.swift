@@ -9,7 +9,7 @@ internal import Logging
 /// Normally that is the tick's append time, which never decreases. But if a clock was ahead for a moment, time would
 /// then stand still until the correct clock catches up. So once the last ten ticks all show a much earlier time, their
 /// own clock readings count. The same ticks always give the same time.
-@NodeActor final class Ticks: Job {
+@NodeActor package final class Ticks: Job {
     private var steps: Int = 0
     private let context: NodeContext
     private let control: ControlLog
@@ -40,7 +40,7 @@ internal import Logging
     }
 
     /// Appends one tick a second while any relation reads the clock. The node that drives the epochs does this.
-    @NodeActor func step() async -> Wake {
+    @NodeActor package func step() async -> Wake {
         if context.health.trouble != nil { await probe() }
         guard generation.progress.isCaughtUp else { return .after(.seconds(1)) }
         do throws(CoordinationError) { if generation.leads, isRead { _ = try await tick() } } catch {
