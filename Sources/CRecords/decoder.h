@@ -20,7 +20,10 @@ struct Unknown {
 };
 
 class GeneralJSON;
-class QuickReader;
+
+// The quick reader for all processors, and for those with AVX2.
+namespace narrow { decltype(dp_decoder_add_ordinary) add_ordinary; }
+namespace wide { decltype(dp_decoder_add_ordinary) add_ordinary; }
 
 // What the value of a deletion mark says: true or 1, also as a string, deletes.
 inline dp_mark mark_of(std::string_view text) {
@@ -48,7 +51,8 @@ struct dp_decoder {
     std::string message;
     // Made when they are first needed.
     std::shared_ptr<dp::GeneralJSON> general;
-    std::shared_ptr<dp::QuickReader> quick;
+    std::shared_ptr<void> quick;
+    bool is_wide = dp_is_wide();
 
     const char *fail(const std::string &text) {
         message = text;

@@ -6,7 +6,7 @@
 #include <charconv>
 #include <cmath>
 
-namespace dp {
+namespace dp::DP_READER {
 
 template <typename Real> DP_INLINE bool read_real(const Number &number, Real &value) {
     constexpr size_t exact_digits = sizeof(Real) == 8 ? 15 : 7;
@@ -145,4 +145,4 @@ DP_INLINE bool put_string(Column &column, std::string_view text) {
     }
 }
 
-}  // namespace dp
+}  // namespace dp::DP_READER

@@ -5,7 +5,26 @@
 #pragma once
 #include "scalars.h"
 
-namespace dp {
+#ifdef DP_WIDE
+#include "structure.h"
+#endif
+
+namespace dp::DP_READER {
+
+// As many bytes as this reader's instructions take.
+#ifdef DP_WIDE
+typedef signed char Vector __attribute__((vector_size(32)));
+DP_INLINE uint64_t vector_bits(Vector matches) { return uint32_t(_mm256_movemask_epi8((__m256i)matches)); }
+#else
+typedef Block Vector;
+DP_INLINE uint64_t vector_bits(Vector matches) { return bits(matches); }
+#endif
+
+DP_INLINE Vector load_vector(const char *at) {
+    Vector bytes;
+    std::memcpy(&bytes, at, sizeof bytes);
+    return bytes;
+}
 
 constexpr int64_t tens[] = {1, 10, 100, 1000, 10000, 100000, 1000000, 10000000, 100000000, 1000000000, 10000000000,
     100000000000, 1000000000000, 10000000000000, 100000000000000, 1000000000000000, 10000000000000000,
@@ -150,8 +169,22 @@ public:
     // Checks a value.
     DP_INLINE const char *skip(const char *at, int depth = 0) {
         std::string_view text;
+        return *at == '"' ? string(at + 1, text) : (*at | 0x20) == '{' ? skip_container(at, depth) : scalar(at);
+    }
+
+    // Checks a number, a boolean or null.
+    DP_INLINE const char *scalar(const char *at) const {
         Number number;
-        return *at == '"' ? string(at + 1, text) : *at <= '9' ? scan_number(at, last, number) : skip_other(at, depth);
+        if (*at <= '9') return scan_number(at, last, number);
+        return *at == 'f' ? word(at, "false", last) : word(at, *at == 't' ? "true" : "null", last);
+    }
+
+    // Of the escape or the character beyond ASCII that begins here. 0 if there is no valid one.
+    DP_INLINE size_t unusual_length(const char *at) {
+        if (*at != '\\') return character_length(at, last);
+        unescaped.size = 0;
+        const char *end = escape(at + 1);
+        return end ? size_t(end - at) : 0;
     }
 
     // Checks a value, and appends what is needed of it.
@@ -177,16 +210,19 @@ public:
 private:
     // Quotes, backslashes, control characters and bytes beyond ASCII. With one bit flipped, a quote follows the control characters.
     static DP_INLINE uint64_t specials(const char *at) {
-        Block block = load(at);
-        return bits((block == '\\') | ((block ^ 2) < 0x21));
+        Vector bytes = load_vector(at);
+        return vector_bits((bytes == '\\') | ((bytes ^ 2) < 0x21));
     }
 
     // The first of them. Long strings differ in length, and large steps leave the processor less to guess.
     DP_INLINE const char *plain_end(const char *at) const {
         uint64_t found = specials(at);
         if (!DP_LIKELY(found)) {
-            for (at += 16; !(found = specials(at) | specials(at + 16) << 16 | specials(at + 32) << 32 | specials(at + 48) << 48);)
-                if ((at += 64) >= last) return nullptr;
+            for (at += sizeof(Vector);; at += 64) {
+                if (at >= last) return nullptr;
+                for (size_t part = 0; part < 64; part += sizeof(Vector)) found |= specials(at + part) << part;
+                if (found) break;
+            }
         }
         at += __builtin_ctzll(found);
         return DP_LIKELY(at < last) ? at : nullptr;
@@ -246,21 +282,22 @@ private:
         return at;
     }
 
-    const char *skip_other(const char *at, int depth) {
+    __attribute__((noinline)) const char *skip_container(const char *at, int depth) {
+#ifdef DP_WIDE
+        if (const char *end = check_structure(*this, at, depth_max + 1 - depth)) return end;
+#endif
+        return walk(at, depth);
+    }
+
+    const char *walk(const char *at, int depth) {
         std::string_view text;
-        auto value = [&](const char *at) __attribute__((always_inline)) { return skip(at, depth + 1); };
-        switch (*at) {
-        case '{':
-            if (depth > depth_max) return nullptr;
-            return each<'}'>(at, [&](const char *at) __attribute__((always_inline)) {
-                return (at = string(at, text)) && (at = colon(at)) ? value(at) : nullptr;
-            });
-        case '[': return depth > depth_max ? nullptr : each<']'>(at, value);
-        case 't': return word(at, "true", last);
-        case 'f': return word(at, "false", last);
-        case 'n': return word(at, "null", last);
-        default: return nullptr;
-        }
+        auto value = [&](const char *at) __attribute__((always_inline)) {
+            return *at == '"' ? string(at + 1, text) : (*at | 0x20) == '{' ? walk(at, depth + 1) : scalar(at);
+        };
+        if (depth > depth_max) return nullptr;
+        return *at == '[' ? each<']'>(at, value) : each<'}'>(at, [&](const char *at) __attribute__((always_inline)) {
+            return (at = string(at, text)) && (at = colon(at)) ? value(at) : nullptr;
+        });
     }
 
     // Without `parts`, all is needed.
@@ -304,7 +341,7 @@ private:
     const char *build_array(const char *at, const dp_need *parts, Bytes &out, int depth) {
         const size_t start = out.size, first = entries.size();
         if (parts && !parts->elements) {
-            at = skip_other(at, depth);
+            at = skip_container(at, depth);
         } else {
             const dp_need *inner = parts ? parts_of(parts->elements.get()) : nullptr;
             at = each<']'>(at, [&](const char *at) __attribute__((always_inline)) {
@@ -440,4 +477,4 @@ private:
     }
 };
 
-}  // namespace dp
+}  // namespace dp::DP_READER

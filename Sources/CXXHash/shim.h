@@ -9,11 +9,21 @@
 #define XXH_NO_INLINE_HINTS 0
 #include <xxhash.h>
 
+/// It chooses the widest vectors at run time. Only some builds of the library have it.
+__attribute__((weak)) uint64_t XXH3_64bits_withSeed_dispatch(const void *bytes, size_t length, uint64_t seed);
+
+/// XXH3 uses vectors only beyond this length.
+#define XXH3_SHORT_MAX 240
+
 /// XXH3, 64 bits, seed 0: XXH3_64bits, inlined.
-static inline uint64_t xxh3_inline(const void *bytes, size_t length) { return XXH3_64bits(bytes, length); }
+static inline uint64_t xxh3_inline(const void *bytes, size_t length) {
+    if (length > XXH3_SHORT_MAX && XXH3_64bits_withSeed_dispatch) return XXH3_64bits_withSeed_dispatch(bytes, length, 0);
+    return XXH3_64bits(bytes, length);
+}
 
 /// XXH3_64bits_withSeed, inlined.
 static inline uint64_t xxh3_inline_seed(const void *bytes, size_t length, uint64_t seed) {
+    if (length > XXH3_SHORT_MAX && XXH3_64bits_withSeed_dispatch) return XXH3_64bits_withSeed_dispatch(bytes, length, seed);
     return XXH3_64bits_withSeed(bytes, length, seed);
 }
 

@@ -11,7 +11,10 @@ extension LogLocation {
         var opened: (any StoredLog)?
         while true {
             do throws(LogError) {
-                let log = if let opened { opened } else { try await open(readAheadBytes: readAheadBytes) }
+                let log =
+                    if let opened { opened } else {
+                        try await open(readAheadBytes: readAheadBytes, rawBytesMax: LogFolding.rawBytesMax)
+                    }
                 opened = log
                 // This may be the first append. New brokers make topics before they take records.
                 if case .kafka = self { _ = try await log.identity() }

@@ -120,7 +120,10 @@ struct NodeAssembly {
         let assembly = self
         var orders: [JobOrder] = NodeCertificates(settings)?.orders(logger) ?? []
         services.append(BodyService { await assembly.sessions.runJobs() })
-        if isHeld { orders.append(JobOrder("restore", Routine<LogHome?>(nil) { try await assembly.followHolds(&$0) })) }
+        if isHeld || settings.log.directory == nil {
+            orders.append(JobOrder("holds and moves", Routine<LogHome?>(nil) { try await assembly.followHolds(&$0) }))
+        }
+        if let log = log as? EmbeddedLog { orders.append(JobOrder("log compression", LogFolding(log: log))) }
         services.append(BodyService { [orders] in await assembly.coordinator.jobs.run { orders } })
         services.append(
             BodyService {

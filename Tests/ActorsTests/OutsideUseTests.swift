@@ -15,6 +15,7 @@ import Testing
         prefix publication queue records routing_key sasl_username schedule schema_registry_user schema_subject
         signature_header start stream subject table topic topics transaction_memory user value_column vhost
         family index skip_tables slot scope warehouse
+        kafka_topic partition_by sasl_oauthbearer_extensions sasl_oauthbearer_scope signing_name
         """.split(whereSeparator: \.isWhitespace))
 
     private let connectors: [ConnectorDescription] = ConnectorRegistry.standard().descriptions

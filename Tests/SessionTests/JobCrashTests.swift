@@ -47,14 +47,14 @@ import Testing
         wasTaken: "SELECT FROM dataprism.releases WHERE number = 2",
         done: ["SELECT FROM v WHERE n = 10", "SELECT FROM previous.v WHERE n = 1"])
     static let erasure = Work(
-        before: ["APPLY RELEASE \(tenfold)"], statement: "ERASE FROM t WHERE id = 2", wasTaken: wasBegun,
+        before: ["APPLY RELEASE \(tenfold)"], statement: "ERASE FROM t WHERE id = 2 CONFIRM", wasTaken: wasBegun,
         done: [isErased] + amendment.done, erased: "secret")
     /// The staged version has no key, so no deletion takes its row back.
     static let keyedErasure = Work(
         before: [
             "STAGE RELEASE 'CREATE TABLE k (id int, name text) WITH (partitions = 1); CREATE MATERIALIZED VIEW w AS TABLE k'"
         ],
-        statement: "ERASE FROM k WHERE id = 2", wasTaken: wasBegun,
+        statement: "ERASE FROM k WHERE id = 2 CONFIRM", wasTaken: wasBegun,
         done: [
             isErased, "SELECT FROM k HAVING count(*) = 1", "SELECT FROM staged.w HAVING string_agg(name, '') = 'ada'",
         ], erased: "hidden")

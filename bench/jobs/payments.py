@@ -4,12 +4,11 @@ from functools import partial
 
 from .common import Session, generated
 from .job import Job, duckdb_json, pipelines
-from .rounds import FLINK, races
-from .shop import FLINK_SETTINGS
+from .rounds import races
+from .shop import FLINK_SETTINGS, GOALS
 
 RECORDS = 1_000_000
 RUNS = 3
-GOALS = [("files", FLINK, 5, 10)]
 
 COLUMNS = "id bigint, paid_at timestamptz, card text, merchant integer, country text, amount numeric(12,2), channel text"
 OPTIONS = ", event_time = 'paid_at', lateness = '5 seconds'"

@@ -7,7 +7,7 @@ import tempfile
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
@@ -19,7 +19,7 @@ from .rows import difference
 
 DUCKDB, FLINK = "DuckDB", "Flink"
 DUCKDB_PACKAGE = "duckdb"
-OURS = {"": "Dataprism", "files": "Dataprism, from files", "log": "Dataprism, through the log"}
+OURS = {"": "Dataprism", "files": "Dataprism, from files", "log": "Dataprism, through the log", "rows": "the same, until the rows show"}
 
 
 @dataclass
@@ -120,7 +120,9 @@ def race(session: Session, job: Job, runs: int, flink: Flink | None = None,
                     flink.submit(job, job.data())
             result.add(FLINK, flink.run(job))
         for way in job.pipelines:
-            result.add(OURS[way], dataprism(job, way, session.program))
+            result.add(OURS[way], sample := dataprism(job, way, session.program))
+            if way == "log":
+                result.add(OURS["rows"], replace(sample, cpu=sample.cpu_to_rows))
     result.record()
     return result
 
@@ -134,7 +136,7 @@ def races(session: Session, jobs: list[Job], runs: int, goals: list[tuple[str, s
             result = race(session, job, runs, flink, more)
             result.show()
             reached += [Goal(f"{job.name}-{way}, to {peer}", result.speed(OURS[way], peer), must, aim)
-                        for way, peer, must, aim in goals if session.has_peers and way in job.pipelines]
+                        for way, peer, must, aim in goals if session.has_peers and OURS[way] in result.samples]
     if session.has_peers:
         print("Dataprism's whole process counts. Of DuckDB, only the statements count.")
     if flink:
@@ -159,8 +161,9 @@ def against(session: Session, jobs: list[Job], runs: int) -> None:
             speeds.append(result.speed("this", "other"))
             lines.append([name, *(f"{result.median(engine, 'cpu'):.2f}" for engine in result.samples),
                           spread(result.ratios("other", "this")),
-                          *(f"{result.median(engine, 'peak_mb'):,.0f}" for engine in result.samples)])
+                          *(f"{result.median(engine, 'peak_mb'):,.0f}" for engine in result.samples),
+                          spread(result.ratios("this", "other", "log_mb"))])
             session.results.append({"suite": "against", "name": name, "ratios": result.ratios("other", "this")})
-    lines.append(["geometric mean", "", "", f"{statistics.geometric_mean(speeds):.2f}", "", ""])
+    lines.append(["geometric mean", "", "", f"{statistics.geometric_mean(speeds):.2f}", "", "", ""])
     table(f"{session.other} and this build, at once on one core, median of {session.runs or runs}",
-          ["job", "other CPU s", "this CPU s", "speed to other", "other MB", "this MB"], lines)
+          ["job", "other CPU s", "this CPU s", "speed to other", "other MB", "this MB", "log to other"], lines)

@@ -31,6 +31,12 @@ package struct OriginMarks {
         if announces { waiting[partition, default: []].append(mark) }
     }
 
+    /// The key that ``marked(_:from:in:)`` would give the next value. A reader that puts it there itself saves a copy of all
+    /// records. Empty if other marks wait, or none is needed.
+    package func nextKey(of origin: Origin, in partition: Int) -> [UInt8] {
+        isMarking && waiting[partition] == nil ? RecordMark.key([.from(origin)]) : []
+    }
+
     /// The next records of an origin, as they are to be appended.
     package mutating func marked(_ records: RecordSet, from origin: Origin, in partition: Int) -> RecordSet {
         guard isMarking, let first: RecordSet.Lengths = records.lengths.first else { return records }

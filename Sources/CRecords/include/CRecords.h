@@ -64,6 +64,11 @@ void dp_decoder_free(dp_decoder *decoder);
 // the column's stride.
 void dp_decoder_set_default(dp_decoder *decoder, size_t column, const void *value, size_t length);
 
+// Whether the processor has AVX2, and $DATAPRISM_VECTORS is not "narrow".
+bool dp_is_wide(void);
+// Before its first record: the decoder does without AVX2.
+void dp_decoder_narrow(dp_decoder *decoder);
+
 // Begins a batch, whose rows are numbered from 0.
 void dp_decoder_begin(dp_decoder *decoder);
 

@@ -142,11 +142,13 @@ final class FileCursor {
     func isUnchanged() throws(ConnectorError) -> Bool { try stream.isUnchanged() }
 
     /// Reads up to about `bytesMax` bytes or `recordsMax` records, and returns them if `collecting`. Returns none at
-    /// the present end of the file.
-    func read(bytesMax: Int, recordsMax: Int64, collecting: Bool) throws(ConnectorError) -> RecordSet {
+    /// the present end of the file. If the first one is a value, it gets the `key`.
+    func read(bytesMax: Int, recordsMax: Int64, collecting: Bool, key: [UInt8] = []) throws(ConnectorError) -> RecordSet
+    {
         var builder = RecordBuilder(input)
         var lengths: [RecordSet.Lengths] = []
         if collecting { builder.bytes.reserveCapacity(min(bytesMax, 8 << 20) + Self.chunkBytes) }
+        builder.bytes += key
         let start = mark
         let limit = start.records + recordsMax
         while mark.records < limit && mark.bytes - start.bytes < Int64(bytesMax) {
@@ -166,12 +168,17 @@ final class FileCursor {
             }
             isAtEnd = false
         }
+        if !key.isEmpty, lengths.first?.value ?? -1 >= 0 {
+            lengths[0].key = Int32(key.count)
+        } else {
+            builder.bytes.removeFirst(key.count)
+        }
         return RecordSet(bytes: builder.bytes, lengths: lengths)
     }
 
     /// The next records, as many as one batch should have.
-    func next() throws(ConnectorError) -> RecordSet {
-        try read(bytesMax: 2 << 20, recordsMax: Self.recordsPerRead, collecting: true)
+    func next(key: [UInt8] = []) throws(ConnectorError) -> RecordSet {
+        try read(bytesMax: 2 << 20, recordsMax: Self.recordsPerRead, collecting: true, key: key)
     }
 
     /// Reads up to this number of records, or to the present end.

@@ -113,7 +113,9 @@ package final class FileSet {
             defer { if finished.contains(place) { marks.end(origin(place), in: partition) } }
             guard records.count > 0 else { continue }
             silentSince[place] = nil
-            step.records.append((partition, marks.marked(records, from: origin(place), in: partition)))
+            let isMarked: Bool = records.lengths[0].key >= 0 && records.lengths[0].value >= 0
+            step.records.append(
+                (partition, isMarked ? records : marks.marked(records, from: origin(place), in: partition)))
             // Rows of later files replace those with the same key, so they must not overtake them.
             if !files.schema.primaryKey.isEmpty, cursors[place]?.isAtEnd == false { break }
         }
@@ -153,7 +155,10 @@ package final class FileSet {
             if !options.isFollowed { finished.insert(place) }
             return RecordSet()
         }
-        let outcome: Result<RecordSet, ConnectorError> = Result { () throws(ConnectorError) in try cursor.next() }
+        // Samples are taken of a followed file's records as they are.
+        let key: [UInt8] = options.isFollowed ? [] : marks.nextKey(of: origin(place), in: positions[place].partition)
+        let outcome: Result<RecordSet, ConnectorError> = Result { () throws(ConnectorError) in try cursor.next(key: key)
+        }
         // If it was truncated just now, these may be bytes from the middle of its new text.
         if options.isFollowed, try !cursor.isUnchanged() {
             forget(place)

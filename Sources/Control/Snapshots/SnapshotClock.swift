@@ -126,9 +126,11 @@ package struct SnapshotClock: Sendable {
             unfit.contains(relation.id) || !lane.isCommitted(relation.id)
                 || lane.sources.stoppedTables(under: relation.id, fold).contains(where: \.source.isLost)
         }
+        // A rollback brings these back, and must not look for their changes here.
+        let stopped: [Relation] = fold.catalog.releases.kept.flatMap(\.stoppedSinks).map(\.relation)
         var manifest = SnapshotManifest(
             epoch: committed.epoch, frontier: committed.frontier.token, clock: committed.clock,
-            controlVersion: fold.version, without: without.map(\.sequence), files: files)
+            controlVersion: fold.version, without: (without + stopped).map(\.sequence), files: files)
         manifest.coldSince = coldSince
         pass.effects.append(
             .save(manifest, SnapshotContent(reports: lane.sources.reports.all, spread: lane.spread.sorted())))

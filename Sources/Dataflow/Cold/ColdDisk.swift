@@ -19,6 +19,7 @@ package final class ColdDisk: Sendable {
         /// Why the last file could not be written. nil if it could.
         package var problem: String?
         var stores: Int = 0
+        var hotSets: Int = 0
 
         package init() {}
     }
@@ -63,6 +64,9 @@ package final class ColdDisk: Sendable {
 
     /// The new rows that one store may keep in memory.
     var bufferBytes: Int { min(max(memoryMax / 3 / max(counters.stores, 8), 16 << 10), 32 << 20) }
+
+    /// The memory of one operator's ``HotKeys``.
+    var hotBytes: Int { max(memoryMax / 3 / max(counters.hotSets, 1), 64 << 10) }
 
     /// The rows that an operator takes at a time.
     var batchRows: Int { min(max(memoryMax / 4096, 7), Delta.rowsMax) }

@@ -2,7 +2,8 @@
 ///
 /// The rows of an epoch wait until the barrier, and are then taken in the order of their keys' hashes. For each batch, a
 /// new operator gets the state of its keys, as it would from a snapshot. It runs, and its state is written back. So
-/// operators know nothing of the disk. Keys with many rows stay in one such operator: see ``LargeKeys``.
+/// operators know nothing of the disk. Keys with many rows stay in one such operator: see ``LargeKeys``. So do
+/// frequent keys: see ``HotKeys``.
 final class ColdOperator: Operator {
     let shape: ColdShape
     let disk: ColdDisk
@@ -10,6 +11,8 @@ final class ColdOperator: Operator {
     /// For each port. Within a key, insertions come first: so the rows up to any point would be a valid epoch.
     private var waiting: [Int: ColdStore] = [:]
     private var large: LargeKeys?
+    /// nil if others read the stores in each epoch, or if a key's values are stored apart from it.
+    let hot: HotKeys?
     /// Of an upsert: see ``UpsertOperator/reader``.
     weak var reader: TableRows?
     /// So many rows bring about ``ColdVersion/batchBytes`` of state.
@@ -33,6 +36,7 @@ final class ColdOperator: Operator {
     /// Between two epochs. It only reads the other operator.
     init(_ other: Operator, _ shape: ColdShape, on disk: ColdDisk) {
         (self.shape, self.disk) = (shape, disk)
+        hot = shape.hasHotKeys && shape.valueColumns.isEmpty ? HotKeys(on: disk) : nil
         stores = zip(other.tables, shape.tableKeys).map { table, key in
             if let store: ColdStore = table.cold { return store.fork(store.version) }
             let store: ColdStore = ColdStore(key: key, on: disk)
@@ -59,7 +63,9 @@ final class ColdOperator: Operator {
             }
         }
         for (list, rows) in lists.enumerated() where rows.count > 0 {
-            queue.add(rows, list: list, hashes: ColdCodec.hashes(shape.keyColumns(rows, port), count: rows.count))
+            let (rest, hashes): (Delta, [UInt64]) = passHot(
+                rows, ColdCodec.hashes(shape.keyColumns(rows, port), count: rows.count), emit)
+            queue.add(rest, list: list, hashes: hashes)
         }
     }
 
@@ -68,8 +74,12 @@ final class ColdOperator: Operator {
     override func flush(_ emit: (Delta) -> Void) {
         // State expires only now: in its first epoch, a view's old rows may come.
         defer {
+            hot?.review(stores)
             expire()
             versions = []
+        }
+        if let operation: Operator = hot?.operation {
+            asPart(operation) { DecimalScratch.scoped { pass(operation, emit) } }
         }
         // The right side comes first, so that new rows on the left meet their partners once. But a table that is
         // looked up has changed already.
@@ -84,9 +94,16 @@ final class ColdOperator: Operator {
                 try input.scan(rows: min(batchRows, disk.batchRows)) { batch in
                     if stop?.endsWork() == true { return 0 }
                     if exchange(&last, with: batch.entries.last?.hash) == batch.entries[0].hash { refresh() }
-                    let rows: Input = takeLarge(Input(batch: batch, codec: input.codec, port: port), emit)
+                    if hot?.operation != nil, hot?.isOverfull == true {
+                        hot?.release(to: stores)
+                        refresh()
+                    }
+                    let rows: Input = takeLarge(
+                        takeHot(Input(batch: batch, codec: input.codec, port: port), emit), emit)
                     guard !rows.batch.entries.isEmpty else { return min(batchRows, disk.batchRows) }
-                    let bytes: Int = shape.join.map { join(rows, $0, emit) } ?? take(rows, emit)
+                    let bytes: Int =
+                        shape.join.map { join(rows, $0, emit) } ?? admitHot(among: rows)
+                        + take(takeHot(rows, emit), emit)
                     let fitting: Int = ColdVersion.batchBytes / (bytes / batch.entries.count + 1)
                     batchRows = min(max(fitting, 8), 4 * batchRows, disk.batchRows)
                     return batchRows
@@ -108,6 +125,7 @@ final class ColdOperator: Operator {
 
     /// Returns the bytes of state that it has read for keys with few rows.
     private func take(_ input: Input, _ emit: (Delta) -> Void) -> Int {
+        guard !input.batch.entries.isEmpty else { return 0 }
         let (keys, operation): ([UInt64], Operator) = (input.batch.keys, shape.make())
         let old: [ColdBatch] = stores.indices.map { table in
             var wanted: [UInt64] = keys
@@ -131,7 +149,7 @@ final class ColdOperator: Operator {
 
     /// Runs the rows of keys that have many. Returns the others.
     private func takeLarge(_ all: Input, _ emit: (Delta) -> Void) -> Input {
-        guard keepsLargeKeys else { return all }
+        guard keepsLargeKeys, !all.batch.entries.isEmpty else { return all }
         var input: Input = all
         func run(in large: LargeKeys) {
             let own: Input = input.kept(large.keys.contains)
@@ -179,12 +197,19 @@ final class ColdOperator: Operator {
 
     /// Runs an epoch of its own.
     func run(_ operation: Operator, _ input: Input, _ emit: (Delta) -> Void) {
-        (operation.stop, operation.errors) = (stop, errors)
-        defer { operation.errors = nil }
-        input.codec.decode(input.batch, keepsOrder: shape.isUpsert) {
-            operation.process($1, port: input.port, emit: emit)
+        asPart(operation) {
+            input.codec.decode(input.batch, keepsOrder: shape.isUpsert) {
+                operation.process($1, port: input.port, emit: emit)
+            }
+            DecimalScratch.scoped { pass(operation, emit) }
         }
-        DecimalScratch.scoped { pass(operation, emit) }
+    }
+
+    /// Meanwhile, the other operator's errors count as this one's.
+    func asPart(_ operation: Operator, _ body: () -> Void) {
+        (operation.stop, operation.errors) = (stop, errors)
+        body()
+        operation.errors = nil
     }
 
     private func pass(_ operation: Operator, _ emit: (Delta) -> Void) {
@@ -266,6 +291,7 @@ final class ColdOperator: Operator {
     override var showsWhatItReads: Bool { shape.blank.showsWhatItReads }
 
     override func showAll(_ emit: (Delta) -> Void) {
+        hot?.release(to: stores)
         refresh()
         var operation: Operator = shape.make()
         var last: UInt64?
@@ -286,12 +312,14 @@ final class ColdOperator: Operator {
     }
 
     override var tables: [StateTable] {
-        zip(stores, shape.blank.tables).map { StateTable($0, key: $1.key, types: $1.types) }
+        hot?.release(to: stores)
+        return zip(stores, shape.blank.tables).map { StateTable($0, key: $1.key, types: $1.types) }
     }
 
-    override var stateEntries: Int { stores.reduce(0) { $0 + $1.rowCount } }
+    override var stateEntries: Int { stores.reduce(hot?.operation?.stateEntries ?? 0) { $0 + $1.rowCount } }
     override var stateBytes: Int {
         (stores + waiting.values).reduce(large?.operation.stateBytes ?? 1) { $0 + $1.memoryBytes }
+            + (hot?.byteCount ?? 0)
     }
     override var diskBytes: Int? { (stores + waiting.values).reduce(0) { $0 + $1.diskBytes } }
 }

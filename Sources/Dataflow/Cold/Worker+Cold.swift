@@ -15,6 +15,8 @@ struct ColdShape {
     let isAggregate: Bool
     /// Whether ``LargeKeys`` can have its keys.
     let hasJournals: Bool
+    /// The same for ``HotKeys``.
+    let hasHotKeys: Bool
 
     /// The key of each port. nil if the operator's state cannot be taken apart by keys.
     static func keys(of kind: OperatorKind) -> (ports: [[Int]], expiry: Expiry?)? {
@@ -49,6 +51,11 @@ struct ColdShape {
             blank is UpsertOperator, blank is AggregateOperator, blank.tables.map(\.key)
         )
         hasJournals = blank.tables.first?.journal != nil && (blank as? JoinOperator)?.searches != false
+        hasHotKeys =
+            switch spec.kind {
+            case .aggregate, .topN, .session, .over: true
+            default: false
+            }
         if case .join(let own) = spec.kind { join = own.kind }
         guard let aggregate: AggregateOperator = blank as? AggregateOperator else {
             keyColumns = { rows, port in ports[port].map { rows.columns[$0] } }
@@ -112,7 +119,8 @@ extension Worker {
     /// Takes an operator back into memory if it has turned out small.
     package func reloadIfSmall(_ id: OperatorID) {
         guard let node: Node = nodes[id], !node.stop.isSet, let cold: ColdOperator = node.operation as? ColdOperator,
-            !cold.shape.isUpsert, cold.stateBytes + (cold.diskBytes ?? 0) < cold.disk.memoryMax / 64
+            !cold.shape.isUpsert,
+            cold.stateBytes - (cold.hot?.countBytes ?? 0) + (cold.diskBytes ?? 0) < cold.disk.memoryMax / 64
         else { return }
         let hot: Operator = cold.shape.make()
         for (table, target) in zip(cold.tables, hot.tables) {

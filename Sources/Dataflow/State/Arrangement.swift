@@ -184,13 +184,14 @@ final class Arrangement {
                 }
                 let (heads, links, matched, hasRanges) = (heads, links, other.count, ranges != nil)
                 var searched: [Int32] = []
+                let isLarge: Bool = rows.count > 8192 && ranges?.spans.isPlanned != true
                 for row in 0..<matched {
-                    // The chain's first link and its row are at random places in memory, so they are prefetched in two
-                    // steps.
-                    if row &+ 16 < matched, slots[row &+ 16] >= 0 { cache_prefetch(heads + Int(slots[row &+ 16])) }
-                    if row &+ 8 < matched, slots[row &+ 8] >= 0 {
-                        let next = heads[Int(slots[row &+ 8])]
-                        if next >= 0 { cache_prefetch(links + Int(next)) }
+                    if row % 64 == 0, isLarge {
+                        prefetchChains(min(64, matched &- row)) {
+                            slots[row &+ $0] < 0 ? -1 : heads[Int(slots[row &+ $0])]
+                        } next: {
+                            UnsafeRawPointer(links + Int($0)).assumingMemoryBound(to: Int32.self)
+                        }
                     }
                     guard slots[row] >= 0 else { continue }
                     if hasRanges, isRanged(slots[row]) {

@@ -23,7 +23,7 @@ enum BatchCodec {
     /// Large parts are searched less thoroughly: see docs/decisions/0059-log-costs.md.
     private static let largeBytesMin: Int = 256 << 10
     private static let largeSettings: [(ZSTD_cParameter, Int32)] = [
-        (ZSTD_c_hashLog, 12), (ZSTD_c_minMatch, 7), (ZSTD_c_windowLog, 21),
+        (ZSTD_c_compressionLevel, -2), (ZSTD_c_hashLog, 12), (ZSTD_c_minMatch, 7), (ZSTD_c_windowLog, 21),
     ]
     /// Compressing less gains nothing.
     private static let compressedBytesMin: Int = 256
@@ -37,32 +37,36 @@ enum BatchCodec {
 
     /// The blob without its hash. The hash needs the first offset: see ``seal(_:_:)``.
     static func encode(_ records: RecordSet) -> [UInt8] {
-        let places = frame(of: records.places)
-        return records.lengths.withUnsafeBytes { lengths in
-            records.bytes.withUnsafeBytes { bytes in
-                let contentBytes = lengths.count + bytes.count
-                let bound = ZSTD_compressBound(lengths.count) + ZSTD_compressBound(bytes.count)
-                return [UInt8](unsafeUninitializedCapacity: headerBytes + bound + places.count) { buffer, count in
-                    let target = UnsafeMutableRawBufferPointer(buffer)
-                    let content = UnsafeMutableRawBufferPointer(rebasing: target[headerBytes...])
-                    let isTiny: Bool = contentBytes < compressedBytesMin && places.isEmpty
-                    let size = isTiny ? contentBytes : compress([lengths, bytes], into: content)
-                    // Only compressed content can be followed by places.
-                    let isCompressed = size < contentBytes || !places.isEmpty
-                    target[0] = 1
-                    target[1] = isCompressed ? 1 : 0
-                    target.storeBytes(of: UInt32(contentBytes), toByteOffset: 10, as: UInt32.self)
-                    if isCompressed {
-                        places.withUnsafeBytes {
-                            UnsafeMutableRawBufferPointer(rebasing: content[size...]).copyMemory(from: $0)
-                        }
-                        count = headerBytes + size + places.count
-                    } else {
-                        content.copyMemory(from: lengths)
-                        UnsafeMutableRawBufferPointer(rebasing: content[lengths.count...]).copyMemory(from: bytes)
-                        count = headerBytes + contentBytes
-                    }
+        records.lengths.withUnsafeBytes { lengths in
+            records.bytes.withUnsafeBytes { encode(lengths, $0, records.places) }
+        }
+    }
+
+    static func encode(_ lengths: UnsafeRawBufferPointer, _ bytes: UnsafeRawBufferPointer, _ numbers: [Int32])
+        -> [UInt8]
+    {
+        let places = frame(of: numbers)
+        let contentBytes = lengths.count + bytes.count
+        let bound = ZSTD_compressBound(lengths.count) + ZSTD_compressBound(bytes.count)
+        return [UInt8](unsafeUninitializedCapacity: headerBytes + bound + places.count) { buffer, count in
+            let target = UnsafeMutableRawBufferPointer(buffer)
+            let content = UnsafeMutableRawBufferPointer(rebasing: target[headerBytes...])
+            let isTiny: Bool = contentBytes < compressedBytesMin && places.isEmpty
+            let size = isTiny ? contentBytes : compress([lengths, bytes], into: content)
+            // Only compressed content can be followed by places.
+            let isCompressed = size < contentBytes || !places.isEmpty
+            target[0] = 1
+            target[1] = isCompressed ? 1 : 0
+            target.storeBytes(of: UInt32(contentBytes), toByteOffset: 10, as: UInt32.self)
+            if isCompressed {
+                places.withUnsafeBytes {
+                    UnsafeMutableRawBufferPointer(rebasing: content[size...]).copyMemory(from: $0)
                 }
+                count = headerBytes + size + places.count
+            } else {
+                content.copyMemory(from: lengths)
+                UnsafeMutableRawBufferPointer(rebasing: content[lengths.count...]).copyMemory(from: bytes)
+                count = headerBytes + contentBytes
             }
         }
     }
@@ -105,10 +109,10 @@ enum BatchCodec {
         var appendTime: Int64
     }
 
-    private static func hash(_ blob: UnsafeRawBufferPointer, _ place: Place) -> UInt64 {
+    static func hash(_ blob: UnsafeRawBufferPointer, _ place: Place) -> UInt64 {
         var place = place
         let seed = withUnsafeBytes(of: &place) { XXH3_64bits($0.baseAddress, $0.count) }
-        return XXH3_64bits_withSeed(blob.baseAddress.map { $0 + 10 }, blob.count - 10, seed &+ UInt64(blob[1]))
+        return xxh3_inline_seed(blob.baseAddress.map { $0 + 10 }, blob.count - 10, seed &+ UInt64(blob[1]))
     }
 
     /// The length of the uncompressed content according to the blob. It is not checked, so use it only to limit
@@ -160,7 +164,7 @@ enum BatchCodec {
         return elements.count == count ? elements : nil
     }
 
-    private static func split(_ content: UnsafeRawBufferPointer, _ lengthBytes: Int, _ places: [Int32]) -> RecordSet? {
+    static func split(_ content: UnsafeRawBufferPointer, _ lengthBytes: Int, _ places: [Int32]) -> RecordSet? {
         let lengths = [RecordSet.Lengths](unsafeUninitializedCapacity: lengthBytes / 8) { buffer, count in
             UnsafeMutableRawBufferPointer(buffer).copyMemory(
                 from: UnsafeRawBufferPointer(rebasing: content[0..<lengthBytes]))

@@ -12,21 +12,19 @@ extension EmbeddedLog {
             var sealed: [UInt8] = blob
             BatchCodec.seal(&sealed, place)
             try connection.run("PRAGMA secure_delete = ON")
-            try connection.run(
-                "UPDATE batches SET size = ?, content = ? WHERE topic = ? AND partition = ? AND first = ? AND count = ?",
-                [
-                    .integer(Int64(sealed.count)), .blob(sealed), .integer(place.topic), .integer(place.partition),
-                    .integer(place.firstOffset), .integer(place.count),
-                ])
+            try Schema.replace(place, by: sealed, connection)
             return true
         }
         recent.removeAll()
     }
 
-    /// Removes what is left of overwritten and deleted records: in free pages, and in the write-ahead log.
+    /// Removes what is left of overwritten and deleted records: in raw files, free pages and the write-ahead log.
     ///
     /// - Throws: `busy` if a reader keeps the write-ahead log from being emptied. Try again then.
     package func scrub() async throws(LogError) {
+        guard try await deleteUnusedFiles() else {
+            throw LogError(.busy, "a reader keeps raw batches from being deleted")
+        }
         if try await !committer.onCheckpointer({ checkpoint throws(LogError) in try checkpoint.rewrite() }) {
             try await zeroFreePages()
         }

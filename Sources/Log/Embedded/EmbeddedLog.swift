@@ -7,14 +7,14 @@ import Synchronization
 /// enough for a million records. One thread commits, and a few others read. Encoding and decoding happen outside
 /// transactions.
 package final class EmbeddedLog: EventLog {
-    private let path: String
+    let path: String
     let committer: Committer
     private let readers: [LogThread<@Sendable (SQLiteConnection) -> Void>]
     private let nextReader = Atomic<Int>(0)
     private let notifier: ChangeNotifier
-    private let opening: LogLocks
-    private let reserve: DiskReserve
-    private let options: EmbeddedLogOptions
+    let opening: LogLocks
+    let reserve: DiskReserve
+    let options: EmbeddedLogOptions
     let recent: RecentBatches = RecentBatches()
     private let isClosed = Atomic<Bool>(false)
 
@@ -188,8 +188,9 @@ package final class EmbeddedLog: EventLog {
     private static func makeTables(_ connection: SQLiteConnection, _ path: String) throws(LogError) {
         var version: Int64 = 0
         try connection.run("PRAGMA user_version") { row throws(LogError) in version = row.integer(0) }
-        guard version == 0 || version == formatVersion else {
-            throw LogError(.formatUnknown, "\(path) has format \(version); this build reads format \(formatVersion)")
+        guard (0...rawVersion).contains(version) else {
+            throw LogError(
+                .formatUnknown, "\(path) has format \(version); this build reads formats up to \(rawVersion)")
         }
         if version == 0 {
             for statement in Schema.statements { try connection.execute(statement) }
@@ -302,11 +303,18 @@ package final class EmbeddedLog: EventLog {
     func append(
         _ appends: [PartitionAppend], idempotency: Idempotency?, writer: String, epoch: Int64
     ) async throws(LogError) -> AppendResult {
-        var blobs: [(append: PartitionAppend, blob: UnsealedBlob)] = []
+        var blobs: [(append: PartitionAppend, blob: UnsealedBlob?)] = []
         var bytes = 0
         for append in appends {
             let packedBytes: Int? = append.packed?.unpackedBytes
             try BatchCodec.check(packedBytes ?? append.records.bytes.count + append.records.count * 8, append.partition)
+            let size: Int = append.records.bytes.count
+            if size >= RawBatch.bytesMin, !append.partition.topic.hasPrefix(LogCopy.ownPrefix), bytes + size <= rawRoom
+            {
+                bytes += size
+                blobs.append((append, nil))
+                continue
+            }
             let blob = append.packed == nil ? BatchCodec.encode(append.records) : []
             bytes += append.packed?.byteCount ?? blob.count
             blobs.append((append, UnsealedBlob(blob)))
@@ -319,7 +327,7 @@ package final class EmbeddedLog: EventLog {
         let (sealed, now) = (blobs, options.now)
         let isForUsers = appends.contains { !$0.partition.topic.hasPrefix(LogCopy.ownPrefix) }
         return try await write(bytes: bytes, isForUsers: isForUsers) { connection throws(LogError) in
-            try AppendTransaction(connection: connection, now: now()).run(sealed, idempotency, writer, epoch)
+            try AppendTransaction(log: self, connection: connection, now: now()).run(sealed, idempotency, writer, epoch)
         } committed: { [recent] written in
             for (append, place) in zip(appends, written.places) { recent.add(append.records, at: place) }
         }.result
@@ -384,6 +392,7 @@ package final class EmbeddedLog: EventLog {
     package func changes() -> AsyncStream<Void> { notifier.stream() }
 
     package func close() async {
+        await foldBeforeClosing()
         guard isClosed.exchange(true, ordering: .sequentiallyConsistent) == false else { return }
         notifier.close()
         for reader in readers { await reader.close() }

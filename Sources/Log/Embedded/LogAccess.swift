@@ -46,8 +46,10 @@ package enum LogAccess {
         chmod(path, mode)
     }
 
-    static func names(_ directory: String) -> [String] {
-        guard let stream = opendir(directory) else { return [] }
+    static func names(_ directory: String) -> [String] { readableNames(directory) ?? [] }
+
+    static func readableNames(_ directory: String) -> [String]? {
+        guard let stream = opendir(directory) else { return nil }
         defer { closedir(stream) }
         var names: [String] = []
         while let entry = readdir(stream) {

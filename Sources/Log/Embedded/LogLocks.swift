@@ -35,6 +35,9 @@ final class LogLocks: @unchecked Sendable {
     private static let lookMilliseconds: Int32 = 20
     /// The locked bytes are beyond the file's end.
     private static let lockOffset: Int64 = 1 << 20
+    private static let placeLocks: Int64 = lockOffset + 16
+    /// Builds that know raw batches lock a second byte for their place.
+    private static let newerLocks: Int64 = lockOffset + 1024
 
     private let path: String
     private let descriptor: Int32
@@ -56,8 +59,10 @@ final class LogLocks: @unchecked Sendable {
             throw Self.failure(path, reason)
         }
         memory = mapped
-        let (file, first) = (descriptor, Self.lockOffset + 16)
-        place = (0..<(takesTurns ? Self.placesMax : 0)).first { Self.change(file, first + Int64($0), F_WRLCK) }
+        place = (0..<(takesTurns ? Self.placesMax : 0)).first { [descriptor] place in
+            Self.change(descriptor, Self.placeLocks + Int64(place), F_WRLCK)
+                && Self.change(descriptor, Self.newerLocks + Int64(place), F_RDLCK)
+        }
         setTicket(0)
     }
 
@@ -115,6 +120,12 @@ final class LogLocks: @unchecked Sendable {
         set { word(32).pointee.store(UInt64(newValue), ordering: .sequentiallyConsistent) }
     }
 
+    /// The size of the raw batches' files. Change it only in a turn.
+    var rawBytes: Int {
+        get { Int(UInt32(clamping: word(40).pointee.load(ordering: .sequentiallyConsistent))) }
+        set { word(40).pointee.store(UInt64(newValue), ordering: .sequentiallyConsistent) }
+    }
+
     /// The process that is committing, if there is one.
     var holder: pid_t? {
         let pid = pid_t(bitPattern: holderWord.pointee.load(ordering: .sequentiallyConsistent))
@@ -144,8 +155,17 @@ final class LogLocks: @unchecked Sendable {
         futex_wake_all(UnsafeRawPointer(bell))
     }
 
-    func isFree(_ lock: Lock) -> Bool {
-        var range = Self.range(Self.lockOffset + lock.rawValue, F_WRLCK)
+    func isFree(_ lock: Lock) -> Bool { isFree(byte: Self.lockOffset + lock.rawValue) }
+
+    /// Whether a process has the log open that cannot read raw batches.
+    var hasOlderProcess: Bool {
+        (0..<Int64(Self.placesMax)).contains {
+            !isFree(byte: Self.placeLocks + $0) && isFree(byte: Self.newerLocks + $0)
+        }
+    }
+
+    private func isFree(byte: Int64) -> Bool {
+        var range = Self.range(byte, F_WRLCK)
         return fcntl(descriptor, Self.getLock, &range) == 0 && range.l_type == Int16(F_UNLCK)
     }
 

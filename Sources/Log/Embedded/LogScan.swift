@@ -37,9 +37,10 @@ final class LogScan {
         try connection.run("PRAGMA user_version") { row throws(LogError) in version = row.integer(0) }
         // Either the file was cut off, or everything was in a write-ahead log that is now missing.
         guard version != 0 else { throw LogError(.corrupt, "\(path) is empty; all its records are missing") }
-        guard version == EmbeddedLog.formatVersion else {
+        guard (1...EmbeddedLog.rawVersion).contains(version) else {
             throw LogError(
-                .formatUnknown, "\(path) has format \(version); this build reads format \(EmbeddedLog.formatVersion)")
+                .formatUnknown,
+                "\(path) has format \(version); this build reads formats up to \(EmbeddedLog.rawVersion)")
         }
     }
 
@@ -102,18 +103,23 @@ final class LogScan {
                 .integer(partition.end),
             ]
         ) { row throws(LogError) in
-            let content = row.withBlob(3) { Array($0) }
-            bytes += content.count
+            let batch: Batch = try batch(row, topic: partition.topic, partition: Int64(partition.name.partition))
+            bytes += batch.content.count
             rows += 1
-            try body(
-                Batch(
-                    place: BatchCodec.Place(
-                        topic: partition.topic, partition: Int64(partition.name.partition), firstOffset: row.integer(0),
-                        count: row.integer(1), appendTime: row.integer(2)), content: content))
+            try body(batch)
             isFull = bytes >= Self.stepBytes || rows >= Self.stepRows
             return !isFull
         }
         return isFull
+    }
+
+    /// Of the columns `first, count, append_time, content`. A raw batch comes as it will be once it is folded.
+    func batch(_ row: borrowing SQLiteRow, topic: Int64, partition: Int64) throws(LogError) -> Batch {
+        let place = BatchCodec.Place(
+            topic: topic, partition: partition, firstOffset: row.integer(0), count: row.integer(1),
+            appendTime: row.integer(2))
+        let folded: [UInt8]? = try row.withBlob(3) { RawBatch($0, place) }?.folded(beside: connection.path)
+        return Batch(place: place, content: folded ?? row.withBlob(3) { Array($0) })
     }
 
     /// Where the partition begins now. If the topic is gone, this is its end. Call this within a transaction.

@@ -180,7 +180,9 @@ enum Schema {
         var (records, isTooLarge): (RecordSet?, Bool) = (nil, false)
         try connection.run("SELECT content FROM batches WHERE id = ?", [.integer(id)]) { row throws(LogError) in
             isTooLarge = !isWanted(row.withBlob(0) { BatchCodec.contentBytes($0) })
-            if !isTooLarge { records = row.withBlob(0) { BatchCodec.decode($0, place) } }
+            guard !isTooLarge else { return }
+            let raw: RawBatch? = row.withBlob(0) { RawBatch($0, place) }
+            records = try raw?.records(beside: connection.path) ?? row.withBlob(0) { BatchCodec.decode($0, place) }
         }
         guard records != nil || isTooLarge else {
             throw EmbeddedLog.loss(
@@ -196,12 +198,24 @@ enum Schema {
         EmbeddedLog.loss("\(partition): offsets \(offset) to \(end - 1) are missing", connection.path)
     }
 
-    static func insert(_ place: BatchCodec.Place, _ content: [UInt8], _ connection: SQLiteConnection) throws(LogError) {
+    static func replace(_ place: BatchCodec.Place, by content: [UInt8], _ connection: SQLiteConnection) throws(LogError)
+    {
+        try connection.run(
+            "UPDATE batches SET size = ?, content = ? WHERE topic = ? AND partition = ? AND first = ? AND count = ?",
+            [
+                .integer(Int64(content.count)), .blob(content), .integer(place.topic), .integer(place.partition),
+                .integer(place.firstOffset), .integer(place.count),
+            ])
+    }
+
+    static func insert(_ place: BatchCodec.Place, _ content: [UInt8], size: Int? = nil, _ connection: SQLiteConnection)
+        throws(LogError)
+    {
         try connection.run(
             "INSERT INTO batches (topic, partition, first, count, append_time, size, content) VALUES (?, ?, ?, ?, ?, ?, ?)",
             [
                 .integer(place.topic), .integer(place.partition), .integer(place.firstOffset), .integer(place.count),
-                .integer(place.appendTime), .integer(Int64(content.count)), .blob(content),
+                .integer(place.appendTime), .integer(Int64(size ?? content.count)), .blob(content),
             ])
     }
 
@@ -307,13 +321,14 @@ enum Schema {
     }
 }
 
-/// One append within a commit.
+/// One append within a commit. A batch without a blob should be written raw.
 struct AppendTransaction {
+    let log: EmbeddedLog
     let connection: SQLiteConnection
     let now: Int64
 
     func run(
-        _ blobs: [(append: PartitionAppend, blob: UnsealedBlob)], _ idempotency: Idempotency?, _ writer: String,
+        _ blobs: [(append: PartitionAppend, blob: UnsealedBlob?)], _ idempotency: Idempotency?, _ writer: String,
         _ epoch: Int64
     ) throws(LogError) -> (result: AppendResult, places: [BatchCodec.Place]) {
         // A writer that was forgotten has no row.
@@ -349,7 +364,7 @@ struct AppendTransaction {
     }
 
     private func findTopics(
-        _ blobs: [(append: PartitionAppend, blob: UnsealedBlob)], _ idempotency: Idempotency?
+        _ blobs: [(append: PartitionAppend, blob: UnsealedBlob?)], _ idempotency: Idempotency?
     ) throws(LogError) -> [String: Schema.Topic] {
         var topics: [String: Schema.Topic] = [:]
         for (append, _) in blobs { topics[append.partition.topic] = try Schema.known(append.partition, connection) }
@@ -360,7 +375,7 @@ struct AppendTransaction {
     }
 
     /// Returns where the batch is. An append without records uses no offset and no row.
-    private func insert(_ append: PartitionAppend, _ blob: UnsealedBlob, _ topic: Schema.Topic, _ time: Int64)
+    private func insert(_ append: PartitionAppend, _ blob: UnsealedBlob?, _ topic: Schema.Topic, _ time: Int64)
         throws(LogError) -> BatchCodec.Place
     {
         let key: [SQLiteValue] = [.integer(topic.id), .integer(Int64(append.partition.partition))]
@@ -373,9 +388,16 @@ struct AppendTransaction {
             topic: topic.id, partition: Int64(append.partition.partition), firstOffset: first, count: count,
             appendTime: time)
         guard count > 0 else { return place }
-        // Packed records may be more than memory holds, so each set is fetched only now.
-        let blob: UnsealedBlob = if let packed = append.packed { UnsealedBlob(try packed.blob()) } else { blob }
-        try Schema.insert(place, blob.sealed(at: place), connection)
+        if blob == nil, let raw: RawBatch = try log.writeRaw(append.records, at: place, connection) {
+            try Schema.insert(place, raw.stub, size: raw.bytes, connection)
+        } else {
+            // Packed records may be more than memory holds, so each set is fetched only now.
+            let blob: UnsealedBlob =
+                if let packed = append.packed { UnsealedBlob(try packed.blob()) } else {
+                    blob ?? UnsealedBlob(BatchCodec.encode(append.records))
+                }
+            try Schema.insert(place, blob.sealed(at: place), connection)
+        }
         let unneeded = min(append.neededFrom, first)
         if unneeded > earliest, try Schema.deleteFirst(key, below: unneeded, connection) > 0 {
             try connection.run("SELECT min(first) FROM batches WHERE topic = ? AND partition = ?", key) {

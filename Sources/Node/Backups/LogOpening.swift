@@ -69,6 +69,7 @@ struct LogOpening {
         home = try await LogHome.read(log) ?? home
         home.isDrill = false
         home.movedTo = nil
+        home.asksForNodes = nil
         try await beginAsCopy(kind)
         home.inherited = []
         let scratch = ScratchFolder()

@@ -44,18 +44,25 @@ final class SmallPushes: Sendable {
             return waiting[topic] == nil
         }
         // A task of its own, so that a client that goes away does not cancel the records of others.
-        if isFirst { Task { await writeAll(topic) } }
+        guard isFirst else { return }
+        // A lone push stays on its connection's thread, except for the sync. Groups leave that thread to the sockets.
+        Task(executorPreference: LoopExecutor(push.loop)) { [self] in
+            if let group: [Push] = takeGroup(of: topic) { await write(group, to: topic) }
+            if let next: [Push] = takeGroup(of: topic) { Task { await writeAll(topic, from: next) } }
+        }
     }
 
-    private func writeAll(_ topic: String) async {
-        while true {
-            let group: [Push] = waiting.withLock { waiting in
-                let all: [Push] = waiting[topic] ?? []
-                waiting[topic] = all.isEmpty ? nil : Array(all.dropFirst(Self.groupMax))
-                return Array(all.prefix(Self.groupMax))
-            }
-            if group.isEmpty { return }
-            await write(group, to: topic)
+    private func writeAll(_ topic: String, from first: [Push]) async {
+        await write(first, to: topic)
+        while let group: [Push] = takeGroup(of: topic) { await write(group, to: topic) }
+    }
+
+    /// After nil, the next push starts a task.
+    private func takeGroup(of topic: String) -> [Push]? {
+        waiting.withLock { waiting in
+            let all: [Push] = waiting[topic] ?? []
+            waiting[topic] = all.isEmpty ? nil : Array(all.dropFirst(Self.groupMax))
+            return all.isEmpty ? nil : Array(all.prefix(Self.groupMax))
         }
     }
 
@@ -130,5 +137,17 @@ final class SmallPushes: Sendable {
         for same in Dictionary(grouping: answers, by: { ObjectIdentifier($0.push.loop) }).values {
             same[0].push.loop.execute { for (push, answer) in same { push.answer(answer) } }
         }
+    }
+}
+
+/// Runs a task on an event loop, with its calls of actors that have no thread of their own.
+private final class LoopExecutor: TaskExecutor {
+    private let loop: any EventLoop
+
+    init(_ loop: any EventLoop) { self.loop = loop }
+
+    func enqueue(_ job: consuming ExecutorJob) {
+        let job = UnownedJob(job)
+        loop.execute { job.runSynchronously(on: self.asUnownedTaskExecutor()) }
     }
 }

@@ -156,6 +156,8 @@ final class TextRecordParser: RecordParser {
         }
     }
 
+    func useNarrowVectors() { dp_decoder_narrow(decoder) }
+
     /// See ``SourceDecoder/keepDocumentsAsWritten()``.
     func keepDocumentsAsWritten() {
         for index in columns.indices where columns[index].type == .jsonb {

@@ -57,6 +57,9 @@ package final class SourceDecoder {
     /// How many records have taken it.
     package private(set) var quickCount: Int = 0
 
+    /// Before the first record: it reads as on a processor without AVX2. Tests compare that too.
+    package func useNarrowVectors() { (parser as? TextRecordParser)?.useNarrowVectors() }
+
     /// The record's copy in a dead letter is cut to this many bytes.
     package static let deadRecordBytesMax = 4096
     /// The most bytes of a record.

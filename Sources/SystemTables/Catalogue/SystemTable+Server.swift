@@ -174,7 +174,7 @@ extension SystemTable {
     ]
 
     private static let types: [[any Cell]] = CatalogueType.all.map {
-        row(of: $0, in: $0.name == "vector" ? 2200 : 11, owner: nil)
+        row(of: $0, in: 11, owner: nil)
     }
 
     private static func row(of type: CatalogueType, in schema: Int?, owner: String?) -> [any Cell] {

@@ -10,9 +10,10 @@ import Testing
         for seed in seeds {
             var random = RandomRecords(rng: EngineRandom(seed: seed), odd: odd)
             let schema = random.schema(format)
-            let decoders = (0..<3).map { _ in SourceDecoder(schema: schema, partition: 0) }
+            let decoders = (0..<5).map { _ in SourceDecoder(schema: schema, partition: 0) }
             decoders[0].isQuick = false
-            decoders[2].needs = schema.sourceColumns.map { _ in .nothing }
+            for unread in [2, 4] { decoders[unread].needs = schema.sourceColumns.map { _ in .nothing } }
+            for narrow in decoders[3...] { narrow.useNarrowVectors() }
             for _ in 0..<3 {
                 let records = (0..<1 + random.rng.below(60)).map { _ in random.record(schema) }
                 let (general, quick, checked) = (
@@ -27,6 +28,8 @@ import Testing
                 }
                 let refused = general.dead.rawRows
                 #expect(quick.dead.rawRows == refused && checked.dead.rawRows == refused, "seed \(seed)")
+                #expect(decoders[3].decode(records).rows.rawRows == quick.rows.rawRows, "seed \(seed)")
+                #expect(decoders[4].decode(records).dead.rawRows == refused, "seed \(seed)")
                 accepted += general.rows.count
             }
             #expect(decoders.allSatisfy { $0.unknownFields == decoders[0].unknownFields }, "seed \(seed)")
@@ -45,6 +48,43 @@ import Testing
     func oddAndBrokenRecordsGetTheSameVerdicts(_ format: TableSchema.Format, _ odd: Int) {
         let (accepted, quick) = compare(format, odd: odd, seeds: 1_000..<1_700)
         #expect(accepted > 10_000 && quick > accepted / 2)
+    }
+
+    /// Each kind of token meets each border between two blocks of the wide reader, whole and with a changed byte.
+    @Test func unreadDocumentsGetTheSameVerdicts() {
+        var rng = EngineRandom(seed: 7)
+        let letters = ["a", "long text", "ä", "€", "😀", #"\""#, #"\\"#, #"\n"#, #"\ud83d\ude00"#, "{", "]", ":", ","]
+        func blanks() -> String { String(repeating: " ", count: rng.chance(80) ? 0 : rng.pick([1, 1, 2, 70])) }
+        func text() -> String { "\"" + (0..<rng.pick([0, 1, 3, 30])).map { _ in rng.pick(letters) }.joined() + "\"" }
+        func value(_ kind: Int, _ depth: Int) -> String {
+            if kind >= 2 || depth > 3 {
+                return kind == 2 ? text() : rng.pick(["0", "-12.50", "1e5", "true", "false", "null"])
+            }
+            let parts = (0..<rng.below(4)).map { _ in
+                [kind == 0 ? text() + blanks() + ":" : "", blanks(), value(rng.below(4), depth + 1), blanks()].joined()
+            }
+            return [kind == 0 ? "{" : "[", blanks(), parts.joined(separator: ","), kind == 0 ? "}" : "]"].joined()
+        }
+        let schema = TextTable([ColumnSchema(name: "a", type: .jsonb)], .json).schema
+        let decoders = (0..<3).map { _ in SourceDecoder(schema: schema, partition: 0) }
+        for decoder in decoders { decoder.needs = schema.sourceColumns.map { _ in .nothing } }
+        decoders[0].isQuick = false
+        decoders[1].useNarrowVectors()
+        let bytes = Array(#"{}[]:,"\ 0.-et"#.utf8) + [0, 9, 0x80, 0xE2]
+        for _ in 0..<100 {
+            let records = (0..<1000).map { _ in
+                var document = Array(value(rng.below(2), 0).utf8)
+                for _ in 0..<rng.below(3) {
+                    let place = rng.below(document.count)
+                    document.replaceSubrange(
+                        place..<place + rng.below(2), with: rng.chance(70) ? [rng.pick(bytes)] : [])
+                }
+                return Array(#"{"a":"#.utf8) + document + [0x7D]
+            }
+            let refused = decoders.map { $0.decode(records).dead.rawRows }
+            if refused.contains(where: { $0 != refused[0] }) { Issue.record("refused: \(refused.map(\.count))") }
+        }
+        #expect(decoders[1].quickCount == decoders[2].quickCount && (30_000..<80_000).contains(decoders[2].quickCount))
     }
 
     /// Whatever stands behind a record, it is no part of it.

@@ -5,7 +5,7 @@ import Testing
 struct ColdStateTests {
     static let disk = ColdDisk(folder: "/tmp", memoryMax: 0, diskMax: .max / 2) { preconditionFailure("\($0)") }
 
-    private func compare(_ item: StateCases.Case, epochs: Int, size: Int) throws {
+    private func compare(_ item: StateCases.Case, epochs: Int, size: Int, disk: ColdDisk = Self.disk) throws {
         let (cold, hot) = (Cluster(workers: 2, seed: 5), Cluster(workers: 2, seed: 5))
         for cluster in [cold, hot] { try cluster.install(item.nodes, orderedBy: item.orderedBy) }
         guard !cold.workers[0].hotOperators.isEmpty else { return }
@@ -15,8 +15,10 @@ struct ColdStateTests {
         for epoch in 0..<epochs {
             // The second worker has state by then.
             for worker in cold.workers where 2 * worker.index == epoch {
-                for hot in worker.hotOperators { worker.spill(hot.id, to: Self.disk) }
+                for hot in worker.hotOperators { worker.spill(hot.id, to: disk) }
             }
+            // As a snapshot does, this sends hot keys back.
+            if epoch % 4 == 3 { _ = cold.workers[0].stateTables }
             var input: [OperatorID: [(row: Row, weight: Int64)]] = [:]
             for index in changes.indices { input[changes[index].0] = changes[index].1.epoch(size) }
             for cluster in [cold, hot] { cluster.run(input) }
@@ -28,6 +30,12 @@ struct ColdStateTests {
 
     @Test("each operator gives the rows and errors that it gives in memory", arguments: StateCases.all)
     func operators(item: StateCases.Case) throws { try compare(item, epochs: 6, size: 100) }
+
+    @Test("the same with memory for hot keys", arguments: StateCases.all, [1 << 20, 64 << 20])
+    func hotKeys(item: StateCases.Case, memory: Int) throws {
+        let disk = ColdDisk(folder: "/tmp", memoryMax: memory, diskMax: .max / 2) { preconditionFailure("\($0)") }
+        try compare(item, epochs: 10, size: 60, disk: disk)
+    }
 
     private func pairs(_ deltas: [Delta]) -> [Int64: Int64] {
         var found: [Int64: Int64] = [:]

@@ -185,7 +185,7 @@ def test_on_kafka_topics_of_others_stay(broker, cluster, bare, folder, monkeypat
     a.sql(f"CREATE SINK s FROM v WITH (connector = 'kafka', brokers = '{broker.address}', topic = 'test.target')")
     assert [(row["topic"], row["bytes"] > 0) for row in a.sql("TABLE dataprism.unread_topics")] == [("gone", True)]
     for name in "foreign", "inner.theirs", "target":
-        assert "another system" in refusal(a, f'DROP TOPIC "{name}"')
+        assert "ADOPT TOPIC" in refusal(a, f'DROP TOPIC "{name}"')
     b.sql("DROP UNREAD TOPICS")
     assert {name for name in topics(broker) if "_dataprism" not in name and not name.startswith("__")} == {
         "orders", "test.foreign", "test.inner.theirs", "test.target", "test.t"}
@@ -321,7 +321,7 @@ def test_on_kafka_records_of_others_stay(broker, bare, folder):
     bare.extra = ["--snapshots", str(folder / "snapshots")]
     assert "test.orders" in refusal(bare.start(), "CREATE TABLE orders (id int) WITH (retention = '1 second')")
     bare.sql("CREATE TABLE orders (id int); INSERT INTO orders VALUES (1); CREATE TABLE own (id int) WITH (retention = '1 second')")
-    assert "another system" in refusal(bare, "ALTER TABLE orders SET (retention = '1 second')")
-    assert b"another system" in bare.request("POST", "/admin/v1/topics/orders/trim?partition=0&below=1")[2]
+    assert "ADOPT TOPIC" in refusal(bare, "ALTER TABLE orders SET (retention = '1 second')")
+    assert b"ADOPT TOPIC" in bare.request("POST", "/admin/v1/topics/orders/trim?partition=0&below=1")[2]
     assert bare.sql("TABLE orders") == [{"id": 1}]
     bare.sql("ALTER TABLE own SET (retention = '2 seconds')")

@@ -73,9 +73,6 @@ def test_no_error_replaces_an_answer(bare: Bare, serve: Callable) -> None:
     push(bare, "a")
     until("two renewals", lambda: len(requests) > 2)
     assert ask(bare, "TABLE v") == [("a", "good")]
-    bare.sql("CREATE TABLE e (at timestamp, x text) WITH (event_time = 'at')")
-    assert "over a recorded function" in refusal(
-        bare, "CREATE MATERIALIZED VIEW w AS SELECT window_end, max(f(x)) FROM tumble(e, at, INTERVAL '1 hour') GROUP BY 1 EMIT ON WINDOW CLOSE")
 
 
 def test_queries_call_side_by_side(bare: Bare, serve: Callable) -> None:

@@ -210,6 +210,8 @@ def test_each_step_changes_what_its_plan_said(bare: Bare, folder: Path, seed: in
         release = take(team, "apply", team.ask("plan", measure="false")[1]["effects"])
         team.write(rng, number + 1)
         if rng.random() < 0.6:
+            # It lacks the sinks that the release has dropped.
+            assert admin.request("POST", "/admin/v1/snapshots/create")[0] == 200
             take(team, "rollback", team.ask("effects", release)[1]["effects"], release)
             team.parts = parts
             present = admin.sql(f"TABLE {team.name}")

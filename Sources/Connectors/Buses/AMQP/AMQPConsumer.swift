@@ -51,6 +51,21 @@ final class AMQPConsumer: BusConsumer {
 
     func receive() throws(ConnectorError) {
         guard !isCancelled else { throw link.failure("the queue \"\(queue.text)\" was deleted") }
+        do throws(ConnectorError) { try readFrames() } catch {
+            // The answer to the question for the queue's length may come before the broker's notice.
+            guard error.isMissing else { throw error }
+            noteDeletion()
+        }
+    }
+
+    private func noteDeletion() {
+        isCancelled = true
+        messages.addGap(
+            "the broker has ended the reading of the queue \"\(queue.text)\": it was deleted with the messages that it had, or its node has failed"
+        )
+    }
+
+    private func readFrames() throws(ConnectorError) {
         try stream?.checkSilence()
         if .now - asked > .seconds(1) { try ask() }
         var frame: amqp_frame_t = amqp_frame_t()
@@ -66,11 +81,7 @@ final class AMQPConsumer: BusConsumer {
                 backlog = Int64(method.decoded.load(as: amqp_queue_declare_ok_t.self).message_count)
                 // A stream also counts the messages that were read.
                 if stream?.hasOffsets == true { backlog = nil }
-            case AMQP_BASIC_CANCEL_METHOD:
-                isCancelled = true
-                return messages.addGap(
-                    "the broker has ended the reading of the queue \"\(queue.text)\": it was deleted with the messages that it had, or its node has failed"
-                )
+            case AMQP_BASIC_CANCEL_METHOD: return noteDeletion()
             default: break
             }
         }

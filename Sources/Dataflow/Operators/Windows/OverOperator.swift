@@ -71,7 +71,7 @@ final class OverOperator: Operator {
         results.hasLongRows = rows.store.hasLongRows
         for (index, slot) in touched.enumerated() {
             if index % Self.keysAhead == 0 {
-                touched[index...].prefix(Self.keysAhead).withUnsafeBufferPointer { rows.lists.prefetch($0) }
+                touched[index...].prefix(Self.keysAhead).withUnsafeBufferPointer { prefetch($0) }
             }
             partition.move(to: slot)
             findChanges(of: slot)
@@ -93,6 +93,18 @@ final class OverOperator: Operator {
         arrivals = []
         sorted = []
         changes = []
+    }
+
+    private func prefetch(_ slots: UnsafeBufferPointer<Int32>) {
+        rows.lists.prefetch(slots)
+        arrivals.withUnsafeBufferPointer { all in
+            guard let base: UnsafePointer<Arrival> = all.baseAddress else { return }
+            prefetchChains(slots.count) {
+                lastArrivals[Int(slots[$0])]
+            } next: {
+                (base + Int($0)).pointer(to: \.previous).unsafelyUnwrapped
+            }
+        }
     }
 
     /// Sorts a key's arrivals, adds equal ones up, and finds their places in the partition.

@@ -76,11 +76,12 @@ package final class LogSource {
         }
         try scan.connection.run(
             """
-            SELECT first + count, substr(content, 3, 8) FROM batches WHERE id = (
+            SELECT first, count, append_time, content FROM batches WHERE id = (
                 SELECT id FROM batches WHERE topic = ? AND partition = ? AND first < ? ORDER BY first DESC LIMIT 1)
             """, [.integer(span.topic), .integer(span.partition), .integer(span.end)]
         ) { row throws(LogError) in
-            if row.integer(0) == span.end { seal = row.withBlob(1) { $0.reduce(0) { $0 << 8 | Int64($1) } } }
+            let batch: LogScan.Batch = try scan.batch(row, topic: span.topic, partition: span.partition)
+            if batch.end == span.end { seal = batch.content.dropFirst(2).prefix(8).reduce(0) { $0 << 8 | Int64($1) } }
         }
         return seal
     }

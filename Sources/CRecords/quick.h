@@ -1,4 +1,6 @@
 // The quick reader: ordinary records in one pass, without an allocation for a row. See decoder.h.
+// It is compiled twice, into the namespaces that DP_READER names.
+#pragma once
 #include "decoder.h"
 #include "quick_values.h"
 
@@ -6,7 +8,7 @@
 #include <unordered_map>
 #include <utility>
 
-namespace dp {
+namespace dp::DP_READER {
 
 // The commas of a record, its zero bytes, and those beyond ASCII. It looks at 64 bytes at a time.
 class Stops {
@@ -16,9 +18,9 @@ class Stops {
     DP_INLINE void move(const char *at) {
         base = at;
         found = 0;
-        for (unsigned part = 0; part < 64; part += 16) {
-            Block block = load(at + part);
-            found |= uint64_t(bits((block == ',') | (block < 1))) << part;
+        for (unsigned part = 0; part < 64; part += sizeof(Vector)) {
+            Vector bytes = load_vector(at + part);
+            found |= vector_bits((bytes == ',') | (bytes < 1)) << part;
         }
     }
 
@@ -338,14 +340,12 @@ private:
     }
 };
 
-}  // namespace dp
-
-size_t dp_decoder_add_ordinary(dp_decoder *decoder, int is_csv, const char *bytes, size_t size, size_t *position,
-                               const int32_t *lengths, size_t count, size_t record_bytes_max) {
+size_t add_ordinary(dp_decoder *decoder, int is_csv, const char *bytes, size_t size, size_t *position,
+                    const int32_t *lengths, size_t count, size_t record_bytes_max) {
     // The offsets of a column have 32 bits, and a value may be longer than its text.
     constexpr size_t text_bytes_max = UINT32_MAX / 2;
-    if (!decoder->quick) decoder->quick = std::make_shared<dp::QuickReader>(*decoder);
-    dp::QuickReader &reader = *decoder->quick;
+    if (!decoder->quick) decoder->quick = std::make_shared<QuickReader>(*decoder);
+    QuickReader &reader = *static_cast<QuickReader *>(decoder->quick.get());
     decoder->reserve(count);
     size_t unchecked_bytes = record_bytes_max;
     for (size_t index = 0; index < count; index++) {
@@ -368,3 +368,5 @@ size_t dp_decoder_add_ordinary(dp_decoder *decoder, int is_csv, const char *byte
     }
     return count;
 }
+
+}  // namespace dp::DP_READER
