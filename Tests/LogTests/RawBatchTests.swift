@@ -1,5 +1,6 @@
 import Foundation
 import Log
+import Synchronization
 import Testing
 
 /// Large batches in files beside the database. Bugs these would catch: a file that goes before its reader is done, one that
@@ -33,9 +34,9 @@ import Testing
             places: number % 2 == 0 ? [] : [4, 9])
     }
 
-    private func with(_ body: (Rig) async throws -> Void) async throws {
+    private func with(now: @escaping @Sendable () -> Int64 = { 1 }, _ body: (Rig) async throws -> Void) async throws {
         let directory = try TemporaryDirectory()
-        var options = EmbeddedLogOptions(busyMilliseconds: 60_000)
+        var options = EmbeddedLogOptions(now: now, busyMilliseconds: 60_000)
         options.rawBytesMax = 1_000_000
         let log = try EmbeddedLog(directory: directory.path, options: options)
         try await log.createTopic("t", TopicConfiguration(partitions: 1))
@@ -129,7 +130,9 @@ import Testing
     }
 
     @Test func noneIsWrittenBesideAnOlderBuild() async throws {
-        try await with { rig throws in
+        let clock = Mutex<Int64>(1)
+        let now: @Sendable () -> Int64 = { clock.withLock { $0 } }
+        try await with(now: now) { rig throws in
             try await rig.fold()
             // It locks only one byte for its place in the queue.
             let locks = open(rig.directory.path + "/locks", O_RDWR)
@@ -139,7 +142,10 @@ import Testing
             #expect(rig.files.isEmpty)
             close(locks)
             try await rig.append(6..<7)
-            #expect(try await has(0..<7, in: rig.directory))
+            #expect(rig.files.isEmpty, "it may start again")
+            clock.withLock { $0 += 3_600_000_000 }
+            try await rig.append(7..<8)
+            #expect(try await has(0..<8, in: rig.directory))
             #expect(rig.files.count == 1)
         }
     }

@@ -113,6 +113,8 @@ class CreateTable(Step):
         world.add(self.table())
         world.excuse(world.topics.setdefault(self.name, set()) - {self.user}, "the topic had another owner", is_likely=self.user != ADMIN)
         world.topics[self.name].add(self.user)
+        if self.is_archived:
+            world.archived.add(self.name)
 
     def sql(self, world: World) -> str:
         return f"CREATE {statement(world, self.table(), Version())}"
@@ -303,6 +305,7 @@ class SetOption(Step):
     def apply(self, world: World) -> None:
         relation = adjust(world, self.user, self.name)
         assume(relation.kind != TABLE or self.option == relation.retention)
+        world.excuse(self.option == "retention" and world.archived & {self.name, *relation.former_names}, "a former table has left an archive")
         relation.options = {name: value for name, value in (relation.options | {self.option: self.value}).items() if value}
 
     def sql(self, world: World) -> str:

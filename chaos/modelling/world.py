@@ -118,6 +118,8 @@ class World:
     closed: dict[int, list[Row]] = field(default_factory=dict)
     # All owners that tables of each name have had.
     topics: dict[str, set[str]] = field(default_factory=dict)
+    # The first names of all tables that have had an archive.
+    archived: set[str] = field(default_factory=set)
     # The names of dropped views. A release that they have followed may still have a version of them.
     dropped: set[str] = field(default_factory=set)
     expiries: int = 0

@@ -115,10 +115,14 @@ private struct ComparedTable: Counterpart {
         _ columns: [ColumnSchema], _ fields: [TableBinding.Field], in table: RemoteTable, _ role: Role,
         _ link: DatabaseLink
     ) {
-        // Without modifiers, a value that our column has rounded differs.
+        // Without modifiers, a value that our column has rounded differs. A vector needs its own to be read.
         schema = TableSchema(
             name: table.name, topic: "",
-            columns: columns.map { ColumnSchema(name: $0.name, type: $0.type) }, format: .json, connector: "",
+            columns: columns.map { own in
+                var plain = ColumnSchema(name: own.name, type: own.type)
+                if own.modifier?.isVector == true { plain.modifier = .vector(nil) }
+                return plain
+            }, format: .json, connector: "",
             rules: ReadingRules.newest)
         (self.fields, key) = (fields, fields.filter(\.isKey).map(\.place))
         (self.table, self.role, self.link) = (table, role, link)

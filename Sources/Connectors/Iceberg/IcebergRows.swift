@@ -41,8 +41,13 @@ final class IcebergRows {
     private var ownersFields: [JSONTree] {
         let properties: JSONTree = table.metadata["properties"]
         guard properties[Self.fieldsName] != .null || properties[Self.countName] == .null else { return [] }
-        let ids: [Substring] = properties[Self.fieldsName].string?.split(separator: ",") ?? []
-        return table.schema["fields"].elements.filter { !ids.contains($0["id"].json[...]) }
+        // Before the first batch, a sink owns the fields that it has made the table with.
+        let made: JSONTree =
+            properties[Self.keyName] == .null ? .null : table.metadata["schemas"].elements.first ?? .null
+        let ids: [String] =
+            properties[Self.fieldsName].string?.split(separator: ",").map(String.init)
+            ?? made["fields"].elements.map { $0["id"].json }
+        return table.schema["fields"].elements.filter { !ids.contains($0["id"].json) }
     }
 
     /// Those of them that this sink does not write either.

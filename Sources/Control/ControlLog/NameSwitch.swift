@@ -15,7 +15,9 @@ package struct NameSwitch: Sendable {
 
     /// nil if nobody has to wait for anything.
     init?(_ operations: [CatalogOperation], version: Int64, before: CatalogState, after: CatalogState) {
-        guard !operations.onlyCreate, !operations.deployments.isEmpty || operations.versions != nil else { return nil }
+        // Nobody waits for what it creates and drops again.
+        let creates: Bool = operations.deployments.contains { after[$0.relation.id] != nil }
+        guard !operations.onlyCreate, creates || operations.versions != nil else { return nil }
         versions = operations.versions ?? [:]
         self.version = version
         former = operations.named(in: before).filter { after[$0.id]?.name != $0.name }.map {

@@ -266,6 +266,7 @@ final class ColdOperator: Operator {
             operation.flush { _ in }
         }
         large?.change(stores, drop)
+        if let operation: Operator = hot?.operation { DecimalScratch.scoped { drop(operation) } }
         let stored: Int = stateEntries
         let steps: UInt64 = UInt64(max(stored / (2 * max(sweep.rows, stored - min(sweep.stored, stored))), 1))
         let last: UInt64 = sweep.next + min(.max / steps, .max - sweep.next)

@@ -1,4 +1,5 @@
 import Glibc
+import Synchronization
 
 /// Writes batches as a ``RawBatch``, and later folds them into the database.
 extension EmbeddedLog {
@@ -9,6 +10,8 @@ extension EmbeddedLog {
     private static let foldedBytesAtOnce: Int = 32 << 20
     /// So long a stop folds. The next start does the rest.
     private static let closingTime: Duration = .seconds(10)
+    /// So long an older build may take to start again.
+    private static let returnMicroseconds: Int64 = 600_000_000
 
     private var rawFolder: String { path + RawBatch.folderEnding }
 
@@ -23,12 +26,19 @@ extension EmbeddedLog {
         min(options.rawBytesMax - rawBytes, reserve.freeBytes - 2 * options.rawBytesMax, Self.rawAppendBytesMax)
     }
 
+    /// Looks for processes that cannot read raw batches. Returns whether there has been one of late.
+    private func noteOlderBuilds() -> Bool {
+        let now: Int64 = options.now()
+        if opening.hasOlderProcess { rawFrom.store(now + Self.returnMicroseconds, ordering: .relaxed) }
+        return now < rawFrom.load(ordering: .relaxed)
+    }
+
     /// Within the append's transaction. nil if the batch must be compressed after all.
     func writeRaw(_ records: RecordSet, at place: BatchCodec.Place, _ connection: SQLiteConnection) throws(LogError)
         -> RawBatch?
     {
         if try connection.number("PRAGMA user_version") != Self.rawVersion || access(rawFolder, F_OK) != 0 {
-            guard !opening.hasOlderProcess, mkdir(rawFolder, 0o700) == 0 || errno == EEXIST else {
+            guard !noteOlderBuilds(), mkdir(rawFolder, 0o700) == 0 || errno == EEXIST else {
                 return nil
             }
             guard Self.isSynced(rawFolder + "/..") else { return nil }
@@ -69,7 +79,12 @@ extension EmbeddedLog {
 
     /// Deletes the raw files that no batch has any more. Returns false if a reader may still need them.
     package func deleteUnusedFiles() async throws(LogError) -> Bool {
-        guard access(rawFolder, F_OK) == 0 else { return true }
+        _ = noteOlderBuilds()
+        let mayHaveAny: Bool = try await query { connection throws(LogError) in
+            if try connection.number("PRAGMA user_version") == Self.rawVersion { return true }
+            return try !RawBatch.names(beside: connection.path).isEmpty
+        }
+        guard mayHaveAny else { return true }
         // An append writes its files and their rows in one turn, so this sees both or neither.
         let unused: [String] = try await write { [self] connection throws(LogError) in
             var unused: [String] = []
@@ -106,7 +121,9 @@ extension EmbeddedLog {
     func foldBeforeClosing() async {
         let end: ContinuousClock.Instant = .now + Self.closingTime
         do throws(LogError) {
-            while options.rawBytesMax > 0, opening.isFree(.open), .now < end, try await foldRawBatches() {}
+            while options.rawBytesMax > 0, opening.isFree(.open), .now < end {
+                if try await !foldRawBatches(), try await deleteUnusedFiles() { return }
+            }
         } catch {
             // Nothing is lost. The next node folds them.
         }
@@ -120,7 +137,7 @@ extension Checkpoint {
             _ = try copy()
             return try startOver(before: .max / 2)
         } catch  where error.code == .diskFull {
-            // Only these files can make room. A reader that loses one gets an error, and no wrong records.
+            // Only these files can make room. A reader that loses one is told to read again.
             return true
         }
     }

@@ -16,6 +16,8 @@ package final class EmbeddedLog: EventLog {
     let reserve: DiskReserve
     let options: EmbeddedLogOptions
     let recent: RecentBatches = RecentBatches()
+    /// No raw batch is written before this time.
+    let rawFrom = Atomic<Int64>(.min)
     private let isClosed = Atomic<Bool>(false)
 
     /// The version of the tables and blobs. Other versions are refused.

@@ -99,6 +99,9 @@ struct RawBatch {
                 code == EMFILE || code == ENFILE ? .busy : .storage,
                 "cannot read \(database)\(Self.folderEnding)/\(name): \(String(cString: strerror(code)))")
         }
+        if count < 0, try Self.owner(of: name, SQLiteConnection(path: database, isReader: true)) == nil {
+            throw LogError(.busy, "a batch of \(database) was compressed while it was read: read it again")
+        }
         guard count >= bytes, xxh3_inline(blocks.baseAddress, bytes) == number(at: 14) as UInt64 else { return nil }
         let places: [Int32] = stride(from: contentBytes, to: bytes, by: 4).map {
             blocks.loadUnaligned(fromByteOffset: $0, as: Int32.self)

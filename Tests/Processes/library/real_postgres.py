@@ -52,8 +52,8 @@ def real_postgres(settings: Mapping[str, str] | None = None, programs: Path = PR
 def pgvector_programs() -> Path:
     """For `real_postgres`: conda-forge's PostgreSQL with pgvector. It lies where the server's user can run it."""
     place = Path(tempfile.gettempdir(), f"dataprism-pgvector-{os.geteuid()}")
-    if not (place / "lib/vector.so").exists():
+    if not (place / "bin/initdb").exists():
         if not shutil.which("micromamba"):
             pytest.skip("pgvector comes from conda-forge: install micromamba")
-        subprocess.run(["micromamba", "create", "-qy", "-p", place, "-c", "conda-forge", "pgvector"], check=True)
+        subprocess.run(["micromamba", "create", "-qy", "-p", place, "-c", "conda-forge", "pgvector", "postgresql"], check=True)
     return place / "bin"

@@ -69,8 +69,9 @@ def interrupt(*_: object) -> NoReturn:
 
 
 def seconds(item: pytest.Item) -> float:
-    mark = item.get_closest_marker("seconds")
-    return mark.args[0] if mark else 10
+    """The mark of a parameter counts before that of its function."""
+    marks = [*(item.callspec.marks if hasattr(item, "callspec") else []), *item.iter_markers()]
+    return next((mark.args[0] for mark in marks if mark.name == "seconds"), 10)
 
 
 @pytest.hookimpl(trylast=True)

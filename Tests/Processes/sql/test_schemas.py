@@ -411,3 +411,11 @@ def test_rights_on_schemas(bare):
     bob.refusal("CREATE TABLE ours.w (a int)")
     assert "owns schema bob" in admin.refusal("DROP USER bob", 409)
     admin.sql("REASSIGN OWNED BY bob TO admin; DROP USER bob")
+
+
+def test_a_rename_does_not_wait_for_a_view_that_its_transaction_drops_again(db):
+    db.execute("CREATE TABLE t (a int); CREATE VIEW before AS TABLE t")
+    db.execute("BEGIN; CREATE MATERIALIZED VIEW m AS TABLE t; DROP MATERIALIZED VIEW m; ALTER VIEW before RENAME TO after; COMMIT")
+    assert db.execute("TABLE after").fetchall() == []
+    with pytest.raises(psycopg.errors.UndefinedTable):
+        db.execute("TABLE before")

@@ -52,8 +52,8 @@ def test_beside_pgvector(db):
         for own in (db, peer):
             fill(own)
         for query in [
-            *(f"SELECT id FROM items ORDER BY v {symbol} (SELECT v FROM items WHERE id = 3) LIMIT 10" for symbol in DISTANCES),
-            "SELECT v + v, v - v, v * v, v::text, v::real[], vector_dims(v), round(vector_norm(v)::numeric, 6), l2_normalize(v), coalesce(v, v) FROM items ORDER BY v",
+            *(f"SELECT id FROM items ORDER BY items.v {symbol} (SELECT v FROM items WHERE id = 3) LIMIT 10" for symbol in DISTANCES),
+            "SELECT v + v, v - v, v * v, v::text, v::real[], vector_dims(v), round(vector_norm(v)::numeric, 6), l2_normalize(v), coalesce(v, v) FROM items ORDER BY items.v",
             "SELECT ('[0,0]'::vector <=> '[1,1]')::text, ARRAY[1,2]::vector = '[1, 2]', '[1]'::vector || '[2]'::vector, pg_typeof('[1]'::vector)::text",
             "SELECT format_type(atttypid, atttypmod) FROM pg_attribute WHERE attrelid = 'items'::regclass AND attnum = 2",
         ]:
@@ -62,4 +62,4 @@ def test_beside_pgvector(db):
                        database = 'dataprism', table = 'copied')""")
         until("the table", lambda: peer.execute("SELECT to_regclass('copied')").fetchone()[0])
         until("the rows", lambda: not peer.execute("TABLE items EXCEPT TABLE copied").fetchall())
-        assert db.execute("VERIFY out").fetchone()[1] == "equal"
+        assert (found := db.execute("VERIFY out").fetchone())[1] == "equal", str(found)
