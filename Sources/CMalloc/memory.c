@@ -15,8 +15,11 @@ void *memory_reserve(size_t bytes) {
     enum { block_bytes = 1 << 20, blocks_max = 48 };
     void *blocks[blocks_max];
     size_t count = 0;
+    // If the limits are not set yet, this teaches the allocator to take such blocks from the heap.
+    free(memory_uncharged(2 * block_bytes));
     while (count < blocks_max && count * block_bytes < bytes && (blocks[count] = memory_uncharged(block_bytes)) != NULL) count++;
-    void *end = malloc(64);
+    // A new small block could lie in any gap. This one stays at the end.
+    void *end = count > 0 ? realloc(blocks[--count], 64) : NULL;
     while (count > 0) free(blocks[--count]);
     return end;
 }

@@ -36,8 +36,11 @@ struct RawBatch {
     /// With the stub's hash, a batch never gets the name of one that was rolled back.
     var name: String { "\(place.topic)-\(place.partition)-\(place.firstOffset)-\((number(at: 2) as UInt64) >> 1)" }
 
-    private static func blocks(for bytes: Int) -> UnsafeMutableRawBufferPointer {
-        .allocate(byteCount: (bytes + blockBytes - 1) / blockBytes * blockBytes, alignment: blockBytes)
+    /// Aligned blocks within a plain allocation. The allocator does not use its own aligned ones again, so each would get new pages.
+    private static func blocks(for bytes: Int) -> (UnsafeMutableRawBufferPointer, within: UnsafeMutableRawPointer) {
+        let count: Int = (bytes + blockBytes - 1) / blockBytes * blockBytes
+        let memory: UnsafeMutableRawPointer = .allocate(byteCount: count + blockBytes, alignment: 1)
+        return (.init(start: memory + (-Int(bitPattern: memory) & (blockBytes - 1)), count: count), memory)
     }
 
     /// Goes past the kernel's cache, if the file system can.
@@ -50,8 +53,8 @@ struct RawBatch {
     /// Writes and syncs the file, but not its folder. nil if that fails.
     init?(writing records: RecordSet, at place: BatchCodec.Place, beside database: String) {
         let contentBytes: Int = 8 * records.count + records.bytes.count
-        let blocks: UnsafeMutableRawBufferPointer = Self.blocks(for: contentBytes + 4 * records.places.count)
-        defer { blocks.deallocate() }
+        let (blocks, memory) = Self.blocks(for: contentBytes + 4 * records.places.count)
+        defer { memory.deallocate() }
         var end: Int = 0
         func add(_ part: UnsafeRawBufferPointer) {
             UnsafeMutableRawBufferPointer(rebasing: blocks[end...]).copyMemory(from: part)
@@ -89,8 +92,8 @@ struct RawBatch {
     private func withContent<Value>(
         beside database: String, _ body: (UnsafeRawBufferPointer, _ places: [Int32]) -> Value?
     ) throws(LogError) -> Value? {
-        let blocks: UnsafeMutableRawBufferPointer = Self.blocks(for: bytes)
-        defer { blocks.deallocate() }
+        let (blocks, memory) = Self.blocks(for: bytes)
+        defer { memory.deallocate() }
         let file: Int32 = open(beside: database, O_RDONLY)
         defer { if file >= 0 { close(file) } }
         let count: Int = file < 0 ? -1 : read(file, blocks.baseAddress, blocks.count)
