@@ -37,16 +37,23 @@ package struct VectorBytes {
 
     /// The order of additions is fixed, so all processors give the same bits.
     @inline(__always)
-    private func sum(_ other: VectorBytes, _ term: (SIMD16<Float>, SIMD16<Float>) -> SIMD16<Float>) -> Double {
-        var sums: SIMD16<Float> = .zero
-        for block in 0..<count / 16 {
-            sums += term(
-                values.loadUnaligned(fromByteOffset: 64 &* block, as: SIMD16<Float>.self),
-                other.values.loadUnaligned(fromByteOffset: 64 &* block, as: SIMD16<Float>.self))
+    private func sum(_ other: VectorBytes, _ term: (SIMD4<Float>, SIMD4<Float>) -> SIMD4<Float>) -> Double {
+        @inline(__always) func part(_ offset: Int) -> SIMD4<Float> {
+            term(
+                values.loadUnaligned(fromByteOffset: offset, as: SIMD4<Float>.self),
+                other.values.loadUnaligned(fromByteOffset: offset, as: SIMD4<Float>.self))
         }
-        var total: Float = sums.sum()
+        // A wider type would not stay in registers.
+        var sums: (SIMD4<Float>, SIMD4<Float>, SIMD4<Float>, SIMD4<Float>) = (.zero, .zero, .zero, .zero)
+        for block in 0..<count / 16 {
+            sums.0 += part(64 &* block)
+            sums.1 += part(64 &* block &+ 16)
+            sums.2 += part(64 &* block &+ 32)
+            sums.3 += part(64 &* block &+ 48)
+        }
+        var total: Float = (sums.0 + sums.1 + sums.2 + sums.3).sum()
         for place in count & ~15..<count {
-            total += term(SIMD16(repeating: self[place]), SIMD16(repeating: other[place]))[0]
+            total += term(SIMD4(repeating: self[place]), SIMD4(repeating: other[place]))[0]
         }
         return Double(total)
     }
