@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from node import free_port
 from support import PATIENCE_SECONDS, Bare, until
-from test_plugins import ask, refusal
+from test_plugins import ask
 from test_python import written
 from test_recorded import push, settled
 from werkzeug import Request, Response
