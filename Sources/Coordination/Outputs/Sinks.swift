@@ -289,6 +289,17 @@ internal import Logging
         return found
     }
 
+    /// By name, the epoch up to which the present version of a sink has written all changes.
+    func writtenEpochs() async -> [String: Epoch] {
+        var found: [String: Epoch] = [:]
+        for case let task? in runs.values.map(\.task) {
+            let (written, _) = await task.reach
+            guard let written, written.input == task.sink.input else { continue }
+            if let name: String = state.catalog[task.sink.relation]?.name { found[name] = written.epoch }
+        }
+        return found
+    }
+
     /// How far the sinks with a task have written.
     func reaches() async -> [RelationID: SinkReach] {
         var found: [RelationID: SinkReach] = [:]

@@ -177,6 +177,9 @@ extension Coordinator {
         if snapshots.store != nil { _ = try await makeSnapshot() }
     }
 
+    /// On the driver: the epoch up to which each sink has written all changes.
+    package func writtenEpochs() async -> [String: Epoch] { await sinks.writtenEpochs() }
+
     /// Makes a whole snapshot, and deletes all that have state from before now. Returns whether their files are gone.
     package func replaceSnapshots() async throws(CoordinationError) -> Bool {
         guard let store: SnapshotStore = snapshots.store else { return true }

@@ -140,16 +140,24 @@ struct Eraser: Sendable {
 
     /// What a sink has not written is in snapshots too. Waits for a while, and returns those that stay behind.
     private func laggingSinks() async -> [String] {
-        let began: ContinuousClock.Instant = .now
-        var open: [String] = catalog.sinks(over: erasure.topic).map { catalog.name(of: $0.relation) }
-        guard !open.isEmpty else { return [] }
-        await coordinator.statusNews().wait(atMost: Self.waitLimit) {
-            let status: PipelineStatus = await coordinator.status()
-            open.removeAll { name in
-                let lag: Duration = .microseconds(status.connectors[name]?.lag ?? 0)
-                return status.backlogs?[name]?.rows ?? 0 == 0 || lag > .zero && lag * 2 < .now - began
+        let sinks: [SinkDefinition] = catalog.sinks(over: erasure.topic)
+        guard let interval: Duration = sinks.map({ coordinator.connectors.interval(of: $0) }).max() else { return [] }
+        var open: [String] = sinks.map { catalog.name(of: $0.relation) }
+        let epoch: Epoch = await coordinator.status().committedEpoch
+        // A busy sink always has a backlog. It has written the deletions with this batch, and forgets them with the next.
+        var reached: [String: Epoch] = [:]
+        for limit in [Self.waitLimit, interval] {
+            await coordinator.statusNews().wait(atMost: limit) {
+                let status: PipelineStatus = await coordinator.status()
+                let written: [String: Epoch] = await coordinator.writtenEpochs().filter { $0.value >= epoch }
+                reached.merge(written) { first, _ in first }
+                open.removeAll { name in
+                    let rows: Int = status.backlogs?[name]?.rows ?? 0
+                    return rows == 0 || written[name] != nil && written[name] != reached[name]
+                }
+                return open.isEmpty
             }
-            return open.isEmpty
+            if open.isEmpty || open.contains(where: { reached[$0] == nil }) { break }
         }
         return open
     }

@@ -4,6 +4,7 @@ import contextlib
 import json
 import sqlite3
 import subprocess
+import time
 from pathlib import Path
 
 import psycopg
@@ -144,6 +145,23 @@ def test_sinks_old_versions_and_earlier_epochs_lose_the_rows(bare: Bare) -> None
 
 def erasures(node: Node) -> list[object]:
     return [row["state"] for row in node.sql("SELECT state FROM dataprism.releases WHERE source = 'ERASE t'")]
+
+
+def test_an_erasure_waits_for_a_sink_that_is_never_idle(bare: Bare) -> None:
+    def answer(_: object) -> tuple[int, str]:
+        time.sleep(1)
+        bare.sql("INSERT INTO other VALUES ('Cy'); TABLE v")
+        return 200, ""
+
+    target = Server(answer)
+    bare.start().sql(f"""CREATE TABLE t (name text); CREATE TABLE other (name text); INSERT INTO t VALUES ('{NAME}'), ('Bob');
+        CREATE MATERIALIZED VIEW v AS SELECT name, count(*) FROM (TABLE t UNION ALL TABLE other) u GROUP BY 1;
+        CREATE SINK out FROM v WITH (connector = 'http', url = '{target.url}', interval = '50 milliseconds')""")
+    until("two batches", lambda: len(target.requests) > 1)
+    bare.sql(f"ERASE FROM t WHERE {WHERE} CONFIRM", timeout=120)
+    until("its end", lambda: erasures(bare) == ["erased"])
+    target.answer = lambda _: (200, "")
+    check_gone(bare, {"TABLE t": [{"name": "Bob"}]})
 
 
 def test_an_erasure_waits_for_a_sink_and_says_so(bare: Bare) -> None:
