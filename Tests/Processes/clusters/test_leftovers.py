@@ -185,7 +185,7 @@ def test_on_kafka_topics_of_others_stay(broker, cluster, bare, folder, monkeypat
     a.sql(f"CREATE SINK s FROM v WITH (connector = 'kafka', brokers = '{broker.address}', topic = 'test.target')")
     assert [(row["topic"], row["bytes"] > 0) for row in a.sql("TABLE dataprism.unread_topics")] == [("gone", True)]
     for name in "foreign", "inner.theirs", "target":
-        assert "ADOPT TOPIC" in refusal(a, f'DROP TOPIC "{name}"')
+        assert "another system" in refusal(a, f'DROP TOPIC "{name}"')
     b.sql("DROP UNREAD TOPICS")
     assert {name for name in topics(broker) if "_dataprism" not in name and not name.startswith("__")} == {
         "orders", "test.foreign", "test.inner.theirs", "test.target", "test.t"}
