@@ -138,15 +138,27 @@ import Testing
                 try Task.checkCancellation()
             }
         }
+        /// After a start, views that no snapshot has are still being built. A client is told to wait for them.
+        @Sendable func begin(_ session: SQLSession, _ news: News) async throws {
+            while true {
+                do {
+                    try await session.execute(work.statement)
+                    return
+                } catch {
+                    guard "\(error)".contains("wait until it is built"), !Task.isCancelled else { throw error }
+                }
+                _ = await news.next(within: .milliseconds(200))
+            }
+        }
         let countdown = Countdown()
         try await node(folder, mutant, countdown) { session, log, news in
             for text in Self.tables + work.before { try await session.execute(text) }
             countdown.left.withLock { $0 = point }
-            try await session.execute(work.statement)
+            try await begin(session, news)
             try await finish(session, log, news)
         }
         try await node(folder, mutant, Countdown()) { session, log, news in
-            if try await session.rows(of: work.wasTaken).isEmpty { try await session.execute(work.statement) }
+            if try await session.rows(of: work.wasTaken).isEmpty { try await begin(session, news) }
             try await finish(session, log, news)
         }
         return countdown.isOver
