@@ -90,7 +90,7 @@ let package = Package(
             swiftSettings: strict),
         .target(name: "Values", swiftSettings: strict + unchecked + inlined),
         .target(
-            name: "Functions", dependencies: ["Values", "CCrypto", "CMalloc", "CRE2", "CUTF8Proc"],
+            name: "Functions", dependencies: ["Values", "CCrypto", "CMalloc", "CRE2", "CRecords", "CUTF8Proc"],
             swiftSettings: strict + unchecked),
         .target(name: "Plans", dependencies: ["Values"], swiftSettings: strict),
         .target(name: "Catalog", dependencies: ["Values", "Plans"], swiftSettings: strict),
@@ -220,7 +220,7 @@ let package = Package(
         .testTarget(
             name: "SQLTests", dependencies: ["Connectors", "Actors", "SQL", "Dataflow"], swiftSettings: strict + plain),
         .testTarget(
-            name: "DataflowTests", dependencies: ["Dataflow", "Reading", "CXXHash"],
+            name: "DataflowTests", dependencies: ["Dataflow", "Reading", "CRecords", "CXXHash"],
             exclude: [
                 "Expressions/cases.tsv", "Expressions/type_cases.tsv", "Expressions/generate_cases.py",
                 "Expressions/generate_type_cases.py", "Expressions/json_cases.tsv",

@@ -23,7 +23,12 @@ class GeneralJSON;
 
 // The quick reader for all processors, and for those with AVX2.
 namespace narrow { decltype(dp_decoder_add_ordinary) add_ordinary; }
-namespace wide { decltype(dp_decoder_add_ordinary) add_ordinary; }
+namespace wide {
+decltype(dp_decoder_add_ordinary) add_ordinary;
+decltype(dp_translate) translate;
+decltype(dp_text_characters) text_characters;
+decltype(dp_text_case) text_case;
+}
 
 // What the value of a deletion mark says: true or 1, also as a string, deletes.
 inline dp_mark mark_of(std::string_view text) {

@@ -1,4 +1,4 @@
-// The quick reader for processors with AVX2.
+// All that needs a processor with AVX2.
 #ifdef __x86_64__
 // All shared headers come first. Otherwise the linker could choose their wide copies for all processors.
 #include "decoder.h"
@@ -13,5 +13,7 @@
 #define DP_WIDE
 #pragma clang attribute push(__attribute__((target("avx2,bmi,bmi2,pclmul"))), apply_to = function)
 #include "quick.h"
+#include "wide_csv.h"
+#include "wide_texts.h"
 #pragma clang attribute pop
 #endif

@@ -21,6 +21,11 @@ struct Chunk {
         const __m256i wanted = _mm256_set1_epi8(byte), more = _mm256_set1_epi8(added);
         return join(_mm256_cmpeq_epi8(low | more, wanted), _mm256_cmpeq_epi8(high | more, wanted));
     }
+    DP_INLINE uint64_t digits() const {
+        // This makes them the ten lowest bytes.
+        const __m256i shift = _mm256_set1_epi8(128 - '0'), bound = _mm256_set1_epi8(-128 + 10);
+        return join(_mm256_cmpgt_epi8(bound, _mm256_add_epi8(low, shift)), _mm256_cmpgt_epi8(bound, _mm256_add_epi8(high, shift)));
+    }
     // Backslashes, control characters and bytes beyond ASCII.
     DP_INLINE uint64_t unusual() const {
         const __m256i blank = _mm256_set1_epi8(' '), backslash = _mm256_set1_epi8('\\');

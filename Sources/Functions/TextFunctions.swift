@@ -1,4 +1,5 @@
 internal import CMalloc
+internal import CRecords
 import Glibc
 
 /// Functions of text. Lengths and positions count characters (code points), as PostgreSQL's do.
@@ -272,6 +273,9 @@ enum TextFunctions {
     @inline(__always)
     static func characters(_ text: Bytes) -> Int {
         guard let base = UnsafeRawPointer(text.baseAddress) else { return 0 }
+        if text.count >= Int(DP_WIDE_BYTES), case let count = dp_text_characters(base, text.count), count >= 0 {
+            return count
+        }
         var continuing = 0
         var position = 0
         // Handles eight bytes at a time: a continuation byte has the top bit set and the next one clear.
@@ -306,19 +310,22 @@ enum TextFunctions {
     /// The characters `from ..< to` (from 0), as far as the text has them.
     static func slice(_ text: Bytes, _ from: Int, _ to: Int) -> Bytes {
         guard to > from, to > 0 else { return Bytes(start: nil, count: 0) }
-        var start = 0
-        var index = 0
-        while index < from, start < text.count {
-            start = after(text, start)
-            index += 1
+        let start: Int = after(text, 0, characters: max(from, 0))
+        return Bytes(rebasing: text[start..<after(text, start, characters: to - max(from, 0))])
+    }
+
+    /// Where so many characters from `start` on end, or else the text.
+    @inline(__always)
+    private static func after(_ text: Bytes, _ start: Int, characters count: Int) -> Int {
+        var (position, left): (Int, Int) = (start, count)
+        while left > 0 {
+            // Each takes at least a byte.
+            guard left < text.count - position else { return text.count }
+            let end: Int = after(text, position + left - 1)
+            left -= characters(Bytes(rebasing: text[position..<end]))
+            position = end
         }
-        if to == .max { return Bytes(rebasing: text[start...]) }
-        var end = start
-        while index < to, end < text.count {
-            end = after(text, end)
-            index += 1
-        }
-        return Bytes(rebasing: text[start..<end])
+        return position
     }
 
     /// The first position of `part` at or after `from`.

@@ -1,3 +1,5 @@
+internal import CRecords
+
 /// Upper and lower case by Unicode's simple mappings, which turn one character into one character.
 enum UnicodeCase {
     /// The mappings of all planes that have letters with case (everything below U+1F000), built on first use.
@@ -14,6 +16,9 @@ enum UnicodeCase {
         let target = out.reserve(text.count)
         let first: UInt8 = isUpper ? 0x61 : 0x41
         guard let source: UnsafeRawPointer = UnsafeRawPointer(text.baseAddress) else { return }
+        if text.count >= Int(DP_WIDE_BYTES), dp_text_case(source, text.count, isUpper, target) {
+            return out.advance(text.count)
+        }
         let ones: UInt64 = 0x0101_0101_0101_0101
         var seen: UInt64 = 0
         var position: Int = 0

@@ -146,6 +146,24 @@ size_t dp_split(const char *record, size_t length, char delimiter, char quote, b
 size_t dp_respell(const char *record, size_t length, char delimiter, char decimal, const bool *is_number, size_t count, char *row);
 size_t dp_respell_room(size_t length, size_t count);
 
+typedef struct {
+    char delimiter, decimal;
+    bool has_quotes;
+    size_t count;
+    // One bit for each of the first 64 fields: whether it is a number to convert. No later one may be.
+    uint64_t numbers;
+} dp_spelling;
+
+// As dp_respell, but with AVX2, and only if no byte has to move. Fields may be in double quotes. Returns 0 without AVX2.
+size_t dp_translate(const char *record, size_t length, const dp_spelling *spelling, char *row);
+
+// The next two need a text of at least this many bytes.
+#define DP_WIDE_BYTES 32
+// Counts the characters of UTF-8. Returns -1 without AVX2.
+ptrdiff_t dp_text_characters(const void *text, size_t size);
+// Writes ASCII in upper or lower case. Returns false without AVX2, or for other text.
+bool dp_text_case(const void *text, size_t size, bool is_upper, void *target);
+
 #ifdef __cplusplus
 }
 #endif

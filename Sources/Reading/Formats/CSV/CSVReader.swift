@@ -28,6 +28,8 @@ final class CSVReader: RecordReader {
     private let folderTexts: [[UInt8]?]
     /// If only delimiters and numbers differ from the log's form: whether each field is a number to convert. Else it is empty.
     private var respelled: [Bool] = []
+    /// The same for the wide code, if it can take the layout.
+    private var spelling: dp_spelling?
 
     init(_ layout: InputLayout, rules: Int = ReadingRules.newest) {
         self.layout = layout
@@ -45,6 +47,11 @@ final class CSVReader: RecordReader {
             layout.columns.indices.allSatisfy({ layout.columns[$0].field == $0 })
         else { return }
         respelled = layout.columns.map { convertsNumbers && $0.kind == .number }
+        guard !respelled.dropFirst(64).contains(true), layout.delimiter != 0x22 else { return }
+        spelling = dp_spelling(
+            delimiter: CChar(truncatingIfNeeded: layout.delimiter), decimal: CChar(truncatingIfNeeded: layout.decimal),
+            has_quotes: layout.quote != 0, count: respelled.count,
+            numbers: respelled.reversed().reduce(0) { $0 << 1 | ($1 ? 1 : 0) })
     }
 
     deinit {
@@ -173,6 +180,8 @@ final class CSVReader: RecordReader {
         guard !respelled.isEmpty, let text: UnsafeRawPointer = record.baseAddress else { return false }
         rowBytes = 0
         let target: UnsafeMutablePointer<UInt8> = room(dp_respell_room(record.count, respelled.count))
+        if var spelling: dp_spelling = spelling { rowBytes = dp_translate(text, record.count, &spelling, target) }
+        if rowBytes > 0 { return true }
         rowBytes = dp_respell(
             text, record.count, CChar(truncatingIfNeeded: layout.delimiter), CChar(truncatingIfNeeded: layout.decimal),
             respelled, respelled.count, target)
