@@ -16,7 +16,7 @@ GROUPS = {
     "transport": "ClusterTests",
 }
 # The first tier takes the first cases of those that the second one has.
-FEWER_CASES = {"ORACLE_PIPELINES": "20", "ORACLE_VIEWS": "150", "ANALYSTS": "3", "SIMULATION_SEEDS": "30"}
+FEWER_CASES = {"ORACLE_PIPELINES": "10", "ORACLE_VIEWS": "60", "ANALYSTS": "6", "SIMULATION_SEEDS": "15"}
 
 
 def modules(*groups):

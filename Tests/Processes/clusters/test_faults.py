@@ -68,5 +68,6 @@ def test_cluster_with_state_on_disk(monkeypatch):
 
 
 @pytest.mark.seconds(30)
+@pytest.mark.long
 def test_cluster_on_kafka():
     chaos("--log=kafka", "--nemesis=kill-coordinator,join", "--parts=none")
