@@ -317,7 +317,8 @@ enum TextFunctions {
     /// Where so many characters from `start` on end, or else the text.
     @inline(__always)
     private static func after(_ text: Bytes, _ start: Int, characters count: Int) -> Int {
-        var (position, left): (Int, Int) = (start, count)
+        var position: Int = start
+        var left: Int = count
         while left > 0 {
             // Each takes at least a byte.
             guard left < text.count - position else { return text.count }

@@ -31,7 +31,8 @@ import Testing
         var rng = EngineRandom(seed: 69)
         var translated = 0
         for _ in 0..<20_000 {
-            let (delimiter, decimal) = (rng.pick([",", ";", "|", "\t"]), rng.pick([".", ".", ",", "\0"]))
+            let delimiter = rng.pick([",", ";", "|", "\t"])
+            let decimal = rng.pick([".", ".", ",", "\0"])
             let isNumber = (0..<rng.pick([1, 2, 5, 16, 70])).map { $0 < 64 && rng.chance(40) }
             let spelling = dp_spelling(
                 delimiter: delimiter.utf8CString[0], decimal: decimal.utf8CString[0], has_quotes: rng.chance(90),

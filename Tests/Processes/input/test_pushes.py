@@ -112,3 +112,26 @@ def test_update_with_a_deep_document_goes_to_the_partition_of_its_key(node):
     assert all(answer["accepted"] == 1 for answer in places[1])
     flat, nested = ([answer["offsets"][0]["partition"] for answer in answers] for answers in places)
     assert flat == nested and len(set(flat)) > 1
+
+
+def test_names_that_look_like_values_are_a_header(node):
+    cases = [
+        ("city text, q1 int, name text", None, "name,q1,city\nx,2,y", "y 2 x"),
+        ("q1 int, q2 int, q3 int", None, "Q3,Q2,Q1\n3,2,1", "1 2 3"),
+        ("q1 int, q2 int, q3 int", True, "q9,q2,q3\n1,2,3", "1 2 3"),
+        ("paid boolean, sent boolean", None, "sent,paid\nt,f", "f t"),
+        ("name text, doc jsonb", None, "doc,name\n7,x", "x 7"),
+        ("a char(1), b char(1)", None, "b,a\nx,y", "y x"),
+        ('name text, "2025" int, "2026" int', None, "name,2026,2025\nx,6,5", "x 5 6"),
+        ('"1" int, "2" int', True, "2,1\n6,5", "5 6"),
+        # These have no header.
+        ('"1" int, "2" int', None, "2,1", "2 1"),
+        ("t text, ok boolean", None, ",t", "t"),
+        ("name text, kind text, size int", None, "kind,name,5", "kind name 5"),
+    ]
+    node.deploy("".join(f"CREATE TABLE t{number} ({columns}) WITH (format = 'csv'{', header = true' if header else ''});\n"
+                        for number, (columns, header, *_) in enumerate(cases)))
+    for number, (columns, _, text, expected) in enumerate(cases):
+        answer = json.loads(node.request("POST", f"/topics/t{number}/records", text.encode(), {"Content-Type": "text/csv"})[2])
+        names = ", ".join(column.split()[0] for column in columns.split(", "))
+        assert node.sql(f"SELECT concat_ws(' ', {names}) AS line FROM t{number}", after=answer["token"]) == [{"line": expected}], text

@@ -183,7 +183,17 @@ struct CSVLayoutFinder {
     /// Whether a record has values that fit columns of types other than text.
     private func isData(_ record: [FieldText]) -> Bool {
         guard fits(record, count: nil, fields: nil) else { return false }
-        return zip(record, schema.columns).contains { !$0.isBlank && $1.type != .text }
+        let values: [FieldText] = zip(record, schema.columns).filter { !$0.isBlank && $1.type != .text }.map(\.0)
+        if values.isEmpty { return false }
+        let hasNumberAsName: Bool = schema.columns.contains { $0.name.first?.isNumber == true }
+        if !hasNumberAsName, values.contains(where: { $0.bytes[0] &- 0x30 <= 9 }) { return true }
+        // Names may look like values: `q1` like a number, and `paid` like a boolean. `2026` is one, unless a header is expected.
+        let columns: [String] = schema.columns.map(\.name) + (schema.lineage?.fields.aliases ?? [:]).keys
+        let words: Set<String> = Set(columns.map(HeaderMatch.word)).subtracting([""])
+        var names: Set<String> = Set(record.map(\.string)).filter { words.contains(HeaderMatch.word($0)) }
+        if options.header != true, names.count < 2 || !names.joined().contains(where: \.isLetter) { names = [] }
+        if options.header == true, 2 * names.count > record.count { return false }
+        return values.contains { !names.contains($0.string) }
     }
 
     /// Whether a record may belong to the table, judging by the number and the look of its fields.
