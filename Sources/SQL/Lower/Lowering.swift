@@ -252,7 +252,8 @@ final class Lowering {
         if placement == .anywhere, case .keyed(let lists) = input.placement, let list = lists.first {
             result.unplaced = (
                 id,
-                { [self] in
+                // The stand-ins keep such results.
+                { [unowned self] in
                     let place = list.map { Expression.column($0, type: input.types[$0]) }
                     return (project(input, expressions + place), Array(types.count..<types.count + list.count))
                 }

@@ -272,16 +272,21 @@ def test_indexes_that_a_start_has_sorted_find_the_same_rows(bare):
     assert [bare.sql(query) for query in queries[::2]] == [[{"id": 1}]] * len(keys)
 
 
-def test_statements_without_a_time_limit_leave_no_memory(db, bare):
+@pytest.mark.parametrize("count, text", [
+    (2000, "SELECT {}"),
+    (300, "EXPLAIN CREATE MATERIALIZED VIEW v AS SELECT {} AS c, * FROM (SELECT count(*) + 1 AS n FROM t GROUP BY a) x JOIN t ON t.b < x.n"),
+], ids=["constant", "join"])
+def test_statements_without_a_time_limit_leave_no_memory(db, bare, count, text):
     def kilobytes_after(statements):
         for number in range(statements):
-            db.execute(f"SELECT {number}")
+            db.execute(text.format(number))
         with open(f"/proc/{bare.process.pid}/status") as status:
             return next(int(line.split()[1]) for line in status if line.startswith("RssAnon"))
 
     # Heaps grow in steps until they fit the work. A timer that stays would add 800 bytes for each statement.
     db.execute("SET statement_timeout = 0")
-    until("2,000 statements that take no memory", lambda: -kilobytes_after(2000) + kilobytes_after(2000) < 400)
+    db.execute("CREATE TABLE t (a int, b int)")
+    until(f"{count} statements that take no memory", lambda: -kilobytes_after(count) + kilobytes_after(count) < 400)
 
 
 def test_a_start_builds_the_many_relations_that_its_snapshot_lacks(bare, db):

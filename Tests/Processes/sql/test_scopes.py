@@ -35,7 +35,8 @@ def test_nested_queries(bare, postgres, seeds):
         both.run("TRUNCATE p, q, r;" + ";".join(changes(dice) for _ in range(4)))
         for seed in range(first, first + 10):
             query = nested_query(seed)
-            expected = answer(both.theirs, query)
+            # A few queries join so often that PostgreSQL would take hours.
+            expected = answer(both.theirs, f"SET LOCAL statement_timeout = '1s'; {query}")
             if not isinstance(expected, Counter):
                 tally["PostgreSQL refuses"] += 1
             elif compare(seed, query, expected) and compare(seed, f"CREATE MATERIALIZED VIEW v{seed} AS {query}", "CREATE MATERIALIZED VIEW"):
