@@ -24,7 +24,7 @@ def test_the_adapter(bare: Bare, folder: Path, file: str) -> None:
 @pytest.mark.alone
 @pytest.mark.seconds(600)
 def test_a_hundred_models_run_fifty_times_under_readers(bare: Bare, folder: Path) -> None:
-    printed = tools.output(tools.python("dbt"), TESTS / "many_runs.py", address(bare.start()), bare.data, home=folder / "project")
+    printed = tools.output(tools.python("dbt"), TESTS / "many_runs.py", address(bare.start()), bare.url, bare.data, home=folder / "project")
     print(printed)
     found = json.loads(printed.splitlines()[-1])
     assert found["reads"] > 100 and found["failed reads"] == []

@@ -1,6 +1,6 @@
 """Runs a project of 100 models 50 times with changes, while rows are read. It writes the project into the current folder.
 
-  many_runs.py URL DATA_FOLDER [ORDERS [RUNS]]
+  many_runs.py URL HTTP_URL DATA_FOLDER [ORDERS [RUNS]]
 """
 
 import json
@@ -11,12 +11,13 @@ import threading
 import time
 from pathlib import Path
 from urllib.parse import urlsplit
+from urllib.request import Request, urlopen
 
 import psycopg
 from dbt.cli.main import dbtRunner
 
-URL, DATA = sys.argv[1:3]
-ORDERS, RUNS = [*map(int, sys.argv[3:]), *[1_000_000, 50][len(sys.argv) - 3:]]
+URL, HTTP_URL, DATA = sys.argv[1:4]
+ORDERS, RUNS = [*map(int, sys.argv[4:]), *[1_000_000, 50][len(sys.argv) - 4:]]
 MARTS = 10
 
 
@@ -77,6 +78,8 @@ for mart in range(MARTS):
         write_leaf(mart, leaf, 0)
 
 at_first, leaves, sizes, reads, ended = run(100), [], [], [], threading.Event()
+# The first size must count a whole snapshot, not one that is being written.
+urlopen(Request(f"{HTTP_URL}/admin/v1/snapshots/create", method="POST")).close()
 readers = [threading.Thread(target=read, daemon=True) for _ in range(2)]
 for reader in readers:
     reader.start()
