@@ -5,7 +5,7 @@ internal import Dataflow
 /// They are computed again like any rows, so the sink keeps its guarantee. For a view, that takes a second set of its
 /// operators, as far as they cannot be shared.
 struct DeadLetterInput {
-    /// The view, or all tables of one topic.
+    /// The view, or all serving tables of one topic.
     private let owners: [Relation]
     private let kind: OperatorKind.Sink.DeadLetters
 
@@ -32,7 +32,8 @@ struct DeadLetterInput {
             topic = schema.topic
         case nil: break
         }
-        owners = catalog.ordered.filter { $0.schema?.topic == topic }
+        let named: RelationID? = catalog[ownerName]?.id
+        owners = catalog.ordered.filter { $0.schema?.topic == topic && ($0.id == named || !catalog.standsBy($0.id)) }
         kind = .ofTable
         if owners.isEmpty { return nil }
         try catalog.check(.readDeadLetters, owners[0].id, at: name.location)

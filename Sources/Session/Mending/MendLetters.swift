@@ -92,12 +92,16 @@ private struct Letters {
         guard !void.isEmpty else { return (0, nil) }
         // The other version may have accepted these records.
         let catalog: Catalog = await context.coordinator.catalog().0
-        if catalog.releases.kept.contains(where: { ($0.isOpen || $0.keep > 0) && $0.ids.contains(table.id) }),
+        if let release: Release = catalog.releases.kept.first(where: {
+            ($0.isOpen || $0.keep > 0) && $0.ids.contains(table.id)
+        }),
             catalog.relations(with: .topic(schema.topic)).contains(where: { $0.standby?.serving == table.id })
         {
             throw SessionError(
                 .statement, .objectNotInPrerequisiteState, "a release keeps another version of \"\(table.name)\"",
-                hint: "Wait until that release is over, or discard it.")
+                hint:
+                    "Wait until it is over, or run \(release.state == .switched ? "FINISH" : "DISCARD") RELEASE \(release.number)."
+            )
         }
         let amendment: Amendment = try await context.numbered(Amendment(.dismiss, void: void), of: table).changed
         try await context.coordinator.dismiss(amendment, of: table)

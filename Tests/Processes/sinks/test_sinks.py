@@ -300,6 +300,29 @@ def test_sinks_of_dead_letters_have_each_once(bare, folder):
         bare.sql(f"CREATE SINK again FROM of_sums.dead WITH (connector = 'file', path = '{folder}')")
 
 
+@pytest.mark.parametrize("key", ["", "PRIMARY KEY"])
+def test_sinks_of_dead_letters_follow_new_versions(bare, folder, key):
+    def agree():
+        for name in ("t", "v"):
+            wanted = collections.Counter(map(json.dumps, bare.sql(f"SELECT * FROM {name}.dead")))
+            assert wanted
+            until(f"{wanted} from {name}", lambda name=name, wanted=wanted: net(folder, f"of_{name}") == wanted)
+
+    bare.start().sql(f"CREATE TABLE t (id int {key}, n int); CREATE MATERIALIZED VIEW v AS SELECT id, 10 / n FROM t")
+    for name in ("t", "v"):
+        bare.sql(f"CREATE SINK of_{name} FROM {name}.dead WITH (connector = 'file', path = '{folder}', {OFTEN})")
+    changes = ["CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT id, 20 / n FROM t", "ROLLBACK RELEASE", "ALTER TABLE t ADD more int",
+               "UPDATE t SET n = 1 WHERE id = 1", "ERASE FROM t WHERE id = 2 CONFIRM", "ALTER TABLE t DROP more"]
+    for number, change in enumerate(changes):
+        bare.sql("SELECT FROM v", after=bare.append("t", [{"id": f"bad {number}"}, {"id": number, "n": 0}])["token"])
+        agree()
+        bare.sql(change)
+        agree()
+    bare.kill()
+    bare.start().sql("SELECT FROM v", after=bare.append("t", [{"id": "last"}, {"id": 9, "n": 0}])["token"])
+    agree()
+
+
 def test_spreadsheets_get_no_formulas(node, folder):
     formulas = ["=1+1", "+1", "-1", "@SUM(A1)", "\t=1", " =1", '="a,b"', "\uff1d1"]
     texts = [*formulas, "Ada", "a;=1", "a-b", "'x"]
