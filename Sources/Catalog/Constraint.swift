@@ -44,7 +44,7 @@ extension Relation {
     package var allConstraints: [Constraint] {
         let stored: [Constraint] = constraints ?? []
         guard schema != nil, !key.isEmpty, !stored.contains(where: { $0.kind == .primaryKey }) else { return stored }
-        return [Constraint(name: "\(localName)_pkey", kind: .primaryKey, columns: key)] + stored
+        return [Constraint(name: DerivedName.fitting("\(localName)_pkey"), kind: .primaryKey, columns: key)] + stored
     }
 
     package var primaryKeyName: String? { allConstraints.first { $0.kind == .primaryKey }?.name }

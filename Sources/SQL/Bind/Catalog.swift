@@ -86,8 +86,12 @@ package struct Catalog: CatalogView, Equatable {
     /// The index with this name. Without a schema, it is looked up along the ``searchPath``.
     package func index(_ name: String, in schema: String?) -> (relation: Relation, index: RelationIndex)? {
         for schema in schema.map({ [$0] }) ?? searchPath {
-            for relation in relations(with: .index(name)) where relation.schemaName == schema {
-                if let index: RelationIndex = relation.indexes?.first(where: { $0.name == name }) {
+            // Earlier releases have stored names that can only be typed in their shortened form.
+            let mayBeCut: Bool = name.utf8.count > DerivedName.bytesMax - 4
+            for relation in relations(with: mayBeCut ? .indexes : .index(name)) where relation.schemaName == schema {
+                if let index: RelationIndex = relation.indexes?.first(where: {
+                    DerivedName.fitting($0.name) == DerivedName.fitting(name)
+                }) {
                     return (relation, index)
                 }
             }

@@ -25,7 +25,7 @@ package struct FunctionName: Sendable {
     }
 
     package init(_ parser: inout StatementParser) throws(Failure) {
-        name = try parser.name(allowsKeywords: true)
+        name = try parser.name(allowsKeywords: true, isNew: true)
         guard parser.take("(") else { return }
         parameters = []
         if parser.take(")") { return }

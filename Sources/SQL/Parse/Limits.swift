@@ -15,7 +15,9 @@ enum Limits {
     /// JOIN and set operation counts as several. Operands of AND and OR form a list, so they do not add depth.
     static let chainMax = 20_000
     /// The most bytes of an identifier, as in PostgreSQL. Longer ones are refused, not cut.
-    static let identifierBytesMax = 63
+    static let identifierBytesMax: Int = DerivedName.bytesMax
+    /// The most bytes of a full name: a schema, a relation, and words such as `previous` and `dead`.
+    static let fullNameBytesMax: Int = 3 * identifierBytesMax
     /// The most relations that a query reads. A relation counts each time it is used, also through views and WITH,
     /// because its plan is copied each time. Otherwise, a chain of views that each use the previous one twice would
     /// double at every step.
@@ -67,7 +69,7 @@ enum Limits {
             case .symbol(UInt8(ascii: ")")), .symbol(UInt8(ascii: "]")):
                 close()
             case .symbol(UInt8(ascii: ",")): end(keeping: 0)
-            case .quotedIdentifier: try checkIdentifier(token, text)
+            case .quotedIdentifier where token.longName(in: text) == nil: try checkIdentifier(token, text)
             case .word:
                 try checkIdentifier(token, text)
                 if token.isWord("and", in: text) || token.isWord("or", in: text) {
@@ -126,7 +128,7 @@ enum Limits {
         )
     }
 
-    private static func checkIdentifier(_ token: Token, _ text: [UInt8]) throws(Failure) {
+    static func checkIdentifier(_ token: Token, _ text: [UInt8]) throws(Failure) {
         guard token.range.count > identifierBytesMax, let name = token.identifier(in: text),
             name.utf8.count > identifierBytesMax
         else { return }

@@ -81,11 +81,18 @@ package struct StatementParser {
         return name
     }
 
-    /// The name of a relation.
-    package mutating func name(allowsKeywords: Bool = false) throws(Failure) -> NameSyntax {
+    /// The name of a relation. Unless it `isNew`, it may be one of the ``LongNames``.
+    package mutating func name(allowsKeywords: Bool = false, isNew: Bool = false) throws(Failure) -> NameSyntax {
         let location = location
-        var parts = [try identifier(allowsKeywords: allowsKeywords)]
-        while take(".") { parts.append(try identifier(allowsKeywords: true)) }
+        var parts: [String] = []
+        repeat {
+            if !isNew, let long: String = rest.first?.longName(in: text) {
+                parts.append(long)
+                rest.removeFirst()
+            } else {
+                parts.append(try identifier(allowsKeywords: allowsKeywords || !parts.isEmpty))
+            }
+        } while take(".")
         return try NameSyntax(parts: parts, location: location)
     }
 
@@ -171,9 +178,12 @@ package struct StatementParser {
         let excerpt = Excerpt(rest.prefix(count), of: text, after: lead)
         var reader = TreeReader(arguments: arguments)
         reader.parser = self
+        reader.longNames = LongNames(rest.prefix(count), of: text)
         rest = rest.dropFirst(count)
         do throws(Failure) {
-            return try excerpt.parse { node throws(Failure) in try read(&reader, node) }
+            let value: Value = try excerpt.parse { node throws(Failure) in try read(&reader, node) }
+            try reader.longNames?.checkAllTaken()
+            return value
         } catch {
             // The part has ended too early, but the statement may go on.
             throw error.message == Self.earlyEnd ? unexpected() : error

@@ -32,7 +32,7 @@ extension TreeReader {
 
     private mutating func createTable(_ create: PgQuery__CreateStmt) throws(Failure) -> StatementSyntax {
         guard let relation = create.relation?.pointee else { throw Failure(.syntaxError, "a table name is missing") }
-        let name = try relationName(relation)
+        let name = try relationName(relation, isNew: true)
         if create.partspec != nil || create.partbound != nil { throw Self.partitionBy(at: nil) }
         if create.n_inh_relations > 0 { throw .unsupported("INHERITS", at: nil) }
         if create.of_typename != nil { throw .unsupported("a table OF a type", at: nil) }
@@ -141,7 +141,7 @@ extension TreeReader {
         }
         return .createView(
             CreateViewSyntax(
-                name: try relationName(relation), ifNotExists: create.if_not_exists != 0,
+                name: try relationName(relation, isNew: true), ifNotExists: create.if_not_exists != 0,
                 columns: Self.names(into.col_names, into.n_col_names), query: try self.query(query),
                 isMaterialized: true, options: try options(Self.list(into.options, into.n_options)),
                 waitsForRows: into.skip_data == 0))
@@ -159,7 +159,7 @@ extension TreeReader {
         }
         return .createView(
             CreateViewSyntax(
-                name: try relationName(relation), ifNotExists: false,
+                name: try relationName(relation, isNew: true), ifNotExists: false,
                 columns: Self.names(create.aliases, create.n_aliases), query: try self.query(query),
                 isMaterialized: false, replaces: create.replace != 0))
     }

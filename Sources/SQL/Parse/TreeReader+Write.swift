@@ -53,7 +53,7 @@ extension TreeReader {
             throw Failure(.syntaxError, "a table name is missing")
         }
         var table: CreateTableSyntax = CreateTableSyntax(
-            name: try relationName(relation), ifNotExists: ifNotExists,
+            name: try relationName(relation, isNew: true), ifNotExists: ifNotExists,
             options: try options(Self.list(into.options, into.n_options)))
         table.onCommit = try Self.ending(into.on_commit, of: table.name)
         return .create(

@@ -10,6 +10,7 @@ struct TreeReader {
     private var depth = 0
     /// At the first token of the tree, for the clauses that it lacks.
     var parser: StatementParser?
+    var longNames: LongNames?
     /// The collations that compare by bytes. Dataprism always does this.
     static let collations: Set<String> = ["C", "POSIX", "ucs_basic", "default"]
 
@@ -77,7 +78,7 @@ struct TreeReader {
 
     // MARK: names and types
 
-    func relationName(_ range: PgQuery__RangeVar) throws(Failure) -> NameSyntax {
+    func relationName(_ range: PgQuery__RangeVar, isNew: Bool = false) throws(Failure) -> NameSyntax {
         let location = Int(range.location)
         if Self.string(range.relpersistence) == "t" {
             guard ["", Temporary.schema].contains(Self.string(range.schemaname)) else {
@@ -86,8 +87,12 @@ struct TreeReader {
             }
             return NameSyntax(qualifier: Temporary.schema, name: Self.string(range.relname), location: location)
         }
-        let parts: [String] = [range.catalogname, range.schemaname, range.relname].map(Self.string)
-        return try NameSyntax(parts: parts.filter { !$0.isEmpty }, location: location)
+        var parts: [String] = [range.catalogname, range.schemaname, range.relname].map(Self.string)
+        parts.removeAll(where: \.isEmpty)
+        if !isNew, let long: String = longNames?.take(at: location, parts: parts.count) {
+            parts[parts.count - 1] = long
+        }
+        return try NameSyntax(parts: parts, location: location)
     }
 
     /// The alias that the parser gives to a sub-query without one.

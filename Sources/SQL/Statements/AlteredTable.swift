@@ -179,7 +179,7 @@ struct AlteredTable {
             guard read.allSatisfy({ names[$0] != nil }) else { continue }
             constraint.check = constraint.check.map { ReadingView.renaming($0, names) }
             lines.append(
-                "CONSTRAINT \(SQLText.typed(constraint.name)) " + constraint.definition(of: renamed, in: binder.catalog)
+                "CONSTRAINT \(constraint.typedName) " + constraint.definition(of: renamed, in: binder.catalog)
             )
         }
         return "CREATE TABLE \(SQLText.typed(table)) (\n    \((lines + constraints).joined(separator: ",\n    "))\n)"

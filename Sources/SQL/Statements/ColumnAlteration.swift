@@ -34,7 +34,7 @@ package struct ColumnAlteration: OwnStatement {
             }
         } catch {
             // Other statements begin with the same words, and have better errors.
-            throw first
+            throw error.code == .nameTooLong ? error : first
         }
         let isOwn: Bool = steps.contains { step in
             switch step {

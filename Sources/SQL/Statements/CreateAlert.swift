@@ -19,7 +19,7 @@ struct CreateAlert: OwnStatement {
 
     init(_ parser: inout StatementParser) throws(Failure) {
         ifNotExists = parser.take("IF NOT EXISTS")
-        name = try parser.name()
+        name = try parser.name(isNew: true)
         if parser.take("WITH") { options = try parser.options() }
         try parser.expect("AS")
         queryText = SQLText.text(of: parser.rest, in: parser.text)

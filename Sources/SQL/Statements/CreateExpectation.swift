@@ -13,7 +13,7 @@ struct CreateExpectation: OwnStatement {
 
     init(_ parser: inout StatementParser) throws(Failure) {
         let ifNotExists: Bool = parser.take("IF NOT EXISTS")
-        let name: NameSyntax = try parser.name()
+        let name: NameSyntax = try parser.name(isNew: true)
         if !Self.seesAction(parser), parser.take("ON") {
             repeat { targets.append(try parser.name()) } while parser.take(",")
         }

@@ -76,8 +76,12 @@ struct CreateIndex: OwnStatement {
                 at: location, hint: "Drop one first.")
         }
         let stem: String = ([relation.name] + parts.map { $0.column ?? "expr" } + ["idx"]).joined(separator: "_")
-        var (chosen, number): (String, Int) = (name ?? stem, 1)
-        while isTaken(chosen) { (chosen, number) = ("\(stem)\(number)", number + 1) }
+        var chosen: String = name ?? DerivedName.fitting(stem)
+        var number: Int = 0
+        while isTaken(chosen) {
+            number += 1
+            chosen = DerivedName.fitting("\(stem)\(number)")
+        }
         var keys: [SortKey] = try self.keys(of: target)
         if binder.catalog.olderNode == nil, let key: SortKey = words(of: target) { keys = [key] }
         let list: String = parts.map { part in

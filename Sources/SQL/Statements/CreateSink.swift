@@ -10,7 +10,7 @@ struct CreateSink: OwnStatement {
 
     init(_ parser: inout StatementParser) throws(Failure) {
         ifNotExists = parser.take("IF NOT EXISTS")
-        sinkName = try parser.name()
+        sinkName = try parser.name(isNew: true)
         if parser.sees("AS") || parser.sees("(") {
             throw .unsupported(
                 "CREATE SINK … AS", at: parser.location, hint: "Create a view, then CREATE SINK name FROM view.")

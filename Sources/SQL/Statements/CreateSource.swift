@@ -5,7 +5,7 @@ struct CreateSource: OwnStatement {
 
     init(_ parser: inout StatementParser) throws(Failure) {
         let ifNotExists = parser.take("IF NOT EXISTS")
-        let name = try parser.name()
+        let name = try parser.name(isNew: true)
         if parser.sees("AS") {
             throw .unsupported("CREATE SOURCE … AS", at: parser.location, hint: "Use CREATE MATERIALIZED VIEW … AS.")
         }
@@ -25,7 +25,7 @@ struct CreateTableWithoutColumns: OwnStatement {
 
     init(_ parser: inout StatementParser) throws(Failure) {
         let ifNotExists = parser.take("IF NOT EXISTS")
-        table = CreateTableSyntax(name: try parser.name(), ifNotExists: ifNotExists)
+        table = CreateTableSyntax(name: try parser.name(isNew: true), ifNotExists: ifNotExists)
         try parser.expect("WITH")
         table.options = try parser.options()
     }

@@ -50,13 +50,14 @@ struct Definition {
             all += comment("COLUMN \(name).\(SQLText.typed(column.name))", relation.columnComments?[column.name])
         }
         for constraint in relation.allConstraints {
-            all += comment("CONSTRAINT \(SQLText.typed(constraint.name)) ON \(name)", constraint.comment)
+            all += comment("CONSTRAINT \(constraint.typedName) ON \(name)", constraint.comment)
         }
         for index in relation.indexes ?? [] {
             all.append(
-                "CREATE \(index.isUnique ? "UNIQUE " : "")INDEX \(SQLText.typed(index.name)) ON \(name) \(index.definition)"
+                "CREATE \(index.isUnique ? "UNIQUE " : "")INDEX \(SQLText.typed(DerivedName.fitting(index.name))) ON \(name) \(index.definition)"
             )
-            all += comment("INDEX \(SQLText.typed(index.name, in: relation.schemaName))", index.comment)
+            all += comment(
+                "INDEX \(SQLText.typed(DerivedName.fitting(index.name), in: relation.schemaName))", index.comment)
         }
         return all
     }
@@ -89,8 +90,9 @@ struct Definition {
         let syntax: CreateTableSyntax = try tableSyntax()
         var lines: [String] = columns(syntax)
         for constraint in relation.allConstraints {
-            let isUnnamed: Bool = constraint.name == "\(relation.localName)_pkey" && constraint.kind == .primaryKey
-            let head: String = isUnnamed ? "" : "CONSTRAINT \(SQLText.typed(constraint.name)) "
+            let isUnnamed: Bool =
+                constraint.name == DerivedName.fitting("\(relation.localName)_pkey") && constraint.kind == .primaryKey
+            let head: String = isUnnamed ? "" : "CONSTRAINT \(constraint.typedName) "
             lines.append(head + constraint.definition(of: relation, in: catalog))
         }
         if let key { lines.append(key) }

@@ -63,6 +63,16 @@ extension Catalog {
             else { continue }
             return (table, place)
         }
+        // A name that was shortened may lack a part of its table's.
+        guard name.name.utf8.count > DerivedName.bytesMax - 4 else { return nil }
+        for schema in name.qualifier.map({ [$0] }) ?? searchPath {
+            for table in ordered where table.schemaName == schema {
+                let place: Int? = table.columns.firstIndex {
+                    $0.identity != nil && DerivedName.sequence(of: table.localName, $0.name) == name.name
+                }
+                if let place { return relation(table.localName, in: schema).map { ($0, place) } }
+            }
+        }
         return nil
     }
 }
@@ -103,7 +113,7 @@ package struct CreateSequence: OwnStatement {
 
     package init(_ parser: inout StatementParser) throws(Failure) {
         ifNotExists = parser.take("IF NOT EXISTS")
-        name = try parser.name()
+        name = try parser.name(isNew: true)
         var identity: ColumnSchema.Identity = ColumnSchema.Identity(.serial)
         var start: Int64?
         while !parser.isAtEnd {

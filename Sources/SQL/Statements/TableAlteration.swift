@@ -92,10 +92,14 @@ package struct TableAlteration: Sendable {
             case .drop(let name, _) where name == table.primaryKeyName:
                 throw .unsupported(
                     "dropping a primary key", at: nil, hint: "Create a table without one, and copy the rows.")
-            case .drop(let name, _) where constraints.table.allConstraints.contains(where: { $0.name == name }):
-                constraints.remove(name)
-                operations.append(.dropConstraint(table.id, name: name))
             case .drop(let name, let ifExists):
+                if let known: Constraint = constraints.table.allConstraints.first(where: {
+                    DerivedName.fitting($0.name) == name
+                }) {
+                    constraints.remove(known.name)
+                    operations.append(.dropConstraint(table.id, name: known.name))
+                    break
+                }
                 let message: String = "constraint \"\(name)\" of relation \"\(table.localName)\" does not exist"
                 guard ifExists else { throw Failure(.undefinedObject, message) }
                 notices.append("\(message), skipping")

@@ -10,7 +10,7 @@ struct CreateType: OwnStatement {
     private var labels: [String] = []
 
     init(_ parser: inout StatementParser) throws(Failure) {
-        name = try parser.name()
+        name = try parser.name(isNew: true)
         try parser.expect("AS ENUM (")
         if !parser.sees(")") { repeat { labels.append(try parser.string()) } while parser.take(",") }
         try parser.expect(")")

@@ -8,7 +8,7 @@ extension NameSyntax {
     init(parts written: [String], location: Int) throws(Failure) {
         var parts: ArraySlice<String> = written[...]
         if parts.count > 2, parts.first == Self.database { parts.removeFirst() }
-        guard parts.count < 3 || parts.count == 3 && parts.last == "dead" else {
+        guard parts.count < 3 || parts.count == 3 && ["dead", "waiting"].contains(parts.last) else {
             let text: String = written.joined(separator: ".")
             throw written.count == 3
                 ? Failure(
@@ -100,6 +100,9 @@ extension SQLText {
 }
 
 extension Constraint {
+    /// Its name as SQL. Earlier releases have stored names that are too long for that.
+    var typedName: String { SQLText.typed(DerivedName.fitting(name)) }
+
     /// As it stands in CREATE TABLE, behind its name.
     package func definition(of table: Relation, in catalog: Catalog) -> String {
         func list(_ places: [Int], _ relation: Relation) -> String {

@@ -72,7 +72,9 @@ struct Family: Sendable, Codable {
         patterns.contains { fnmatch($0, name, 0) == 0 } && !except.contains { fnmatch($0, name, 0) == 0 }
     }
 
-    func sinkName(for input: String) -> String { "\(input)_to_\(options[Connection.option] ?? "")" }
+    func sinkName(for input: String) -> String {
+        DerivedName.fitting("\(input)_to_\(options[Connection.option] ?? "")")
+    }
 
     func sink(for input: String, in schema: String) throws -> String {
         var own: [String: String] = options

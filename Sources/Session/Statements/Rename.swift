@@ -18,7 +18,7 @@ struct Rename: OwnStatement {
         ifExists = parser.take("IF EXISTS")
         name = try parser.name()
         try parser.expect("RENAME TO")
-        newName = try parser.name()
+        newName = try parser.name(isNew: true)
         if newName.qualifier != nil, newName.text != newName.name {
             throw .unsupported("a schema in a new name", at: newName.location, hint: "ALTER … SET SCHEMA moves it.")
         }

@@ -172,7 +172,7 @@ private struct ColumnSequence {
     init(_ index: Int, of table: Relation) {
         let column: ColumnSchema = table.columns[index]
         (name, identity) = (
-            table.isSequence ? table.localName : "\(table.localName)_\(column.name)_seq",
+            table.isSequence ? table.localName : DerivedName.sequence(of: table.localName, column.name),
             column.identity ?? ColumnSchema.Identity(.serial)
         )
         most = column.type == .smallint ? Int64(Int16.max) : column.type == .integer ? Int64(Int32.max) : Int64.max - 1

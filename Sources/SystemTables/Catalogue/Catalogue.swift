@@ -68,7 +68,8 @@ struct Catalogue: Sendable {
 
     func find(_ name: String, in schema: String?) -> Class? {
         for schema in schema.map({ [$0] }) ?? path {
-            if let found: Class = objects.byName[schema]?[name], shows(found) { return found }
+            let found: Class? = objects.byName[schema].flatMap { $0[name] ?? $0[DerivedName.fitting(name)] }
+            if let found, shows(found) { return found }
         }
         return nil
     }

@@ -191,7 +191,7 @@ extension CatalogueObjects {
                     text = "nextval(\(SQLText.literal(catalog.typed(sequence)))::regclass)"
                 }
                 if column.identity != nil {
-                    let name: String = "\(relation.localName)_\(column.name)_seq"
+                    let name: String = DerivedName.sequence(of: relation.localName, column.name)
                     append(
                         Class(
                             oid("\(id) sequence \(place)"), name, schema, .sequence, [], relation, partner: own,

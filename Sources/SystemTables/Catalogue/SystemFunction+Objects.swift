@@ -289,7 +289,9 @@ extension Catalogue {
             return name(of: own, isQualified: true)
         }
         guard found.column.identity != nil else { return nil }
-        return find("\(table.name)_\(column)_seq", in: table.schema.name).map { name(of: $0, isQualified: true) }
+        return find(DerivedName.sequence(of: table.name, column), in: table.schema.name).map {
+            name(of: $0, isQualified: true)
+        }
     }
 
     /// `table` is the OID of the one of `pg_catalog` that has the object.

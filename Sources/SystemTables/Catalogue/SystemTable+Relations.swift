@@ -282,7 +282,8 @@ extension SystemTable {
                 for (number, attribute) in zip(1..., own.columns) {
                     let serial: Catalogue.Class? =
                         attribute.column.identity == nil
-                        ? nil : seen.find("\(own.name)_\(attribute.column.name)_seq", in: own.schema.name)
+                        ? nil
+                        : seen.find(DerivedName.sequence(of: own.name, attribute.column.name), in: own.schema.name)
                     guard let sequence: Catalogue.Class = seen[id: attribute.column.sequence] ?? serial,
                         let oid: Int = attribute.standard?.oid
                     else { continue }

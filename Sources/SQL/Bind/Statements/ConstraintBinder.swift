@@ -71,8 +71,10 @@ struct ConstraintBinder {
             let ending: String = new.kind == .check ? "check" : new.kind == .unique ? "key" : "fkey"
             let stem: String = ([table.localName] + shown.map { table.columns[$0].name } + [ending])
                 .joined(separator: "_")
-            new.name = stem
-            for number in 1...Self.countMax where taken.contains(new.name) { new.name = "\(stem)\(number)" }
+            new.name = DerivedName.fitting(stem)
+            for number in 1...Self.countMax where taken.contains(new.name) {
+                new.name = DerivedName.fitting("\(stem)\(number)")
+            }
         }
         table.constraints = (table.constraints ?? []) + [new]
         return new
@@ -145,7 +147,9 @@ struct ConstraintBinder {
         if let old: Relation = catalog.replaced.flatMap({ catalog[$0] }),
             let same: Constraint = old.constraints?.first(where: { [name = key.name] own in
                 own.kind == .foreignKey
-                    && (name.isEmpty ? own.columns.map { old.columns[$0].name } == syntax.columns : own.name == name)
+                    && (name.isEmpty
+                        ? own.columns.map { old.columns[$0].name } == syntax.columns
+                        : DerivedName.fitting(own.name) == name)
             })
         {
             key.isEnforced = same.isEnforced

@@ -80,7 +80,7 @@ extension StatementBinder {
         return model.allConstraints.compactMap { constraint -> String? in
             guard constraint.kind != .foreignKey, like.includes(constraint.kind == .check ? .constraints : .indexes)
             else { return nil }
-            let head: String = constraint.kind == .check ? "CONSTRAINT \(SQLText.typed(constraint.name)) " : ""
+            let head: String = constraint.kind == .check ? "CONSTRAINT \(constraint.typedName) " : ""
             return head + constraint.definition(of: model, in: catalog)
         }
     }

@@ -1,0 +1,18 @@
+/// Names that the node makes from others, such as `orders_id_seq`.
+package enum DerivedName {
+    /// The most bytes of an identifier, as in PostgreSQL.
+    package static let bytesMax: Int = 63
+
+    /// The name itself, unless it is too long to be typed. Then it ends with a hash, so that such names still differ.
+    package static func fitting(_ name: String) -> String {
+        guard name.utf8.count > bytesMax else { return name }
+        let hash: UInt32 = name.utf8.reduce(0x811C_9DC5) { ($0 ^ UInt32($1)) &* 0x0100_0193 }
+        let ending: String = "_" + String(hash, radix: 16)
+        var start: String = name
+        while start.utf8.count + ending.utf8.count > bytesMax { start.unicodeScalars.removeLast() }
+        return start + ending
+    }
+
+    /// The sequence of a serial or identity column.
+    package static func sequence(of table: String, _ column: String) -> String { fitting("\(table)_\(column)_seq") }
+}
