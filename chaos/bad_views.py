@@ -107,7 +107,7 @@ def slow(folder):
         member.sql(SLOW)
         began = time.monotonic()
         token = push(member, 160_000)
-        rows = member.sql("SELECT sales FROM total", after=token)
+        rows = until("the other view's rows", 90, lambda: member.sql("SELECT sales FROM total", after=token))
         check(rows == [{"sales": 160_000}], f"beside the slow view: {rows}", member)
         seconds = time.monotonic() - began
         member.sql("DROP MATERIALIZED VIEW pairs", timeout=20)

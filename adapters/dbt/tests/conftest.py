@@ -4,11 +4,14 @@ import gc
 import os
 
 import pytest
+from dbt_common.behavior_flags import BehaviorFlagRendered
 
 pytest_plugins = ["dbt.tests.fixtures.project"]
 os.environ |= {"DO_NOT_TRACK": "1", "DBT_SEND_ANONYMOUS_USAGE_STATS": "false"}
 # dbt makes many objects that live long.
 gc.set_threshold(100_000)
+# Each run of dbt adds to a global list of flags, and walks the stack for every entry. That soon takes most of a test's time.
+BehaviorFlagRendered._default_source = staticmethod(lambda: "dbt.adapters.base.impl")
 
 
 @pytest.fixture(scope="class")
