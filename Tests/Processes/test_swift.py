@@ -42,7 +42,8 @@ def test_build(pytestconfig):
 @pytest.mark.seconds(300)
 @pytest.mark.parametrize("group", ["oracles", "simulation"])
 def test_fewer_cases(group):
-    swift_tests("--filter", modules(group), nice=19, environment=FEWER_CASES)
+    """The tests of the simulation's own checks are left to the second tier."""
+    swift_tests("--filter", modules(group), "--skip", "ClusterSimulationTests/(mutant|aFailingSeed)", nice=19, environment=FEWER_CASES)
 
 
 @pytest.mark.built
@@ -70,6 +71,7 @@ def test_on_kafka(suite, broker):
 
 
 @pytest.mark.built
+@pytest.mark.long
 def test_seeds_have_the_same_traces_in_two_processes():
     first, second = (subprocess.check_output([product("Simulate"), "--hashes", "12"], text=True) for _ in range(2))
     assert len(first.splitlines()) == 12

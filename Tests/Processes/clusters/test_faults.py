@@ -50,6 +50,7 @@ def test_retention_posts_backups_and_budgets():
 
 
 @pytest.mark.seconds(40)
+@pytest.mark.long
 def test_releases_in_a_cluster():
     chaos("--hold=1", "--rate=15", "--parts=releases,retention", "--nemesis=kill,kill-coordinator,pause", "--faults=4")
 

@@ -99,6 +99,7 @@ def test_from_a_dropped_csv_to_a_live_chart_by_keyboard(bare, browser, folder):
     tab.check()
 
 
+@pytest.mark.long
 def test_a_source_from_a_connector_and_a_retry_of_late_records(bare, browser, folder):
     (folder / "people.json").write_text('{"name": "ada", "age": 36}\n')
     tab = tab_of(browser, bare.start()).open("new/connection")
@@ -125,6 +126,7 @@ def test_a_source_from_a_connector_and_a_retry_of_late_records(bare, browser, fo
     tab.check()
 
 
+@pytest.mark.long
 def test_the_editor_completes_marks_errors_and_repeats_only_queries(bare, browser):
     bare.start().sql("CREATE TABLE orders (id bigint PRIMARY KEY, quantity int); INSERT INTO orders VALUES (1, 5)")
     until("the row", lambda: bare.sql("TABLE orders"))
@@ -170,6 +172,7 @@ def test_the_editor_completes_marks_errors_and_repeats_only_queries(bare, browse
     tab.check(400, 400)
 
 
+@pytest.mark.long
 def test_lines_by_group_csv_saved_queries_and_a_trace_by_keyboard(bare: Bare, browser: Browser) -> None:
     bare.start().sql("""CREATE TABLE sales (day date, shop text, amount int);
         CREATE MATERIALIZED VIEW daily AS SELECT day, shop, sum(amount) AS total FROM sales WHERE amount > 0 GROUP BY 1, 2;
@@ -261,6 +264,7 @@ def test_users_and_grants_by_keyboard(bare: Bare, browser: Browser) -> None:
     tab.check(400)
 
 
+@pytest.mark.long
 def test_a_whole_release_by_keyboard_and_a_reader_cannot_switch(bare, browser):
     view = "CREATE MATERIALIZED VIEW revenue AS SELECT region, sum(amount){} AS total FROM orders GROUP BY region;"
     bare.start().sql("CREATE TABLE orders (region text, amount bigint); INSERT INTO orders VALUES ('north', 21);" + view.format(""))
@@ -442,6 +446,7 @@ def test_it_names_what_holds_things_up_within_ten_seconds(bare, browser, cause):
     tab.check()
 
 
+@pytest.mark.long
 def test_it_says_why_and_what_if_and_steers_a_cluster(cluster, browser, folder):
     a, b = cluster.start(2)
     a.sql(f"""CREATE TABLE orders (id bigint); CREATE TABLE other (id bigint); CREATE MATERIALIZED VIEW ids AS SELECT id FROM orders;

@@ -111,6 +111,7 @@ def test_probe_records_agree_within_100_ms(cluster: Cluster, count: int) -> None
     assert waits > 20
 
 
+@pytest.mark.long
 def test_rates_their_history_and_unusual_tables(bare: Bare, folder: Path) -> None:
     bare.start().sql(f"""CREATE TABLE t (id int, note text); CREATE TABLE quiet (id int); CREATE TABLE loaded (id int);
         CREATE MATERIALIZED VIEW half AS SELECT id FROM t WHERE id % 2 = 0;

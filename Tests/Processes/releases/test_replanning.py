@@ -19,7 +19,7 @@ PIPELINE = """CREATE TABLE a (id int, k int, x int); CREATE TABLE b (k int, y in
 
 
 @pytest.mark.seconds(15)
-@pytest.mark.parametrize("kill_at", [None, 1, 4])
+@pytest.mark.parametrize("kill_at", [1, *(pytest.param(step, marks=pytest.mark.long) for step in (None, 4))])
 def test_under_pushes_a_subscriber_a_sink_and_a_kill(bare, folder, kill_at):
     def advice():
         return [row["advice"] for row in bare.sql("EXPLAIN WHY v") if row["cause"] == "plan"]
@@ -44,7 +44,14 @@ def test_under_pushes_a_subscriber_a_sink_and_a_kill(bare, folder, kill_at):
                 bare.kill()
                 with contextlib.suppress(OSError):
                     replanning.result()
-                events = stack.enter_context(Events(bare.start(), "v", token=events.token, rows=events.rows))
+                try:
+                    events = stack.enter_context(Events(bare.start(), "v", token=events.token, rows=events.rows))
+                except Refused as refusal:
+                    # The switch came after the last event, and the old version's tokens have ended with it.
+                    assert "no longer kept" in str(refusal) and bare.sql("REPLAN v") == [{"view": "v", "plan": "same"}]
+                    events = stack.enter_context(Events(bare, "v"))
+                    while events.rows.total() < count:
+                        events.next()
                 replanning = pool.submit(until, "a new plan", lambda: bare.sql("REPLAN v"))
         assert replanning.result() == [{"view": "v", "plan": "new"}] or kill_at
     assert Counter(row["plan"] for row in bare.sql("REPLAN ALL")) == {"same": 2}

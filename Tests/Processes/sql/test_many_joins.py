@@ -39,7 +39,7 @@ def joins(dice):
 
 
 @pytest.mark.seconds(20)
-@pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 12))])
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 12))])
 def test_views_through_changes_kills_and_new_plans(bare, postgres, seed):
     dice = random.Random(seed)
     bare.extra = ["--state-memory", "1kB"] * (seed % 2)

@@ -61,6 +61,7 @@ def peak_megabytes(node):
     return int(Path(f"/proc/{node.process.pid}/status").read_text().split("VmHWM:")[1].split()[0]) >> 10
 
 
+@pytest.mark.long
 def test_deep_nesting_is_answered_like_postgres(bare, db, postgres):
     with psycopg.connect(postgres, autocommit=True) as oracle:
         for side in (db, oracle):

@@ -26,7 +26,7 @@ VIEWS = ["WITH RECURSIVE " + text for text in (
 
 
 @pytest.mark.seconds(15)
-@pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 8))])
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 8))])
 def test_a_graph_that_changes(bare, postgres, seed):
     dice = random.Random(seed)
     bare.extra = ["--state-memory", "1kB"] * (seed % 2)
