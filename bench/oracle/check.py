@@ -148,7 +148,8 @@ def reported(events, query, workers):
         if log := os.environ.get("TEST_LOG"):
             # Under chaos/kafka.py, the events go through a log on its broker.
             tables = tables.replace("topic = 'nexmark'", "storage = 'stored'")
-            environment["DATAPRISM_LOG"] = f"{log}-{query}-{workers}"
+            address, mark, properties = log.partition("?")
+            environment["DATAPRISM_LOG"] = f"{address}-{query}-{workers}{mark}{properties}"
         with open(job, "w", encoding="utf-8") as handle, open(os.path.join(NEXMARK, f"{query}.sql"), encoding="utf-8") as body:
             handle.write(tables + "\n" + body.read())
         out = subprocess.run(

@@ -149,3 +149,11 @@ def test_a_frame_that_excludes_many_peers_takes_little_memory(bare, db, excluded
     others = [sum(range(1, 3001, 2)), sum(range(2, 3001, 2))]
     assert dict(sums.fetchall()) == {x: others[x % 2] + (x if excluded == "TIES" else 0) for x in range(1, 3001)}
     assert peak_megabytes(bare) - before < 150
+
+
+@pytest.mark.parametrize("test", ["IN", "NOT IN", "> ANY", "> ALL"])
+def test_a_null_that_is_compared_with_a_subquery_stays_unknown(db, test):
+    db.execute("CREATE TABLE t (id int PRIMARY KEY, x int); INSERT INTO t VALUES (1, NULL)")
+    db.execute(f"CREATE MATERIALIZED VIEW v AS SELECT id, x {test} (SELECT id FROM t) AS found FROM t")
+    assert db.execute("SELECT id FROM t WHERE true NOT IN (SELECT found FROM v)").fetchall() == []
+    assert db.execute("SELECT true IN (SELECT found FROM v)").fetchall() == [(None,)]

@@ -165,7 +165,12 @@ extension QueryBinder {
             case .aggregate(let use): return use.function != .count
             default: return true
             }
-        case .slot(.subquery, let number, _): return binder.subqueries[number].isNullable
+        case .slot(.subquery, let number, _):
+            switch binder.subqueries[number].kind {
+            // A NULL on the left side gives NULL too.
+            case .member, .compared: return true
+            default: return binder.subqueries[number].isNullable
+            }
         case .slot(.set, _, _), .slot(.outer, _, _), .slot(.shared, _, _): return true
         case .literal(let datum, _): return datum.isNull
         case .isNull: return false
