@@ -31,7 +31,7 @@ final class LongNames {
 extension Token {
     /// The full name that it spells, if that is too long for an identifier and none of its parts is.
     func longName(in text: [UInt8]) -> String? {
-        let quote: UInt8 = UInt8(ascii: "\"")
+        let quote = UInt8(ascii: "\"")
         guard range.count > Limits.identifierBytesMax, text[range].first == quote,
             text[range].count(where: { $0 == quote }).isMultiple(of: 2), let name: String = identifier(in: text),
             (Limits.identifierBytesMax + 1...Limits.fullNameBytesMax).contains(name.utf8.count),
