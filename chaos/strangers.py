@@ -26,7 +26,7 @@ from node import free_port
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + b"\0\0\0\4\0\0\0\0\0"
 
 
-def hello(cluster, name="stranger", versions=(1, 1), secret=False):
+def hello(cluster, name="stranger", versions=(1, 100), secret=False):
     text = lambda value: struct.pack("<H", len(value)) + value.encode()
     return (b"DPH1" + text(cluster) + text(name) + struct.pack("<q", 0) + struct.pack("<HH", *versions)
             + bytes([1, int(secret)]) + struct.pack("<H", 32) + os.urandom(32))
