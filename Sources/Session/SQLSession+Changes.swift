@@ -20,7 +20,7 @@ extension SQLSession {
                     return try await create(deployment, statements.dropFirst(), catalog, version)
                 case .drop(let ids):
                     try await platform.change([.drop(ids)], after: version)
-                    return [StatementResult(.dropped(ids.map(catalog.limited(to: rights).name(of:))))]
+                    return [result(ofDropping: ids, catalog)]
                 case .change(let operations, let tag):
                     let troubles: [String] = try await platform.change(operations, after: version)
                     return [
@@ -41,6 +41,12 @@ extension SQLSession {
         }
         throw SessionError(
             CoordinationError(.conflict, "other changes came first \(Self.conflictsMax) times in a row; try again"))
+    }
+
+    /// Names each relation once, however many of its versions are dropped.
+    func result(ofDropping ids: [RelationID], _ catalog: Catalog) -> StatementResult {
+        let named: [RelationID] = ids.filter { catalog[$0]?.standby?.serving.map(ids.contains) != true }
+        return StatementResult(.dropped(named.map(catalog.limited(to: rights).name(of:))))
     }
 
     func create(

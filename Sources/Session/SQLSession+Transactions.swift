@@ -59,7 +59,7 @@ extension SQLSession {
         switch bound {
         case .create(let deployment, _):
             return StatementResult(deployment.relation.creation, notice: catalog.notice(of: deployment))
-        case .drop(let ids): return StatementResult(.dropped(ids.map(catalog.limited(to: rights).name(of:))))
+        case .drop(let ids): return result(ofDropping: ids, catalog)
         case .change(let operations, let tag):
             if tag != "ALTER INDEX" { try await validate(operations, in: open) }
             if temporary.split(operations).others.isEmpty { return StatementResult(.session(tag)) }

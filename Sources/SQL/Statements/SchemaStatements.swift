@@ -81,7 +81,7 @@ struct DropSchema: OwnStatement {
                 "expectation \"\(catalog.name(of: id))\" keeps rows from views of other schemas",
                 hint: "Drop it first, with DROP EXPECTATION.")
         }
-        let drops: [CatalogOperation] = ids.isEmpty ? [] : [.drop(ids)]
+        let drops: [CatalogOperation] = ids.isEmpty ? [] : [.drop(DropBinder.withOtherVersions(ids, catalog))]
         return .change(drops + found.map(CatalogOperation.dropSchema), tag: "DROP SCHEMA")
     }
 }

@@ -130,7 +130,7 @@ extension Caller {
         return ids.filter {
             catalog[$0].map { $0.schema != nil && $0.standby == nil } == true
                 || all.isDisjoint(with: catalog[$0]?.dependencies ?? [])
-        }.map(Demand.own)
+        }.map { .own(all.contains(catalog.state.serving(for: $0)) ? catalog.state.serving(for: $0) : $0) }
     }
 
     private func create(

@@ -74,6 +74,20 @@ def test_a_key_of_a_dropped_table_accepts_no_push(bare: Bare) -> None:
     assert push()[0] == 409
 
 
+@pytest.mark.parametrize("drop", ["DROP TABLE s.t CASCADE", "DROP SCHEMA s CASCADE; CREATE SCHEMA s"], ids=["table", "schema"])
+@pytest.mark.parametrize("last", ["stage", "switch", "rollback"])
+def test_a_dropped_table_leaves_its_topic_to_the_next(bare: Bare, last: str, drop: str) -> None:
+    bare.start().sql("CREATE SCHEMA s; CREATE TABLE s.t (id int); CREATE MATERIALIZED VIEW s.v AS SELECT count(*) FROM s.t")
+    bare.sql("INSERT INTO s.t VALUES (1)")
+    step(bare, "stage" if last == "stage" else "apply", "CREATE TABLE s.t (id int, name text)")
+    if last == "rollback":
+        step(bare, last)
+    with connect(bare) as db, db.transaction():
+        db.execute(drop)
+        db.execute("CREATE TABLE s.t (id int)")
+    assert bare.sql("TABLE s.t", after=bare.append("s.t", [{"id": 2}])["token"]) == [{"id": 2}]
+
+
 def test_an_expectation_excludes_rows_in_its_own_transaction(bare: Bare) -> None:
     bare.start().sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1), (-1)")
     with connect(bare) as db, db.transaction():

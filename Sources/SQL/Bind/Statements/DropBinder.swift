@@ -29,7 +29,18 @@ enum DropBinder {
         }
         if !drop.cascade { try checkForeignKeys(to: ids, catalog) }
         let owned: Set<RelationID> = Set(named.filter { !$0.isTemporary }.flatMap(catalog.ownedSequences).map(\.id))
-        return order + owned.filter { catalog.tables(using: $0).allSatisfy { ids.contains($0.id) } }.sorted()
+        return withOtherVersions(order, catalog)
+            + owned.filter { catalog.tables(using: $0).allSatisfy { ids.contains($0.id) } }.sorted()
+    }
+
+    /// A table's other version goes with it. Otherwise it would keep the topic from a new table of that name.
+    static func withOtherVersions(_ ids: [RelationID], _ catalog: Catalog) -> [RelationID] {
+        // A statement that still runs removes its own versions.
+        let inUse: [RelationID] = catalog.releases.open.filter(\.isAutomatic).flatMap(\.ids)
+        let others: [Relation] = catalog.relations(with: .standby).filter {
+            $0.schema != nil && !inUse.contains($0.id) && $0.standby?.serving.map(ids.contains) == true
+        }
+        return withDependents(others.map(\.id) + ids, catalog)
     }
 
     /// These relations and everything that depends on them. The closest dependents come last.
