@@ -93,8 +93,9 @@ struct ClusterDirectory {
     func stop(_ nodes: [Node]) async throws {
         for node in nodes { kill(node.pid, SIGTERM) }
         let names = nodes.map(\.name)
-        try await wait { running(names).isEmpty }
-        let left = running(names)
+        try await wait { running(names).isEmpty && !nodes.contains { Self.isAlive($0.pid) } }
+        let locked: [Node] = running(names)
+        let left: [Node] = locked + nodes.filter { !locked.contains($0) && Self.isAlive($0.pid) }
         guard left.isEmpty else {
             throw CommandFailure("\(Self.list(left)) did not stop within \(Self.stopLimit)")
         }
@@ -104,11 +105,17 @@ struct ClusterDirectory {
     func stop(up pid: pid_t) async throws {
         kill(pid, SIGTERM)
         // It takes a little longer than its slowest node.
-        try await wait(Self.stopLimit * 2) { holder != .process(pid) }
-        guard holder != .process(pid) else {
+        try await wait(Self.stopLimit * 2) { holder != .process(pid) && !Self.isAlive(pid) }
+        guard holder != .process(pid), !Self.isAlive(pid) else {
             throw CommandFailure(
                 "the `cluster up` of \(path), process \(pid), did not stop within \(Self.stopLimit * 2)")
         }
+    }
+
+    /// A process frees its lock a moment before it ends. A zombie has ended.
+    private static func isAlive(_ pid: pid_t) -> Bool {
+        guard let status: Data = FileManager.default.contents(atPath: "/proc/\(pid)/status") else { return false }
+        return !String(decoding: status, as: UTF8.self).contains("\nState:\tZ")
     }
 
     private func wait(_ limit: Duration = stopLimit, until isDone: () -> Bool) async throws {
