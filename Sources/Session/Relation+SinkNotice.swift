@@ -12,13 +12,6 @@ extension Relation {
 }
 
 extension [CatalogOperation] {
-    /// What to tell the client who has made these operations.
-    var notice: String? {
-        if case .index(_, _, let index?)? = last { return index.notice }
-        let added: [Constraint] = compactMap { if case .addConstraint(_, let new) = $0 { new } else { nil } }
-        return resyncNotice ?? added.notice
-    }
-
     /// What stays in the target of a sink that begins anew with these operations. nil if none does.
     var resyncNotice: String? {
         guard case .create(let new)? = last, new.relation.history?.inputs.isEmpty == true else { return nil }

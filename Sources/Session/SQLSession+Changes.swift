@@ -26,7 +26,8 @@ extension SQLSession {
                     return [
                         StatementResult(
                             .session(tag),
-                            notice: troubles.isEmpty ? operations.notice : troubles.joined(separator: "; "))
+                            notice: troubles.isEmpty ? catalog.notice(of: operations) : troubles.joined(separator: "; ")
+                        )
                     ]
                 case .action(let action):
                     try await (action as? Action)?.onSession?(self)
@@ -46,7 +47,8 @@ extension SQLSession {
     /// Names each relation once, however many of its versions are dropped.
     func result(ofDropping ids: [RelationID], _ catalog: Catalog) -> StatementResult {
         let named: [RelationID] = ids.filter { catalog[$0]?.standby?.serving.map(ids.contains) != true }
-        return StatementResult(.dropped(named.map(catalog.limited(to: rights).name(of:))))
+        return StatementResult(
+            .dropped(named.map(catalog.limited(to: rights).name(of:))), notice: catalog.notice(of: [.drop(ids)]))
     }
 
     func create(

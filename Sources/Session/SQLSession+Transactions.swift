@@ -65,10 +65,13 @@ extension SQLSession {
             if temporary.split(operations).others.isEmpty { return StatementResult(.session(tag)) }
             let after: Catalog = open.work.catalog ?? catalog
             let notices: [String] =
-                [operations.notice].compactMap { $0 }
+                [catalog.notice(of: operations)].compactMap { $0 }
                 + operations.deployments.compactMap(\.relation.schema).compactMap { platform.copyNotice(of: $0, after) }
             return StatementResult(.session(tag), notice: notices.isEmpty ? nil : notices.joined(separator: "; "))
-        case .write(let plan): return try await write(plan, as: running ?? RunningStatement(in: open))
+        case .write(let plan):
+            var result: StatementResult = try await write(plan, as: running ?? RunningStatement(in: open))
+            result.notice = result.notice ?? plan.operations.deployments.first { !$0.relation.isTemporary }?.notice
+            return result
         case .action(let action):
             if let own: Action = action as? Action, temporary.all.contains(where: { own.needs.contains(.own($0.id)) }) {
                 throw TemporaryRelations.refusal("\(own.name) of a temporary relation is not supported")

@@ -217,6 +217,9 @@ package struct ReleasePlan: Sendable {
         }
         if new.relation.kind != .sink { try draft.adjust?(&new, old, after) }
         if let notice: String = new.notice, old != nil, new.relation.kind == .sink { notes.append(notice) }
+        if let notice: String = new.relation.schema.flatMap({ TopicName.notice(ofNew: $0, own) }) {
+            notes.append(notice)
+        }
         if let old, old.kind == .sink { after.apply(.drop([old.id])) }
         versions.append(Version(new: new, old: old, change: item.change, outlook: after.state.outlook(of: new)))
         new.relation.since = after.state.since(new)

@@ -60,7 +60,7 @@ struct ReleaseWorkflow: Workflow {
 
     /// The other versions of a relation go with it. nil unless a relation that the release changes was dropped.
     private static func loss(of release: Release, in catalog: Catalog) -> String? {
-        guard release.isOpen ? !release.isAutomatic : release.keep > 0 else { return nil }
+        guard release.awaitsUser else { return nil }
         let serving: [Release.Version] = release.members.filter { $0.change != .follows }.compactMap {
             release.sides(of: $0).serving
         }
@@ -144,4 +144,9 @@ struct ReleaseWorkflow: Workflow {
         }
         try await releaser.change(operations, after: version)
     }
+}
+
+extension Release {
+    /// Whether its other version is there for a user to switch or roll back to.
+    var awaitsUser: Bool { isOpen ? !isAutomatic : keep > 0 }
 }

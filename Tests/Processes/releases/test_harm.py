@@ -88,6 +88,41 @@ def test_a_dropped_table_leaves_its_topic_to_the_next(bare: Bare, last: str, dro
     assert bare.sql("TABLE s.t", after=bare.append("s.t", [{"id": 2}])["token"]) == [{"id": 2}]
 
 
+def notices_of(node: Bare, statement: str) -> list[str]:
+    notices = []
+    with connect(node) as db:
+        db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+        db.execute(statement)
+    return notices
+
+
+@pytest.mark.parametrize("rest", ["(id int)", "AS SELECT 1 AS id WHERE false"], ids=["columns", "query"])
+def test_a_new_table_says_that_its_topic_has_another_name(bare: Bare, rest: str) -> None:
+    step(bare.start(), "stage", "CREATE TABLE t (id int)")
+    assert notices_of(bare, f"CREATE TABLE u {rest}; CREATE TEMPORARY TABLE t {rest}") == []
+    [notice] = notices_of(bare, f"CREATE TABLE t {rest}")
+    assert 'belongs to "staged.t"' in notice
+    assert bare.sql("TABLE t", after=bare.append(notice.split('"')[-2], [{"id": 2}])["token"]) == [{"id": 2}]
+
+
+def test_a_plan_says_that_a_topic_has_another_name(bare: Bare) -> None:
+    bare.start().sql("CREATE SCHEMA s; CREATE TABLE s.t (id int); ALTER TABLE s.t RENAME TO renamed")
+    assert 'topic "s.t" belongs to "s.renamed"' in str(step(bare, "plan", "CREATE TABLE s.t (id int)"))
+
+
+@pytest.mark.parametrize(
+    ("first", "drop"),
+    [("stage", "TABLE s.t"), ("stage", "SCHEMA staged CASCADE"), ("apply", "TABLE s.t"), ("apply", "SCHEMA s CASCADE")],
+)
+def test_a_drop_says_which_release_it_breaks(bare: Bare, first: str, drop: str) -> None:
+    bare.start().sql("CREATE SCHEMA s; CREATE TABLE s.t (id int); CREATE TABLE u (id int); CREATE TABLE apart (id int)")
+    step(bare, first, "CREATE TABLE s.t (id int, name text); CREATE TABLE u (id int, name text)")
+    assert notices_of(bare, "DROP TABLE apart") == []
+    lost, name = ("switched", "switch") if first == "stage" else ("rolled back", "rollback")
+    assert notices_of(bare, f"DROP {drop}") == [f"release 1 can no longer be {lost}, because this drops a part of it"]
+    assert 400 <= bare.request("POST", f"/admin/v1/releases/{name}")[0] < 500
+
+
 def test_an_expectation_excludes_rows_in_its_own_transaction(bare: Bare) -> None:
     bare.start().sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1), (-1)")
     with connect(bare) as db, db.transaction():

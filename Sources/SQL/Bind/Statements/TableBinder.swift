@@ -80,7 +80,9 @@ enum TableBinder {
             deployment.beginsEmpty = true
         }
         try ConstraintBinder.add(create, to: &deployment, statement, catalog)
-        if let notice { deployment.notice = deployment.notice.map { "\($0); \(notice)" } ?? notice }
+        for case let notice? in [notice, TopicName.notice(ofNew: schema, catalog)] {
+            deployment.notice = deployment.notice.map { "\($0); \(notice)" } ?? notice
+        }
         return (deployment, lowering)
     }
 

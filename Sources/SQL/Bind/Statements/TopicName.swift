@@ -30,6 +30,16 @@ enum TopicName {
         return "\(name)-\(catalog.nextOperator)"
     }
 
+    /// nil unless the topic of a new table's name is taken. Pushes to that topic will not reach the table.
+    static func notice(ofNew table: TableSchema, _ catalog: Catalog) -> String? {
+        let usual: String = valid(table.name)
+        guard catalog.replaced == nil, table.topic == "\(usual)-\(catalog.nextOperator)",
+            let other: Relation = catalog.relations(with: .topic(usual)).first
+        else { return nil }
+        return "topic \"\(usual)\" belongs to \"\(catalog.name(of: other.id))\", "
+            + "so \"\(table.name)\" reads topic \"\(table.topic)\""
+    }
+
     /// Two Kafka clusters may have topics of one name. The second source then gets another name in the log.
     static func keepApart(_ table: inout TableSchema, after old: TableSchema?, _ catalog: Catalog) {
         guard table.connector == "kafka", table.options["kafka_topic"] == nil else { return }

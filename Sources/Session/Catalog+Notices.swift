@@ -1,0 +1,32 @@
+internal import Dataflow
+internal import SQL
+
+extension Catalog {
+    /// What to tell the client who makes these operations.
+    func notice(of operations: [CatalogOperation]) -> String? {
+        switch (operations.first, operations.last) {
+        case (_, .index(_, _, let index?)?): return index.notice
+        case (.drop(let ids)?, .drop?), (.drop(let ids)?, .dropSchema?): return notice(ofDropping: Set(ids))
+        default: break
+        }
+        let added: [Constraint] = operations.compactMap { if case .addConstraint(_, let new) = $0 { new } else { nil } }
+        return operations.resyncNotice ?? added.notice
+    }
+
+    /// A release is switched or rolled back as a whole, so it needs both versions of all that it changes.
+    private func notice(ofDropping ids: Set<RelationID>) -> String? {
+        let notices: [String] = releases.kept.filter(\.awaitsUser).compactMap { release in
+            let needed: [RelationID?] = release.members.filter { $0.change != .follows }.flatMap { member in
+                // A release knows its sinks only by name.
+                [
+                    member.old?.id, member.new?.id,
+                    release.sides(of: member).serving.flatMap { self[named: $0.name]?.id },
+                ]
+            }
+            if ids.isDisjoint(with: needed.compactMap { $0 }) { return nil }
+            let step: String = release.state == .switched ? "rolled back" : "switched"
+            return "release \(release.number) can no longer be \(step), because this drops a part of it"
+        }
+        return notices.isEmpty ? nil : notices.joined(separator: "; ")
+    }
+}
