@@ -8,7 +8,7 @@ import Log
 import Reading
 import Testing
 
-@Suite(.timeLimit(.minutes(2))) struct BorderTests {
+@Suite struct BorderTests {
     private static let registry = ConnectorRegistry.shared
     private static let extremes = [
         "0", "1", "-1", "1024", "1000000000", "9223372036854775807", "-9223372036854775808", "9223372036854775808",

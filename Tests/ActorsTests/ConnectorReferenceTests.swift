@@ -7,7 +7,7 @@ import Foundation
 import Reading
 import Testing
 
-@Suite(.timeLimit(.minutes(1))) struct ConnectorReferenceTests {
+@Suite struct ConnectorReferenceTests {
     private static let begin = "<!-- connectors: written by ConnectorReferenceTests from the registry -->"
     private static let end = "<!-- end of connectors -->"
     private static let path =

@@ -5,7 +5,7 @@ import Synchronization
 import Testing
 
 /// Connectors on a log in memory: what is appended after failures and restarts, and what the status says.
-@Suite(.timeLimit(.minutes(1))) struct ConnectorTests {
+@Suite struct ConnectorTests {
     /// Appends the numbers below `count`, one a record, and fails after some of the appends.
     private final class Numbers: ConnectorSource {
         let count: Int
@@ -86,7 +86,7 @@ import Testing
             backoff: Backoff(first: .seconds(600), most: .seconds(600)))
         await withTaskGroup(of: Void.self) { group in
             group.addTask { await connector.run() }
-            while await connector.status.state != .waiting, !Task.isCancelled { await Task.yield() }
+            await until { await connector.status.state == .waiting }
             connector.stop()
         }
         #expect(await connector.status.state == .stopped)

@@ -2,7 +2,7 @@ import Actors
 import Testing
 
 /// The worker's thread and the doorbell: what would hang or be lost if a wake-up went missing.
-@Suite(.timeLimit(.minutes(1))) struct ExecutorTests {
+@Suite struct ExecutorTests {
     private actor Counter {
         nonisolated let executor: WorkerExecutor
         nonisolated var unownedExecutor: UnownedSerialExecutor { executor.asUnownedSerialExecutor() }
@@ -39,7 +39,7 @@ import Testing
         let executor = WorkerExecutor(index: 0)
         let counter = Counter(executor)
         executor.attach { [weak counter] in counter?.assumeIsolated { $0.step() } ?? false }
-        while await counter.count < 1_000, !Task.isCancelled { await Task.yield() }
+        await until { await counter.count >= 1_000 }
         #expect(await counter.count == 1_000)
         #expect(executor.busyNanoseconds > 0)
         executor.stop()

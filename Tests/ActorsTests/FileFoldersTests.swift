@@ -5,7 +5,7 @@ import Testing
 import Actors
 
 /// What sources may open: regular files, and only those of the folders that were named.
-@Suite(.timeLimit(.minutes(1))) struct FileFoldersTests {
+@Suite struct FileFoldersTests {
     /// `in/a`, `in/deep/b`, `out/c` and links between them, in a folder that is gone afterwards.
     private static func with(_ body: (String) async throws -> Void) async throws {
         var template = Array("/tmp/dataprism-XXXXXX".utf8CString)

@@ -9,7 +9,7 @@ import Testing
 private let brokers = ProcessInfo.processInfo.environment["KAFKA_BROKERS"]
 
 /// A sink on the broker that `chaos/kafka.py` has started.
-@Suite(.enabled(if: brokers != nil), .timeLimit(.minutes(1))) struct KafkaBrokerTests {
+@Suite(.enabled(if: brokers != nil)) struct KafkaBrokerTests {
     private static func batch(_ epoch: Epoch, _ keys: [Int64]) -> SinkBatch {
         let column = ColumnBuilder(type: .bigint)
         for key in keys { column.append(key) }
@@ -153,8 +153,9 @@ private let brokers = ProcessInfo.processInfo.environment["KAFKA_BROKERS"]
         let partition = TopicPartition(topic, 0)
         // Readers see the end of a transaction a little later.
         var end: Int64 = 0
-        while end == 0, !Task.isCancelled {
+        try await until {
             end = try #require(try await consumer.offsets([partition], at: .end)[partition])
+            return end != 0
         }
         await consumer.close()
         let schema = TableSchema(

@@ -172,7 +172,7 @@ private actor SlowOutput: KafkaOutput {
     }
 }
 
-@Suite(.timeLimit(.minutes(1))) struct KafkaSinkTests {
+@Suite struct KafkaSinkTests {
     private static func sink(key: [Int], _ delivery: String) -> SinkDefinition {
         SinkDefinition(
             name: "out", id: 7, connector: "kafka",
@@ -211,7 +211,7 @@ private actor SlowOutput: KafkaOutput {
         "{\"k\":\(key),\"v\":\"\(value.replacing("\"", with: "\\\""))\"}"
     }
 
-    @Test(arguments: 0..<40) func everyChangeOfAKeyComesOnce(seed: UInt64) async throws {
+    @Test(arguments: TestTier.seeds(8, 40)) func everyChangeOfAKeyComesOnce(seed: UInt64) async throws {
         #expect(try await Self.repeated(ModelKafka(seed: seed), seed: seed) == [])
     }
 
@@ -236,7 +236,7 @@ private actor SlowOutput: KafkaOutput {
         return repeated
     }
 
-    @Test(arguments: 0..<20) func everyRowWithoutAKeyComesOnce(seed: UInt64) async throws {
+    @Test(arguments: TestTier.seeds(4, 20)) func everyRowWithoutAKeyComesOnce(seed: UInt64) async throws {
         let input = ModelInput(seed: seed, epochs: 80)
         let kafka = ModelKafka(seed: seed)
         try await Self.run(Self.sink(key: [], "exactly_once"), input, kafka, seed: seed)
@@ -265,7 +265,7 @@ private actor SlowOutput: KafkaOutput {
         #expect(lateCommits > 0)
     }
 
-    @Test(arguments: 0..<10) func atLeastOnceEndsWithTheSameRows(seed: UInt64) async throws {
+    @Test(arguments: TestTier.seeds(2, 10)) func atLeastOnceEndsWithTheSameRows(seed: UInt64) async throws {
         let input = ModelInput(seed: seed, epochs: 60)
         let kafka = ModelKafka(seed: seed)
         try await Self.run(Self.sink(key: [0], "at_least_once"), input, kafka, seed: seed)

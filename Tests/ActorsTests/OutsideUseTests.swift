@@ -5,7 +5,7 @@ import Connectors
 import Dataflow
 import Testing
 
-@Suite(.timeLimit(.minutes(1))) struct OutsideUseTests {
+@Suite struct OutsideUseTests {
     /// The options whose text names nothing that the node would open. If a new one does, give it another type instead.
     private static let plain: Set<Substring> = Set(
         """

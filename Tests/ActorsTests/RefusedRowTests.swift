@@ -36,7 +36,7 @@ private final class PickyServer: Poster {
     }
 }
 
-@Suite(.serialized, .timeLimit(.minutes(2))) struct RefusedRowTests {
+@Suite(.serialized) struct RefusedRowTests {
     private static let epochs = 60
     private static let mark = "\"_deleted\":true,"
 
@@ -95,7 +95,7 @@ private final class PickyServer: Poster {
         }.sorted()
     }
 
-    @Test(arguments: ["http", "kafka"], 0..<24 as Range<UInt64>)
+    @Test(arguments: ["http", "kafka"], TestTier.seeds(6, 24))
     func aRowThatWasCorrectedOrAcceptedComesOnce(connector: String, seed: UInt64) async throws {
         let (input, hasKey) = (ModelInput(seed: seed, epochs: Self.epochs), seed % 4 < 2)
         let (lines, dead) = try await Self.run(connector, key: hasKey ? [0] : [], skips: false, input, seed: seed)
@@ -113,7 +113,7 @@ private final class PickyServer: Poster {
         #expect(try rows.sorted() == Self.lastLines(of: input) && dead.isEmpty)
     }
 
-    @Test(arguments: ["http", "kafka"], 0..<12 as Range<UInt64>)
+    @Test(arguments: ["http", "kafka"], TestTier.seeds(4, 12))
     func eachChangeArrivesOrIsADeadLetter(connector: String, seed: UInt64) async throws {
         // Only with Kafka's marks does a whole slice not depend on the workers.
         let input = ModelInput(seed: seed, epochs: Self.epochs, movesRows: connector == "kafka")

@@ -10,7 +10,7 @@ import Reading
 import Simulation
 import Testing
 
-@Suite(.timeLimit(.minutes(1))) struct SinkTests {
+@Suite struct SinkTests {
     private static func folder() throws -> String {
         let folder = FileManager.default.temporaryDirectory.appending(path: "sink-\(UUID().uuidString)").path
         try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
@@ -60,7 +60,7 @@ import Testing
         "{\"k\":\(key),\"v\":\"\(value.replacingOccurrences(of: "\"", with: "\\\""))\"}"
     }
 
-    @Test(arguments: 0..<30) func everyChangeIsInOneFile(seed: UInt64) async throws {
+    @Test(arguments: TestTier.seeds(6, 30)) func everyChangeIsInOneFile(seed: UInt64) async throws {
         let folder = try Self.folder()
         defer { #expect(throws: Never.self) { try FileManager.default.removeItem(atPath: folder) } }
         let isKeyed = seed % 2 == 0

@@ -8,7 +8,7 @@ import Log
 import Simulation
 import Testing
 
-@Suite(.timeLimit(.minutes(1))) struct SnapshotPoolTests {
+@Suite struct SnapshotPoolTests {
     private static let schema = TableSchema(
         name: "t", topic: "t",
         columns: [ColumnSchema(name: "k", type: .bigint), ColumnSchema(name: "ts", type: .timestamp)],

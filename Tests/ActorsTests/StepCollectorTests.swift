@@ -1,7 +1,7 @@
 import Actors
 import Testing
 
-@Suite(.timeLimit(.minutes(1))) struct StepCollectorTests {
+@Suite struct StepCollectorTests {
     /// The bug: the call that begins a step on another node is lost, and the driver waits for its own workers for ever.
     @Test(arguments: [false, true]) func aCancelledStepFailsWithoutItsWorkers(isBegun: Bool) async {
         let step = Task {

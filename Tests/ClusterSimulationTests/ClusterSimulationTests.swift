@@ -5,9 +5,10 @@ import Testing
 /// Clusters of 3 to 50 nodes from seeds, on a virtual clock, network and log. A failing seed prints itself, shrunk; replay it
 /// with `Simulate --seed N`. That the checks can fail is shown by mutants, each of which must be caught.
 @Suite(.serialized) struct ClusterSimulationTests {
-    /// `SIMULATION_SEEDS` in the environment asks for fewer seeds. Not everything occurs then.
+    /// `SIMULATION_SEEDS` in the environment asks for another number of seeds. Not everything occurs in fewer than 2,000.
     @Test func seedsHold() {
-        let count: UInt64 = getenv("SIMULATION_SEEDS").flatMap { UInt64(String(cString: $0)) } ?? 2_000
+        let count: UInt64 =
+            getenv("SIMULATION_SEEDS").flatMap { UInt64(String(cString: $0)) } ?? UInt64(TestTier.size(6, 2_000))
         let (coverage, failures) = SimulationRun.all(1_000..<(1_000 + count))
         print(coverage.text)
         if !failures.isEmpty { print("these seeds fail: \(failures.prefix(50))") }
@@ -24,14 +25,14 @@ import Testing
     }
 
     /// The target notices each of them.
-    @Test(arguments: [Mutant.batchTwice, .gapAtExchange])
+    @Test(.enabled(if: TestTier.isSecond, "it needs TEST_TIER=2"), arguments: [Mutant.batchTwice, .gapAtExchange])
     func mutantOfSinksIsCaught(_ mutant: Mutant) throws {
         let (seed, violation) = try #require(Simulation.firstCatch(of: mutant, seeds: 1_000..<1_400))
         print("\(mutant.rawValue): seed \(seed), \(violation)")
         #expect(violation.invariant == "O1")
     }
 
-    @Test(arguments: Mutant.allCases)
+    @Test(.enabled(if: TestTier.isSecond, "it needs TEST_TIER=2"), arguments: Mutant.allCases)
     func mutantIsCaught(_ mutant: Mutant) throws {
         // Few seeds catch this one, and a seed takes seconds in the working build. `make mutants` prints the first.
         let first: UInt64 = mutant == .deleteLaterFiles ? 361 : 0
@@ -40,12 +41,13 @@ import Testing
     }
 
     @Test func aSeedHasOneTrace() {
-        for seed: UInt64 in 0..<10 {
+        for seed in TestTier.seeds(1, 10) {
             #expect(Simulation.run(seed: seed).traceHash == Simulation.run(seed: seed).traceHash)
         }
     }
 
-    @Test func aFailingSeedShrinks() throws {
+    @Test(.enabled(if: TestTier.isSecond, "it needs TEST_TIER=2"))
+    func aFailingSeedShrinks() throws {
         let (seed, violation) = try #require(Simulation.firstCatch(of: .commitWithoutReports, seeds: 0..<100))
         let plan = Plan(seed: seed)
         let small = Simulation.shrink(plan, violation: violation, mutant: .commitWithoutReports)

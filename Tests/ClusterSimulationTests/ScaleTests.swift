@@ -4,7 +4,8 @@ import Testing
 
 @Suite struct ScaleTests {
     /// `SIMULATION_NODES` in the environment asks for another size than 200. Its figures are printed.
-    @Test func costsGrowAtMostLinearlyWithTheNodes() throws {
+    @Test(.enabled(if: TestTier.isSecond, "it needs TEST_TIER=2"))
+    func costsGrowAtMostLinearlyWithTheNodes() throws {
         let most: Int = getenv("SIMULATION_NODES").flatMap { Int(String(cString: $0)) } ?? 200
         let scales: [Scale] = try [most / 4, most].map { try Scale(nodes: $0) }
         for scale in scales {

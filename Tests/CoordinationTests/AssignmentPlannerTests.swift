@@ -17,7 +17,7 @@ import Testing
         return .init(node: NodeID(name, Incarnation(Int64(life))), workers: workers, zone: "z\(index % 2)")
     }
 
-    @Test(arguments: 0..<30 as Range<UInt64>)
+    @Test(arguments: TestTier.seeds(6, 30))
     func sharesAreEqualAndMovesFewest(_ seed: UInt64) {
         var rng = Seeded(state: seed)
         var previous: Assignment?

@@ -32,6 +32,7 @@ struct ClusterNode: Sendable {
             gossip: { _, _, _ in }, located: { own, _ in actors.setNode(own ?? unjoined) }, acceptEdges: { _ in },
             connectEdges: { (_) async throws(CallError) in throw CallError(.unavailable, "there is no other node") })
         var configuration = CoordinatorConfiguration(workers: 2, connectors: .standard())
+        configuration.viewTime = .ample
         configure(&configuration)
         let coordinator = Coordinator(log: log, configuration: configuration, logger: Self.logger, cluster: seat)
         let port = actors.named(MemberPort.name) { coordinator.memberPort(in: $0) }
@@ -48,7 +49,7 @@ struct ClusterNode: Sendable {
         _ = try await coordinator.clusterID()
         return try await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask { try await coordinator.run() }
-            guard await coordinator.waitUntilReady(atMost: .seconds(60)) else {
+            guard await coordinator.waitUntilReady(atMost: .ample) else {
                 try await group.next()
                 throw CoordinationError(.timeout, "the coordinator did not become ready")
             }

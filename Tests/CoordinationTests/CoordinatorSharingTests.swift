@@ -6,7 +6,7 @@ import Testing
 
 /// Views that read an operator of another view: what they show must not depend on who keeps it, also after the keeper is dropped
 /// and after a restart. And tables that queries read themselves, which must show what a view of them shows.
-@Suite(.timeLimit(.minutes(1))) struct CoordinatorSharingTests {
+@Suite struct CoordinatorSharingTests {
     private let table = Fixture.table("t", id: 1)
 
     private func lines(_ range: Range<Int>) -> [String] {

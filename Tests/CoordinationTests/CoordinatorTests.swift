@@ -6,7 +6,7 @@ import Simulation
 import Testing
 
 /// A coordinator with workers on a log in memory, end to end. What is waited for is a frontier, never a time.
-@Suite(.timeLimit(.minutes(1))) struct CoordinatorTests {
+@Suite struct CoordinatorTests {
     private let table = Fixture.table("t", id: 1)
 
     private func lines(_ range: Range<Int>) -> [String] {
@@ -373,7 +373,7 @@ import Testing
 }
 
 /// Epochs that are limited to less than what is there, over appends to several partitions at once.
-@Suite(.timeLimit(.minutes(1))) struct AtomicFrontierTests {
+@Suite struct AtomicFrontierTests {
     @Test func noEpochCutsAnAtomicAppend() async throws {
         let log = MemoryLog()
         let table = Fixture.table("t", id: 1, options: ["partitions": "3"])

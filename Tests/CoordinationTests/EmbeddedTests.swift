@@ -6,7 +6,7 @@ import Log
 import Testing
 
 /// The same as on a log in memory, on the embedded one: what is durable is what a coordinator finds that opens the directory again.
-@Suite(.timeLimit(.minutes(2))) struct EmbeddedTests {
+@Suite struct EmbeddedTests {
     private let table = Fixture.table("t", id: 1)
 
     private func lines(_ range: Range<Int>) -> [String] {

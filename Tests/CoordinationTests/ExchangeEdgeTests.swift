@@ -9,7 +9,7 @@ import Synchronization
 import Testing
 
 /// What a node takes from other nodes' workers, over a real connection.
-@Suite(.timeLimit(.minutes(1))) struct ExchangeEdgeTests {
+@Suite struct ExchangeEdgeTests {
     private static let generation: Generation = 6
 
     private static func node(_ name: String, _ life: Int64) throws -> NodeID {
@@ -53,7 +53,7 @@ import Testing
             // The next generation is read back; its predecessor's workers are still there.
             exchange.fence()
             #expect(taken.stream.send([1]) == .accepted)
-            while counters.current.framesFenced == 0, !Task.isCancelled { await Task.yield() }
+            await until { counters.current.framesFenced != 0 }
             #expect(counters.current.framesReceived == 0)
             var ends = Self.open(on: connection).ends.makeAsyncIterator()
             #expect(try #require(await ends.next())?.status == .stale)

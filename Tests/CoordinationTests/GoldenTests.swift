@@ -7,7 +7,7 @@ import Testing
 /// `Golden/version1.txt` has the bytes of everything that nodes of version 1 send and write, a line each: its name, a tab, and the bytes in
 /// hexadecimal. They were written down once and decode for ever. With `DATAPRISM_RECORD_GOLDEN=1` this test adds lines of things that are
 /// not there yet; no line is ever changed.
-@Suite(.timeLimit(.minutes(1))) struct GoldenTests {
+@Suite struct GoldenTests {
     private static let path = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
         .appendingPathComponent("Golden/version1.txt").path
 

@@ -10,7 +10,7 @@ import Synchronization
 import Testing
 
 /// What is deleted and what stays: holds of readers, retentions, and faults of single relations.
-@Suite(.timeLimit(.minutes(2))) final class KeptDataTests: Sendable {
+@Suite final class KeptDataTests: Sendable {
     private let folder = FileManager.default.temporaryDirectory.path + "/dataprism-\(UUID().uuidString)"
     private let log = MemoryLog(gap: 0)
     private let place = TopicPartition("t", 0)
@@ -42,14 +42,6 @@ import Testing
 
     private var earliest: Int64? { get async throws { try await log.bounds([place])[place]?.earliest } }
     private var files: Set<String> { get throws { Set(try FileManager.default.contentsOfDirectory(atPath: folder)) } }
-
-    private func until(_ isDone: () async throws -> Bool) async throws {
-        let bell = Doorbell()
-        while try await !isDone() {
-            try Task.checkCancellation()
-            await bell.wait(atMost: .milliseconds(20))
-        }
-    }
 
     /// Whether the records can be deleted now.
     private func trims(_ node: Coordinator, heldBy reader: String) async throws -> Bool {
@@ -143,8 +135,8 @@ import Testing
         try await Pipeline.with(log) { [self] node in
             log.fail(holds.topic, with: LogError(.busy, "it is held up"), times: 1)
             try await node.holdingSnapshots(for: "a backup") {
-                try await self.until { try await self.log.topics().contains { $0.name == holds.topic } }
-                try await self.until { try await self.log.bounds([holds])[holds]?.end == 1 }
+                try await until { try await self.log.topics().contains { $0.name == holds.topic } }
+                try await until { try await self.log.bounds([holds])[holds]?.end == 1 }
             }
         }
     }
@@ -164,10 +156,11 @@ import Testing
             records.append(
                 value: Array(
                     #"{"id":"x","hold":{"reader":"a query","files":[],"records":{"t":{"0":0}},"isAll":false}}"#.utf8))
+            let written = ContinuousClock.now
             _ = try await log.openWriter("x").append(
                 [PartitionAppend(partition: holds, records: records)], idempotency: nil)
-            #expect(try await !trims(node, heldBy: "a query"))
             try await until { try await trims(node, heldBy: "a query") }
+            #expect(ContinuousClock.now - written >= .milliseconds(100))
             #expect(try await log.bounds([holds])[holds]?.earliest == 1)
         }
     }
@@ -213,7 +206,7 @@ import Testing
             try await until { try await earliest == 50 }
             #expect(await !node.snapshotLines().contains { $0.epoch == daily.epoch })
             #expect(try await count("v", node) == 50)
-            try await until { await node.status().sources["t"]?.oldestAge == nil }
+            await until { await node.status().sources["t"]?.oldestAge == nil }
             #expect(await node.status().sources["t"]?.retentionDelay == nil)
         }
     }
@@ -227,7 +220,7 @@ import Testing
         }
         try await Pipeline.with(log, configure: configure) { [self] node in
             _ = try await Pipeline.append([#"{"k":1}"#], to: "t", of: node)
-            try await until { await node.status().sources["t"]?.oldestAge != nil }
+            await until { await node.status().sources["t"]?.oldestAge != nil }
             let status = await node.status()
             #expect(status.sources["t"]?.oldestAge.map { ($0 + Self.day / 2) / Self.day } == 4)
             #expect(status.sources["t"]?.retention == 3 * Self.day)
@@ -295,7 +288,7 @@ import Testing
         try await Pipeline.with(damaged, configure: configure) { [self] node in
             try await push(node)
             try await rotate(node)
-            try await until { await node.status().connectors["s"]?.state == .stopped }
+            await until { await node.status().connectors["s"]?.state == .stopped }
             #expect(await node.status().connectors["s"]?.lastError?.contains("a batch is damaged") == true)
         }
         // Once its record is back, it writes each row once.

@@ -10,7 +10,7 @@ import Synchronization
 import Testing
 
 /// What a node does with its log's disk, and what it says when that fails.
-@Suite(.timeLimit(.minutes(10))) struct LogUseTests {
+@Suite struct LogUseTests {
     private let table = Fixture.table("t", id: 1)
 
     private func bytes(_ path: String) throws -> Int {
@@ -38,6 +38,8 @@ import Testing
             try await push(100)
             let written = try bytes(path + "/log.sqlite-wal") - before
             #expect(written <= 100 * 100_000, "a push writes \(written / 100) bytes")
+            // The file grows by pages, so only many pushes show what one leaves.
+            guard TestTier.isSecond else { return }
             try await push(2_900)
             let left = try LogVerification(directory: path).usedBytes - used
             // 150 bytes are for its epoch, which stays while it is among the newest 10,000.
@@ -68,7 +70,7 @@ import Testing
             log: log, configuration: CoordinatorConfiguration(workers: 1, connectors: .standard()), logger: logger)
         try await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask { try await coordinator.run() }
-            #expect(await coordinator.waitUntilReady(atMost: .seconds(30)))
+            #expect(await coordinator.waitUntilReady(atMost: .ample))
             try await Pipeline.deploy([table, Fixture.view("v", id: 2, of: table)], to: coordinator)
             #expect(await coordinator.status().logTrouble == nil)
             // No call works in between: trouble that comes back is told again.
@@ -85,7 +87,7 @@ import Testing
             _ = try await coordinator.read(["v"])
             log.fail("", with: LogError(.diskFull, "no space"), times: 0)
             // Nobody appends: it is tried again and again by itself.
-            while await coordinator.status().logTrouble != nil { await Task.yield() }
+            await until { await coordinator.status().logTrouble == nil }
             group.cancelAll()
         }
         let told = lines.withLock { $0 }.filter { $0.contains("the log") }

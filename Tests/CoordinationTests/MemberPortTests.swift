@@ -7,7 +7,7 @@ import Simulation
 import Testing
 
 /// What another node may have a member do, over a real connection.
-@Suite(.timeLimit(.minutes(1))) struct MemberPortTests {
+@Suite struct MemberPortTests {
     private static func node(_ name: String, _ life: Int64) throws -> NodeID {
         NodeID(try #require(NodeName(name)), Incarnation(life))
     }

@@ -8,7 +8,7 @@ import Simulation
 import Testing
 
 /// Builds of several releases on one log: none misreads, overwrites or trims what it does not know in full.
-@Suite(.timeLimit(.minutes(1))) struct OtherBuildsTests {
+@Suite struct OtherBuildsTests {
     private static let control = TopicPartition("_dataprism.control", 0)
     private let table = Fixture.table("t", id: 1)
 
@@ -238,7 +238,7 @@ import Testing
         _ = try await coordinator.clusterID()
         await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask { try await coordinator.run() }
-            #expect(await coordinator.waitUntilReady(atMost: .seconds(60)))
+            #expect(await coordinator.waitUntilReady(atMost: .ample))
             await #expect(throws: Never.self) { try await Self.append(Self.later, to: log) }
             let error = await #expect(throws: CoordinationError.self) { try await group.next() }
             #expect(error?.code == .log && error?.message.contains("run the release that wrote them") == true)
@@ -254,7 +254,7 @@ import Testing
             let coordinator = node.coordinator
             let twin = try Self.join("twin", wire: WireVersions.current.highest)
             try await Self.append(try ControlCodec.encode(twin), to: log)
-            while await coordinator.clusterStatus().members.count < 2, !Task.isCancelled {}
+            await until { await coordinator.clusterStatus().members.count >= 2 }
             try await Pipeline.deploy([Fixture.table("t", id: 1)], to: coordinator)
         }
     }
@@ -264,7 +264,7 @@ import Testing
         try await ClusterNode.with(log) { node in
             let coordinator = node.coordinator
             try await Self.append(try ControlCodec.encode(try Self.join("old", wire: 1)), to: log)
-            while await coordinator.clusterStatus().members.count < 2, !Task.isCancelled {}
+            await until { await coordinator.clusterStatus().members.count >= 2 }
             let error = await #expect(throws: CoordinationError.self) {
                 try await Pipeline.deploy([Fixture.table("t", id: 1)], to: coordinator)
             }

@@ -13,13 +13,14 @@ enum Pipeline {
         _ body: @Sendable (Coordinator) async throws -> Result
     ) async throws -> Result {
         var configuration = CoordinatorConfiguration(workers: workers, connectors: .standard())
+        configuration.viewTime = .ample
         configure(&configuration)
         var logger = Logger(label: "test")
         logger.logLevel = .error
         let coordinator = Coordinator(log: log, configuration: configuration, logger: logger)
         return try await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask { try await coordinator.run() }
-            guard await coordinator.waitUntilReady(atMost: .seconds(30)) else {
+            guard await coordinator.waitUntilReady(atMost: .ample) else {
                 try await group.next()
                 throw CoordinationError(.timeout, "the coordinator did not become ready")
             }

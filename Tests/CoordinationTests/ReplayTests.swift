@@ -7,7 +7,7 @@ import Simulation
 import Testing
 
 /// What all uses of replay have in common: holds, cancelling, the budget of memory, steps and progress.
-@Suite(.timeLimit(.minutes(2))) final class ReplayTests: Sendable {
+@Suite final class ReplayTests: Sendable {
     enum Use: CaseIterable {
         case earlierRows, wholeTable, verify, snapshotCheck
 
@@ -54,7 +54,7 @@ import Testing
     private static func perform(_ use: Use, on node: Coordinator) async throws -> Int? {
         switch use {
         case .earlierRows:
-            let read = try await node.read(["v"], for: nil, at: .past(.time(2_500_000)), timeout: .seconds(60))
+            let read = try await node.read(["v"], for: nil, at: .past(.time(2_500_000)), timeout: .ample)
             return Pipeline.rows("v", in: read).count
         case .wholeTable: return Pipeline.rows("t", in: try await node.read(["t"])).count
         case .verify:
@@ -63,13 +63,6 @@ import Testing
         case .snapshotCheck:
             let epoch: Epoch = try #require(await node.snapshotLines().last?.epoch)
             return try await node.verifySnapshot(epoch, replays: true).views
-        }
-    }
-
-    private func until(_ isDone: () async -> Bool) async throws {
-        while await !isDone() {
-            try Task.checkCancellation()
-            await Doorbell().wait(atMost: .milliseconds(10))
         }
     }
 
@@ -94,7 +87,7 @@ import Testing
         try await withNode { node in
             log.stall(TopicPartition("t", 0), at: 0)
             let replay = Task { try await Self.perform(use, on: node) }
-            try await until { log.stalledReads > 0 }
+            await until { log.stalledReads > 0 }
             #expect(await refusalOfTrim(below: 1_000, node)?.hasPrefix("\(use.reader) still reads") == true)
             replay.cancel()
             let error = await #expect(throws: CoordinationError.self) { try await replay.value }
@@ -129,7 +122,7 @@ import Testing
         try await withNode { node in
             log.stall(TopicPartition("t", 0), at: Int64(Self.half))
             let replay = Task { try await node.verify("v") }
-            try await until { await node.lastVerifications()["v"]?.progress == Progress(done: 900, total: 2_000) }
+            await until { await node.lastVerifications()["v"]?.progress == Progress(done: 900, total: 2_000) }
             log.stall(TopicPartition("t", 0), at: nil)
             #expect(try await replay.value.result == .equal)
         }

@@ -8,7 +8,7 @@ import Simulation
 import Testing
 
 /// What operators see of all nodes, and what they ask for.
-@Suite(.timeLimit(.minutes(1))) struct ReportTests {
+@Suite struct ReportTests {
     private let table = Fixture.table("t", id: 1, options: ["partitions": "2"])
 
     @Test func theOnlyNodeTellsOfItsWorkersAndHowFarItIs() async throws {
@@ -57,7 +57,10 @@ import Testing
             let created = MonotonicClock.nanoseconds
             try await Pipeline.deploy([sink], to: coordinator)
             var status = await coordinator.status().connectors["s"]
-            while status?.lastError == nil { status = await coordinator.status().connectors["s"] }
+            await until {
+                status = await coordinator.status().connectors["s"]
+                return status?.lastError != nil
+            }
             #expect(try #require(status?.lag) <= (MonotonicClock.nanoseconds - created) / 1_000)
         }
     }
@@ -69,9 +72,9 @@ import Testing
         try await ClusterNode.with(MemoryLog()) { node in
             try await Pipeline.deploy([passive, broken], to: node.coordinator)
             var lines = await node.coordinator.connectorLines()
-            while lines.first(where: { $0.table == "b" })?.error == nil {
-                await Task.yield()
+            await until {
                 lines = await node.coordinator.connectorLines()
+                return lines.first(where: { $0.table == "b" })?.error != nil
             }
             #expect(lines.map(\.table) == ["b", "p"])
             #expect(lines[0].node == "only" && lines[0].state != .passive)

@@ -3,7 +3,7 @@ import Simulation
 import Testing
 
 /// A process becomes a node, or does not.
-@Suite(.timeLimit(.minutes(1))) struct SeatTests {
+@Suite struct SeatTests {
     private static func joins(_ node: ClusterNode) async throws -> [String] {
         try await node.coordinator.history().entries.filter { $0.kind == "join" && $0.refusal == nil }.map(\.who)
     }
@@ -16,7 +16,7 @@ import Testing
             try await withThrowingTaskGroup(of: Void.self) { group in
                 group.addTask { try await imposter.coordinator.run() }
                 // It has read the log and knows that it is refused.
-                while await imposter.coordinator.refusal == nil, !Task.isCancelled { await Task.yield() }
+                await until { await imposter.coordinator.refusal != nil }
                 let receipt = try await Pipeline.append([#"{"k":1,"v":"x"}"#], to: "t", of: node.coordinator)
                 #expect(receipt.locations.count == 1)
                 try await node.coordinator.perform(.rebalance, reason: "the control log takes its records, too")

@@ -8,7 +8,7 @@ import Testing
 
 /// Views that take longer over their rows than the others shall wait. Finds rows of a step that a view was given up in, and a node that is
 /// left with a view less.
-@Suite(.timeLimit(.minutes(2))) struct SlowViewTests {
+@Suite struct SlowViewTests {
     private let table = Fixture.table("t", id: 1)
 
     private func lines(_ range: Range<Int>) -> [String] { range.map { #"{"k":\#($0),"v":"x\#($0 % 7)"}"# } }
@@ -148,21 +148,22 @@ import Testing
         try await Pipeline.with(MemoryLog(), configure: { $0.viewTime = .milliseconds(2) }) { coordinator in
             try await Pipeline.deploy([table] + views, to: coordinator)
             var after = Frontier()
-            for first in stride(from: 0, to: 100_000, by: 20_000) {
+            for first in stride(from: 0, to: TestTier.size(40_000, 100_000), by: 20_000) {
                 let receipt = try await Pipeline.append(lines(first..<first + 20_000), to: "t", of: coordinator)
                 after = after.merging(receipt.frontier)
             }
             for name in ["v", "c"] {
                 var rows: [String]?
-                while rows == nil, !Task.isCancelled {
+                try await until {
                     do {
                         rows = Pipeline.rows(name, in: try await coordinator.read([RelationID(name)], after: after))
                     } catch let error as CoordinationError {
                         #expect(error.code == .notReady)
-                        await Task.yield()
                     }
+                    try Task.checkCancellation()
+                    return rows != nil
                 }
-                #expect(rows?.count == 100_000)
+                #expect(rows?.count == TestTier.size(40_000, 100_000))
             }
         }
     }

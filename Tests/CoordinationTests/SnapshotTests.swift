@@ -8,7 +8,7 @@ import Testing
 
 /// Nodes that begin from snapshots, end to end. Records that a snapshot covers are taken away, so that a start that reads
 /// them fails.
-@Suite(.timeLimit(.minutes(2))) struct SnapshotTests {
+@Suite struct SnapshotTests {
     private let table = Fixture.table("t", id: 1, options: ["partitions": "1"])
     private let place = TopicPartition("t", 0)
 
@@ -142,7 +142,7 @@ import Testing
                 try await Pipeline.deploy([later, other], to: coordinator)
             }
             try await Pipeline.with(log, configure: configure(folder)) { coordinator in
-                while await !coordinator.status().views.values.allSatisfy(\.isActive) { await Task.yield() }
+                await until { await coordinator.status().views.values.allSatisfy(\.isActive) }
                 let read = try await coordinator.read(["v", "later"])
                 #expect(rows(read, ["v"]) == rows(first, ["v"]))
                 #expect(Pipeline.rows("later", in: read).count == 37)
@@ -179,7 +179,7 @@ import Testing
                     try await coordinator.verifySnapshot(epoch, replays: true)
                 }
                 #expect(refusal?.message.contains("\"t\"") == true)
-                while await !coordinator.status().views.values.allSatisfy(\.isActive) { await Task.yield() }
+                await until { await coordinator.status().views.values.allSatisfy(\.isActive) }
                 let built = try await coordinator.read(["w"])
                 #expect(rows(built, ["w"]) == rows(first, ["v"]))
             }

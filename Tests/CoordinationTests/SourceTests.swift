@@ -8,7 +8,7 @@ import Simulation
 import Testing
 
 /// Virtual and stored sources end to end: what a sink counts must not depend on how the records come or how often the node restarts.
-@Suite(.timeLimit(.minutes(1))) struct SourceTests {
+@Suite struct SourceTests {
     private func bids(_ id: Int, storage: String, count: Int, options: [String: String] = [:]) -> Deployment {
         var all = ["storage": storage, "count": "\(count)", "entity": "bid", "partitions": "3", "seed": "7"]
         all.merge(options) { $1 }
@@ -122,11 +122,9 @@ import Testing
             try await Pipeline.deploy([bid], to: coordinator)
         }
         try await Pipeline.with(log) { coordinator in
-            #expect(await coordinator.waitUntilReady(atMost: .seconds(60)))
+            #expect(await coordinator.waitUntilReady(atMost: .ample))
             let partitions = (0..<3).map { TopicPartition("nexmark", $0) }
-            while try await log.bounds(partitions).values.reduce(0, { $0 + $1.end }) < 5_000, !Task.isCancelled {
-                await Task.yield()
-            }
+            try await until { try await log.bounds(partitions).values.reduce(0, { $0 + $1.end }) >= 5_000 }
         }
         try await Pipeline.with(log) { coordinator in
             let isDrained = try await coordinator.waitUntilDrained()
@@ -234,11 +232,7 @@ import Testing
 
     /// Waits until the view has this many rows.
     private static func rows(_ count: Int, of coordinator: Coordinator) async throws {
-        while true {
-            let read = try await coordinator.read(["v"])
-            if Pipeline.rows("v", in: read).count >= count { return }
-            await Task.yield()
-        }
+        try await until { Pipeline.rows("v", in: try await coordinator.read(["v"])).count >= count }
     }
 
     /// The bug that this would catch: one changed file ends the run of everything.
@@ -317,7 +311,7 @@ import Testing
                     #expect(rename(path + ".new", path) == 0)
                 default: try FileManager.default.removeItem(atPath: path)
                 }
-                while await coordinator.status().sources["t"]?.failure == nil, !Task.isCancelled { await Task.yield() }
+                await until { await coordinator.status().sources["t"]?.failure != nil }
                 let reason = ["truncated": "has been truncated", "changed": "has", "replaced": "has been replaced"][how]
                 #expect(await coordinator.status().sources["t"]?.failure?.contains(reason ?? "is missing") == true)
                 let read = try await coordinator.read(["v"])

@@ -7,7 +7,7 @@ import Simulation
 import Testing
 
 /// A control log that begins with a folded state: a node comes to the same fold from it, and what is not there any more is missed plainly.
-@Suite(.timeLimit(.minutes(1))) struct TrimmedControlLogTests {
+@Suite struct TrimmedControlLogTests {
     private static let control = TopicPartition("_dataprism.control", 0)
 
     private static func withLog(_ body: (EmbeddedLog) async throws -> Void) async throws {
@@ -88,9 +88,7 @@ import Testing
                 for index in 0..<30 {
                     try await Self.rebalance(node, log, "round \(index)")
                     // Each must be followed by its generation, or they would all count as one.
-                    while try await coordinator.history().state.cluster.generation.rawValue < index + 2,
-                        !Task.isCancelled
-                    {}
+                    try await until { try await coordinator.history().state.cluster.generation.rawValue >= index + 2 }
                 }
                 let bounds = try #require(try await log.bounds([Self.control])[Self.control])
                 let (entries, state) = try await coordinator.history()
@@ -124,7 +122,7 @@ import Testing
         _ = try await coordinator.clusterID()
         await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask { try await coordinator.run() }
-            #expect(await coordinator.waitUntilReady(atMost: .seconds(60)))
+            #expect(await coordinator.waitUntilReady(atMost: .ample))
             log.skip(Self.control, 10)
             let error = await #expect(throws: CoordinationError.self) { try await group.next() }
             #expect(error?.code == .stopped && error?.message.contains("restart the node") == true)
@@ -138,7 +136,7 @@ import Testing
         _ = try await coordinator.clusterID()
         await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask { try await coordinator.run() }
-            #expect(await coordinator.waitUntilReady(atMost: .seconds(60)))
+            #expect(await coordinator.waitUntilReady(atMost: .ample))
             log.lose(Self.control, from: 1)
             let error = await #expect(throws: CoordinationError.self) { try await group.next() }
             #expect(error?.code == .log && error?.message.contains("has lost records") == true)

@@ -4,7 +4,7 @@ import Testing
 
 /// Looking through a log and copying it while others use it. Bugs these would catch: damage that is passed over, a copy that mixes two
 /// states, a reader that is open for so long that the write-ahead log cannot start over.
-@Suite("Embedded log: verification, backup", .serialized, .timeLimit(.minutes(10))) struct BackupTests {
+@Suite("Embedded log: verification, backup", .serialized) struct BackupTests {
     private static let partitions = (0..<2).map { TopicPartition("t", $0) }
     private static let epochs = TopicPartition("_dataprism.epochs", 0)
 

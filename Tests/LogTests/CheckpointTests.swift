@@ -8,7 +8,7 @@ import Testing
 
 /// A commit that resets the write-ahead log while a checkpoint begins: in SQLite from 2010 to 2026 later checkpoints then skip committed rows.
 /// Only the moment is forced; the committer and the checkpoints are the log's own.
-@Suite("Embedded log: checkpoints", .serialized, .timeLimit(.minutes(2)))
+@Suite("Embedded log: checkpoints", .serialized)
 struct CheckpointTests {
     private static let place = TopicPartition("t", 0)
     /// What happens in the middle of the checkpoint.

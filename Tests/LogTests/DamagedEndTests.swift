@@ -3,7 +3,7 @@ import Log
 import Testing
 
 /// What is found at an opening after a crash: a torn end is forgotten, as ever, and anything that was acknowledged and is missing is an error.
-@Suite("Embedded log: the end after a crash", .serialized, .timeLimit(.minutes(2)))
+@Suite("Embedded log: the end after a crash", .serialized)
 struct DamagedEndTests {
     private static let place = TopicPartition("t", 0)
     private static let appends = 12

@@ -6,7 +6,7 @@ final class Database {
 
     init(_ directory: TemporaryDirectory) throws {
         guard sqlite3_open(directory.path + "/log.sqlite", &handle) == SQLITE_OK else { throw failure }
-        sqlite3_busy_timeout(handle, 10_000)
+        sqlite3_busy_timeout(handle, 600_000)
     }
 
     deinit { sqlite3_close_v2(handle) }

@@ -5,7 +5,7 @@ import Testing
 
 /// The limits of the embedded log, what it does beside others, and rows that are not what was written. Bugs these would catch: a queue
 /// that grows without end, a read that a trim makes corrupt, a write-ahead log that never starts over, rows swapped unnoticed.
-@Suite("Embedded log: limits, sharing, damage", .serialized, .timeLimit(.minutes(2)))
+@Suite("Embedded log: limits, sharing, damage", .serialized)
 struct EmbeddedBoundsTests {
     private static let place = TopicPartition("t", 0)
 

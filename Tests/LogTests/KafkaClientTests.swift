@@ -3,7 +3,7 @@ import Log
 import Testing
 
 /// How consumers and producers get on with a cluster that fails. They need no broker.
-@Suite("Clients of Kafka", .timeLimit(.minutes(1)))
+@Suite("Clients of Kafka")
 struct KafkaClientTests {
     private static func records(_ count: Int) -> RecordSet {
         var records = RecordSet()
@@ -121,13 +121,13 @@ struct KafkaClientTests {
                 return false
             }
         }
-        while try await !isAnswered() {}
+        try await until { try await isAnswered() }
         if isOldOneGone {
             kafka.stop(1)
             #expect(try await !isAnswered())
         }
         kafka.lead("t", by: 2)
-        while try await !isAnswered() {}
+        try await until { try await isAnswered() }
         await consumer.close()
     }
 

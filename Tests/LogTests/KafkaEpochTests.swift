@@ -2,7 +2,7 @@ import Log
 import Testing
 
 extension LogConformanceTests {
-    @Suite("Epochs in Kafka", .enabled(if: KafkaBroker.brokers != nil), .timeLimit(.minutes(2)))
+    @Suite("Epochs in Kafka", .enabled(if: KafkaBroker.brokers != nil))
     struct KafkaEpochTests {
         private static let epochs = TopicPartition("_dataprism.epochs", 0)
         private static let driver = "_dataprism.coordinator"

@@ -3,7 +3,7 @@ import Log
 import Testing
 
 /// What one broker says may be out of date. They need no broker.
-@Suite("Leaders in Kafka", .timeLimit(.minutes(2)))
+@Suite("Leaders in Kafka")
 struct KafkaLeaderTests {
     private let partition = TopicPartition("t", 0)
 

@@ -4,7 +4,7 @@ import Testing
 extension LogConformanceTests {
     /// What is Kafka's alone: gaps, records of others, a broker that stands still. Run with `chaos/kafka.py make quick …`. One after the other with
     /// the conformance tests, since all have the same broker.
-    @Suite("A log in Kafka", .enabled(if: KafkaBroker.brokers != nil), .timeLimit(.minutes(2)))
+    @Suite("A log in Kafka", .enabled(if: KafkaBroker.brokers != nil))
     struct KafkaLogTests {
         private func with(_ body: (KafkaLog, TemporaryDirectory) async throws -> Void) async throws {
             let directory = try TemporaryDirectory()
@@ -166,10 +166,7 @@ extension LogConformanceTests {
                     partitions.map { PartitionAppend(partition: $0, records: Self.record("x")) }, idempotency: nil)
                 try await other.deleteTopic("b")
                 await other.close()
-                var end: Int64 = 0
-                while end == 0, !Task.isCancelled {
-                    end = try #require(try await log.bounds([partitions[0]])[partitions[0]]).end
-                }
+                try await until { try await log.bounds([partitions[0]])[partitions[0]]?.end != 0 }
                 #expect(Self.texts(try await log.read(partitions[0], from: 0, bytesMax: 9)) == ["x"])
             }
         }

@@ -2,7 +2,7 @@ import Log
 import Testing
 
 /// Finds a late deletion that hits a new topic, a forgotten writer that shares its epoch, and room that does not come back.
-@Suite("Embedded log: leftovers", .timeLimit(.minutes(2)))
+@Suite("Embedded log: leftovers")
 struct LeftoverTests {
     private func with(_ body: (EmbeddedLog, TemporaryDirectory) async throws -> Void) async throws {
         let directory: TemporaryDirectory = try TemporaryDirectory()

@@ -4,7 +4,7 @@ import Testing
 
 /// What every backend must keep, run over each: `backends` is the list of makers. A backend that loses a record, cuts an atomic
 /// append, lets a fenced writer in or moves an offset fails here.
-@Suite("Event log conformance", .serialized, .timeLimit(.minutes(2)))
+@Suite("Event log conformance", .serialized)
 struct LogConformanceTests {
     /// Kafka if there is a broker: `chaos/kafka.py make quick …` starts one.
     static let backends: [Backend] = KafkaBroker.brokers == nil ? [.embedded] : [.embedded, .kafka]

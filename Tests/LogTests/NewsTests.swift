@@ -2,7 +2,7 @@ import Log
 import Testing
 
 /// The embedded log says which partitions have got records, or that it cannot tell. It never leaves one out.
-@Suite("Embedded log: news", .timeLimit(.minutes(2)))
+@Suite("Embedded log: news")
 struct NewsTests {
     @Test(arguments: 0..<4)
     func noAppendIsMissed(seed: UInt64) async throws {

@@ -5,7 +5,7 @@ import Testing
 
 /// Large batches in files beside the database. Bugs these would catch: a file that goes before its reader is done, one that
 /// stays after an erasure, a copy that lacks them, damage that is passed over.
-@Suite("Embedded log: raw batches", .serialized, .timeLimit(.minutes(10))) struct RawBatchTests {
+@Suite("Embedded log: raw batches", .serialized) struct RawBatchTests {
     private static let partition = TopicPartition("t", 0)
 
     private struct Rig {

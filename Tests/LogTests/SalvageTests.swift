@@ -4,7 +4,7 @@ import Testing
 
 /// Whoever accepts a loss goes on with all that can be read. Bugs these would catch: offsets that move, a damage that is left, a loss that is
 /// passed over in silence.
-@Suite("Embedded log: accepted losses within the log", .timeLimit(.minutes(2))) struct SalvageTests {
+@Suite("Embedded log: accepted losses within the log") struct SalvageTests {
     private static let own = TopicPartition("_dataprism.control", 0)
     private static let partitions = (0..<2).map { TopicPartition("t", $0) }
     private static let appends = 40

@@ -6,7 +6,7 @@ import Testing
 @testable import Node
 
 /// The interface for operators by HTTP, and what its commands make of answers.
-@Suite(.timeLimit(.minutes(2))) struct AdminTests {
+@Suite struct AdminTests {
     @Test func everyReportIsThereOnANodeAlone() async throws {
         try await TestNode.with { node in
             let token = try #require(try await node.push("events", #"{"id":1}"#).json["token"] as? String)

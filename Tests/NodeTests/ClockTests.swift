@@ -16,7 +16,7 @@ import Testing
 /// The log's time stands until the test moves it, so every tick is known; the rows expected are judged one by one in Swift. It finds a
 /// bound that is off by its interval or its kind, a time with a zone that is moved, rows that come back or stay, and a replay that
 /// sees another clock.
-@Suite(.timeLimit(.minutes(1))) struct ClockTests {
+@Suite struct ClockTests {
     private static let minute: Int64 = 60_000_000
 
     private static let statements = """
@@ -130,7 +130,7 @@ import Testing
         )
         try await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask { try await coordinator.run() }
-            guard await coordinator.waitUntilReady(atMost: .seconds(30)) else { return try await group.next() ?? () }
+            guard await coordinator.waitUntilReady(atMost: .ample) else { return try await group.next() ?? () }
             try await body(Sessions(coordinator, system: AllSystemSchemas()).open())
             group.cancelAll()
         }

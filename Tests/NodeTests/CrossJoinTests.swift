@@ -1,7 +1,7 @@
 import Testing
 
 /// Joins of every row with every other one, in a view.
-@Suite(.timeLimit(.minutes(2))) struct CrossJoinTests {
+@Suite struct CrossJoinTests {
     private func rows(_ node: TestNode, _ sql: String, after: String? = nil) async throws -> [String] {
         let answer = try await node.sql(sql, after: after)
         #expect(answer.status == 200, "\(answer.body)")

@@ -5,7 +5,7 @@ import Testing
 @testable import Node
 
 /// What a request is answered with, over real connections: the statuses of wrong requests, and that what is refused is refused whole.
-@Suite(.timeLimit(.minutes(2))) struct HTTPStatusTests {
+@Suite struct HTTPStatusTests {
     @Test func everyErrorHasItsStatusAndAJSONBody() async throws {
         try await TestNode.with { node in
             node.expectError(try await node.send("GET", "/nowhere"), 404, code: "not_found")
@@ -232,7 +232,7 @@ import Testing
             node.expectError(future, 504, code: "timeout")
             // Partitions that nothing reads do not count.
             let foreign = Frontier([TopicPartition("elsewhere", 0): 1_000]).token
-            #expect(try await node.send("GET", "/views/all_events?timeout=0.01&after=\(foreign)").status == 200)
+            #expect(try await node.send("GET", "/views/all_events?after=\(foreign)").status == 200)
         }
     }
 

@@ -5,7 +5,7 @@ import Testing
 @testable import Node
 
 /// Text that others choose stays text: in a statement, on a terminal, in a log line and in a metric.
-@Suite(.timeLimit(.minutes(2))) struct HostileTextTests {
+@Suite struct HostileTextTests {
     /// A quote that belongs to the mark behind it, to whoever compares characters.
     private static let mark = "\u{301}"
 

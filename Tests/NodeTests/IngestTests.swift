@@ -8,7 +8,7 @@ import Testing
 @testable import Node
 
 /// Nasty records (RELIABILITY's list for ingest): each becomes a row or a dead letter, never both, never neither, and the stream goes on.
-@Suite(.timeLimit(.minutes(2))) struct IngestTests {
+@Suite struct IngestTests {
     private static let nested = String(repeating: "[", count: 10_000) + String(repeating: "]", count: 10_000)
     private static let wide = (0..<10_000).map { #""c\#($0)":\#($0)"# }.joined(separator: ",")
 
@@ -211,8 +211,9 @@ import Testing
                 """)
             #expect(made.status == 200, "\(made.body)")
             var answer = made
-            while answer.status == 200, !answer.body.contains("80000") {
+            try await until {
                 answer = try await node.sql("SELECT n FROM keys_seen")
+                return answer.status != 200 || answer.body.contains("80000")
             }
             #expect(answer.status == 200, "\(answer.body)")
         }

@@ -2,7 +2,7 @@ import SQL
 import Testing
 
 /// A look-up has no plan. With a time limit, the same request is answered by a query; both must say the same.
-@Suite(.timeLimit(.minutes(2))) struct LookUpTests {
+@Suite struct LookUpTests {
     @Test func aLookUpAnswersAsAQueryDoes() async throws {
         try await TestNode.with { node in
             let made = try await node.sql(

@@ -7,7 +7,7 @@ import Testing
 @testable import Node
 
 /// What operators see of a node's memory and of what comes in.
-@Suite(.timeLimit(.minutes(2))) struct OperatingTests {
+@Suite struct OperatingTests {
     @Test func metricsAndStatusTellOfMemoryAndOfWhatIsAppended() async throws {
         try await TestNode.with(memory: MemoryBudget(views: 3 << 30, others: 1 << 30)) { node in
             let pushed = try await node.push("events", "{\"id\":1}\n{\"id\":2}\n{\"id\":3}\n").json

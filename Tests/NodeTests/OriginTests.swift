@@ -5,7 +5,7 @@ import Testing
 @testable import Node
 
 /// Web pages that a person visits cannot use the node; ordinary clients, which say nothing of pages, can.
-@Suite(.timeLimit(.minutes(2))) struct OriginTests {
+@Suite struct OriginTests {
     private static let drop = Array("DROP MATERIALIZED VIEW all_docs".utf8)
 
     /// The bug: a form's POST of text/plain runs statements, whoever's page has it.

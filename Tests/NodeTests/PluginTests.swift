@@ -113,7 +113,7 @@ private struct SplitsConnector: ConnectorKind, SplitSource {
     }
 }
 
-@Suite(.timeLimit(.minutes(2))) struct PluginTests {
+@Suite struct PluginTests {
     private static var connectors: ConnectorRegistry {
         let standard = ConnectorRegistry.standard()
         return ConnectorRegistry(

@@ -4,7 +4,7 @@ import Testing
 @testable import Node
 
 /// What views share shows in neither of them: rows, row errors, a drop; and queries over tables beside those over views.
-@Suite(.timeLimit(.minutes(2))) struct SharingTests {
+@Suite struct SharingTests {
     private func rows(_ node: TestNode, _ sql: String, after: String? = nil) async throws -> [String] {
         let answer = try await node.sql(sql, after: after)
         #expect(answer.status == 200, "\(answer.body)")

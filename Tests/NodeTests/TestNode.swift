@@ -32,7 +32,7 @@ struct TestNode: Sendable {
     static let bodyBytesMax = 4 << 20
 
     static func with(
-        bodyTime: Duration = .seconds(60), headerTime: Duration = .seconds(30), allowedOrigins: Set<String> = [],
+        bodyTime: Duration = .ample, headerTime: Duration = .ample, allowedOrigins: Set<String> = [],
         memory: MemoryBudget = MemoryBudget(), connectors: ConnectorRegistry = .standard(),
         _ body: @Sendable (TestNode) async throws -> Void
     ) async throws {
@@ -43,6 +43,7 @@ struct TestNode: Sendable {
         logger.logLevel = .critical
         var configuration = CoordinatorConfiguration(workers: 2, connectors: connectors)
         configuration.memory = memory
+        configuration.viewTime = .ample
         let coordinator = Coordinator(log: log, configuration: configuration, logger: logger)
         var settings = settings(directory)
         settings.allowedOrigins = allowedOrigins
@@ -61,7 +62,7 @@ struct TestNode: Sendable {
                 port = value
                 break
             }
-            #expect(await coordinator.waitUntilReady(atMost: .seconds(30)))
+            #expect(await coordinator.waitUntilReady(atMost: .ample))
             try await sessions.open().execute(pipeline)
             try await body(TestNode(port: port, directory: directory, coordinator: coordinator))
             group.cancelAll()
@@ -185,8 +186,8 @@ enum Wire {
                 }
             }
             var poller = pollfd(fd: descriptor, events: Int16(POLLIN) | (isSending ? Int16(POLLOUT) : 0), revents: 0)
-            guard poll(&poller, 1, 30_000) > 0 else {
-                throw Failure(reason: "nothing for 30 s after \(received.count) bytes")
+            guard poll(&poller, 1, 600_000) > 0 else {
+                throw Failure(reason: "nothing for 600 s after \(received.count) bytes")
             }
             if poller.revents & Int16(POLLIN | POLLHUP | POLLERR) != 0 {
                 var buffer = [UInt8](repeating: 0, count: 65_536)

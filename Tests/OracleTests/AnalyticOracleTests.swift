@@ -13,8 +13,9 @@ import Testing
 @Suite("Analytic views against PostgreSQL")
 struct AnalyticOracleTests {
     static let seedCount = OracleScale.isFull ? 400 : 100
+    static let cases = OracleScale.count("ORACLE_ANALYTICS", first: 8, second: seedCount, full: seedCount)
 
-    @Test("equal at every epoch, for 1, 2 and 4 workers, and after a replay", arguments: 0..<UInt64(seedCount))
+    @Test("equal at every epoch, for 1, 2 and 4 workers, and after a replay", arguments: 0..<UInt64(cases))
     func equal(seed: UInt64) throws { try Self.check(seed: seed) }
 
     @Test("every template is used, and has rows")

@@ -1,6 +1,6 @@
 import Glibc
 
-/// How much the oracles do: `make test-all` runs a share, `make oracle` all. `make test` asks for fewer of some cases.
+/// How much the oracles do: each tier runs a share, and `make oracle` all.
 enum OracleScale {
     /// `ORACLE=full` in the environment.
     static let isFull = variable("ORACLE") == "full"
@@ -9,9 +9,9 @@ enum OracleScale {
     /// `ORACLE_VERBOSE`: also print what was refused and how often everything was exercised.
     static let isVerbose = variable("ORACLE_VERBOSE") != nil
 
-    /// How many cases of a kind: in `make test-all`, in `make oracle`, or as a variable of the environment says.
-    static func count(_ name: String, quick: Int, full: Int) -> Int {
-        variable(name).flatMap { Int($0) } ?? (isFull ? full : quick)
+    /// How many cases of a kind: in each tier, in `make oracle`, or as a variable of the environment says.
+    static func count(_ name: String, first: Int, second: Int, full: Int) -> Int {
+        variable(name).flatMap { Int($0) } ?? (isFull ? full : TestTier.size(first, second))
     }
 
     static func variable(_ name: String) -> String? { getenv(name).map { String(cString: $0) } }

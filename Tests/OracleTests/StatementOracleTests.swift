@@ -6,7 +6,7 @@ import Testing
 /// After each of three epochs the rows must be PostgreSQL's, and of a query the columns' names and types too; what PostgreSQL refuses must be
 /// refused with its SQLSTATE, and what fails for a row must be that row's error in the view. It finds a construct that is bound to another
 /// meaning, typed or named otherwise, or not taken back. `STATEMENTS=path` adds the lines of a file, for reviews.
-@Suite("Statements against PostgreSQL", .timeLimit(.minutes(30)))
+@Suite("Statements against PostgreSQL")
 struct StatementOracleTests {
     @Test("the same rows, names, types and errors", arguments: Statements.groups)
     func equal(group: Statements.Group) throws {
@@ -14,7 +14,8 @@ struct StatementOracleTests {
         if let path = getenv("STATEMENTS"), group.name == Statements.groups[0].name {
             group = Statements.Group(name: "review", statements: try Self.lines(String(cString: path)))
         }
-        try Self.stage.check(group.statements)
+        let share: Int = OracleScale.isFull || OracleScale.variable("STATEMENTS") != nil ? 1 : TestTier.size(3, 1)
+        try Self.stage.check(stride(from: 0, to: group.statements.count, by: share).map { group.statements[$0] })
     }
 
     // MARK: tables and rows

@@ -142,7 +142,7 @@ struct ParseTests {
         ]
         for statement in statements {
             let bytes = Array(statement.unicodeScalars)
-            for _ in 0..<150 {
+            for _ in 0..<TestTier.size(30, 150) {
                 var mutated = bytes
                 for _ in 0..<(1 + random.below(3)) where !mutated.isEmpty {
                     let place = random.below(mutated.count)
@@ -158,7 +158,7 @@ struct ParseTests {
                 tried += 1
             }
         }
-        #expect(tried > 2_000)
+        #expect(tried > TestTier.size(400, 2_000))
     }
 
     /// SplitMix64, for the mutations; the seed is in the test.

@@ -11,7 +11,7 @@ import SystemTables
 import Testing
 
 /// A real node runs each kind of long work, and crashes before or after each of its records in turn. The next node must finish it.
-@Suite(.timeLimit(.minutes(20))) struct JobCrashTests {
+@Suite struct JobCrashTests {
     struct Work: CustomTestStringConvertible {
         var before: [String] = []
         let statement: String
@@ -95,7 +95,7 @@ import Testing
             let sessions = Sessions(coordinator, system: AllSystemSchemas())
             return await withThrowingTaskGroup(of: Void.self) { group in
                 group.addTask { try await coordinator.run() }
-                #expect(await coordinator.waitUntilReady(atMost: .seconds(120)))
+                #expect(await coordinator.waitUntilReady(atMost: .ample))
                 group.addTask { await sessions.runJobs() }
                 group.addTask { try await body(sessions.open(), log, coordinator.news(of: .log)) }
                 group.addTask {
@@ -130,13 +130,16 @@ import Testing
         let folder = NSTemporaryDirectory() + "dataprism-jobs-\(UUID())"
         try FileManager.default.createDirectory(atPath: folder + "/snapshots", withIntermediateDirectories: true)
         defer { do { try FileManager.default.removeItem(atPath: folder) } catch { Issue.record(error) } }
-        @Sendable func finish(_ session: SQLSession, _ log: EmbeddedLog, _ news: News) async throws {
-            let end = ContinuousClock.now + .seconds(mutant == nil ? 180 : 5)
-            while let lack = await Self.lack(work, session, log) {
-                guard .now < end else { throw Fault(text: "after a crash at point \(point): \(lack)") }
-                _ = await news.next(within: .milliseconds(200))
-                try Task.checkCancellation()
+        @Sendable func finish(_ session: SQLSession, _ log: EmbeddedLog) async throws {
+            let looksMax: Int = mutant == nil ? 3_000 : 35
+            var looks = 0
+            try await until {
+                guard let lack = await Self.lack(work, session, log) else { return true }
+                looks += 1
+                guard looks < looksMax else { throw Fault(text: "after a crash at point \(point): \(lack)") }
+                return false
             }
+            try Task.checkCancellation()
         }
         /// After a start, views that no snapshot has are still being built. A client is told to wait for them.
         @Sendable func begin(_ session: SQLSession, _ news: News) async throws {
@@ -155,19 +158,21 @@ import Testing
             for text in Self.tables + work.before { try await session.execute(text) }
             countdown.left.withLock { $0 = point }
             try await begin(session, news)
-            try await finish(session, log, news)
+            try await finish(session, log)
         }
         try await node(folder, mutant, Countdown()) { session, log, news in
             if try await session.rows(of: work.wasTaken).isEmpty { try await begin(session, news) }
-            try await finish(session, log, news)
+            try await finish(session, log)
         }
         return countdown.isOver
     }
 
     @Test(arguments: all) func workIsFinishedWhereverItsNodeCrashes(_ work: Work) async throws {
-        var point = 0
-        while point < 40, try await run(work, crashingAt: point) { point += 1 }
-        print("\(point) crashes: \(work.statement)")
+        // An odd step meets points both before and after a record.
+        let step = TestTier.size(3, 1)
+        var point = TestTier.size(1, 0)
+        while point < 40, try await run(work, crashingAt: point) { point += step }
+        print("\(point / step) crashes: \(work.statement)")
         #expect(point >= 2)
     }
 

@@ -10,7 +10,7 @@ import SystemTables
 import Testing
 
 /// What a session answers to statements, whatever protocol stands above it.
-@Suite(.timeLimit(.minutes(2))) struct SQLSessionTests {
+@Suite struct SQLSessionTests {
     private static let tables = """
         CREATE TABLE t (id bigint NOT NULL, k text) WITH (connector = 'http', partitions = 2);
         CREATE MATERIALIZED VIEW v AS SELECT id, k FROM t;
@@ -23,10 +23,11 @@ import Testing
         logger.logLevel = .critical
         var configuration = CoordinatorConfiguration(workers: 2, connectors: .standard())
         configuration.memory = memory
+        configuration.viewTime = .ample
         let coordinator = Coordinator(log: MemoryLog(), configuration: configuration, logger: logger)
         try await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask { try await coordinator.run() }
-            #expect(await coordinator.waitUntilReady(atMost: .seconds(30)))
+            #expect(await coordinator.waitUntilReady(atMost: .ample))
             let sessions = Sessions(coordinator, system: AllSystemSchemas())
             group.addTask { await sessions.runJobs() }
             try await sessions.open().execute(Self.tables)

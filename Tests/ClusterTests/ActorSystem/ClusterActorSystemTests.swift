@@ -54,7 +54,7 @@ private distributed actor Other {
 }
 
 /// Distributed actors between two nodes on real sockets.
-@Suite(.timeLimit(.minutes(2)))
+@Suite
 struct ClusterActorSystemTests {
     private static func table() async -> ActorMethodTable {
         var table = ActorMethodTable()
@@ -202,13 +202,13 @@ struct ClusterActorSystemTests {
                 let body = try ActorCall(target: target, method: method, arguments: []).encoded(
                     limits: CBORValue.Limits())
                 let error = await #expect(throws: CallError.self) {
-                    try await connection.call(ActorCall.path, body, within: .seconds(5))
+                    try await connection.call(ActorCall.path, body, within: .ample)
                 }
                 #expect(error?.status == status, "\(method): \(String(describing: error))")
             }
             for body in [[], [0x00], [0xa0], [UInt8](repeating: 0x81, count: 200)] as [[UInt8]] {
                 let error = await #expect(throws: CallError.self) {
-                    try await connection.call(ActorCall.path, body, within: .seconds(5))
+                    try await connection.call(ActorCall.path, body, within: .ample)
                 }
                 #expect(error?.status == .invalidArgument)
             }
@@ -217,7 +217,7 @@ struct ClusterActorSystemTests {
                 target: ClusterActorID(node: node, name: "greeter"), method: "greeter.note", arguments: arguments
             ).encoded(limits: CBORValue.Limits())
             await #expect(throws: CallError.self) {
-                try await connection.call(ActorCall.path, body, within: .seconds(5))
+                try await connection.call(ActorCall.path, body, within: .ample)
             }
             let lines = try await remote.greet("still", times: 1, tags: [:])
             #expect(lines.count == 1)

@@ -3,7 +3,7 @@ import Synchronization
 import Testing
 
 /// Streams of frames on real sockets: order, back-pressure, ends.
-@Suite(.timeLimit(.minutes(2)))
+@Suite
 struct ByteStreamTests {
     /// What one accepted stream got.
     private final class Sink: Sendable {
@@ -141,7 +141,7 @@ struct ByteStreamTests {
                     }
                 }
                 _ = await quick.frames.wait(for: sent)
-                let echoed = try await connection.call("/echo", [9], within: .seconds(30))
+                let echoed = try await connection.call("/echo", [9], within: .ample)
                 #expect(echoed == [9])
                 #expect(slow.state.withLock { $0.frames } <= windowFrames + 1)
                 #expect(stalled.send(frame) == .full)
@@ -220,7 +220,7 @@ struct ByteStreamTests {
                 #expect(stream.send([UInt8](repeating: 0, count: 1001)) == .accepted)
                 #expect(await ends.wait(for: 1) == ["tooLarge"])
                 #expect(sink.frames.values.isEmpty)
-                let echoed = try await connection.call("/echo", [1], within: .seconds(5))
+                let echoed = try await connection.call("/echo", [1], within: .ample)
                 #expect(echoed == [1])
             }
         }

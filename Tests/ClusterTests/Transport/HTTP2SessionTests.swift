@@ -90,7 +90,7 @@ private func head(_ path: String) -> [HTTP2Header] {
 private let answerHead = [HTTP2Header(":status", "200")]
 
 /// The protocol without sockets: both sides in memory, every byte under the test's control.
-@Suite(.timeLimit(.minutes(1)))
+@Suite
 struct HTTP2SessionTests {
     @Test("a request and its answer, in pieces of any size", arguments: [1, 7, 4096])
     func call(pieces: Int) throws {

@@ -74,7 +74,7 @@ struct Abuse: Sendable, CustomTestStringConvertible {
 }
 
 /// The server's session against hand-made frames: abuse is cut off by GOAWAY, and what is allowed is not.
-@Suite(.timeLimit(.minutes(1)))
+@Suite
 struct RawFrameTests {
     /// Sends `bytes`; nil while the session lives, else why it ends.
     private static func send(_ bytes: [UInt8], to session: inout HTTP2Session, now: Int64) -> String? {

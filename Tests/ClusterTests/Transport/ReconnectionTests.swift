@@ -1,7 +1,7 @@
 import Cluster
 import Testing
 
-@Suite(.timeLimit(.minutes(1))) struct ReconnectionTests {
+@Suite struct ReconnectionTests {
     @Test func aCallWhoseConnectionBreaksRunsOnce() async throws {
         try await TransportFixture.with { fixture in
             let (runs, made) = (Waiting<Bool>(), Waiting<PeerConnection>())
@@ -13,7 +13,7 @@ import Testing
             }
             let client: ClusterTransport = try fixture.transport("caller", listens: false)
             try await fixture.withPair(routes: routes) { _, _, endpoint in
-                async let answer: [UInt8] = Reconnection.call("/slow", [7], within: .seconds(50), once: true) {
+                async let answer: [UInt8] = Reconnection.call("/slow", [7], within: .ample, once: true) {
                     () async throws(CallError) in
                     let connection: PeerConnection = try await client.connect(to: endpoint, purpose: .control)
                     made.add(connection)
@@ -41,7 +41,7 @@ import Testing
                 { _, connection, _ in
                     func call(_ number: Int64, again: Bool) async throws(CallError) -> [UInt8] {
                         let ticket = CallTicket(number: number, isRepetition: again)
-                        return try await connection.call("/count", within: .seconds(50), ticket: ticket)
+                        return try await connection.call("/count", within: .ample, ticket: ticket)
                     }
                     #expect(try await call(1, again: false) == [1])
                     #expect(try await call(1, again: true) == [1])

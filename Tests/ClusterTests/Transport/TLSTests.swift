@@ -69,7 +69,7 @@ private final class Certificates {
 }
 
 /// Mutual TLS between nodes: who gets in, who does not and why, and new certificates under load.
-@Suite(.timeLimit(.minutes(2)))
+@Suite
 struct TLSTests {
     private static var routes: TransportRoutes {
         var routes = TransportRoutes()
@@ -94,7 +94,7 @@ struct TLSTests {
                 routes: Self.routes, server: { $0.tls = certificates.paths("server") },
                 client: { $0.tls = certificates.paths("client") }
             ) { server, connection, endpoint in
-                let echoed = try await connection.call("/echo", [1], within: .seconds(10))
+                let echoed = try await connection.call("/echo", [1], within: .ample)
                 #expect(echoed == [1])
                 #expect(server.checksCertificateNames == true)
                 for file in ["foreign", "expired", "nameless", "cluster"] {
@@ -109,7 +109,7 @@ struct TLSTests {
                         #expect(said.contains("does not come from the cluster's authority"), "\(said)")
                     }
                     if file == "expired" { #expect(said.contains("certificate has expired"), "\(said)") }
-                    while server.counts.connectionsRefused == before, !Task.isCancelled { await Task.yield() }
+                    await until { server.counts.connectionsRefused != before }
                 }
                 // A good certificate under another node's name.
                 let liar = try fixture.transport("liar", listens: false) { $0.tls = certificates.paths("client") }
@@ -126,7 +126,7 @@ struct TLSTests {
                 #expect(
                     missing?.status == .refused && missing?.message.contains("needs --tls-cert") == true,
                     "\(String(describing: missing))")
-                let again = try await connection.call("/echo", [2], within: .seconds(10))
+                let again = try await connection.call("/echo", [2], within: .ample)
                 #expect(again == [2])
                 #expect(fixture.log.contains("has expired"))
                 #expect(!fixture.log.contains("OPENSSL") && !fixture.log.contains(".cc"))
@@ -167,7 +167,7 @@ struct TLSTests {
                 routes: Self.routes, server: { $0.tls = certificates.paths("shared") },
                 client: { $0.tls = certificates.paths("shared") }
             ) { server, connection, _ in
-                let echoed = try await connection.call("/echo", [1], within: .seconds(10))
+                let echoed = try await connection.call("/echo", [1], within: .ample)
                 #expect(echoed == [1])
                 #expect(server.checksCertificateNames == false)
             }
@@ -191,12 +191,12 @@ struct TLSTests {
                 try certificates.replace("server", by: "expired")
                 await server.reloadTLS()
                 await #expect(throws: CallError.self) { try await client.connect(to: endpoint, purpose: .control) }
-                let echoed = try await connection.call("/echo", [1], within: .seconds(10))
+                let echoed = try await connection.call("/echo", [1], within: .ample)
                 #expect(echoed == [1])
                 try certificates.replace("server", by: "next")
                 await server.reloadTLS()
                 let fresh = try await client.connect(to: endpoint, purpose: .control)
-                let more = try await fresh.call("/echo", [2], within: .seconds(10))
+                let more = try await fresh.call("/echo", [2], within: .ample)
                 #expect(more == [2])
                 // Half-written files are told, and what was good stays.
                 try "nonsense".write(
@@ -204,7 +204,7 @@ struct TLSTests {
                 await server.reloadTLS()
                 #expect(fixture.log.contains("cannot be used"))
                 let last = try await client.connect(to: endpoint, purpose: .control)
-                let final = try await last.call("/echo", [3], within: .seconds(10))
+                let final = try await last.call("/echo", [3], within: .ample)
                 #expect(final == [3])
                 await client.shutDown()
             }

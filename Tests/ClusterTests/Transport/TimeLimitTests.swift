@@ -4,7 +4,7 @@ import NIOPosix
 import Testing
 
 /// Peers that say nothing, stop in the middle, or never end: each is cut off by its own time-out.
-@Suite(.timeLimit(.minutes(2)))
+@Suite
 struct TimeLimitTests {
     /// A connection that sends these bytes and then nothing; returns when the other side has closed it.
     private static func silent(_ bytes: [UInt8], to endpoint: Endpoint) async throws {
@@ -40,7 +40,7 @@ struct TimeLimitTests {
         arguments: ["GET / HTTP/1.1\r\nHost: a\r\n\r\n", "\u{16}\u{3}\u{1}\u{0}\u{5}hello hello hello hello"])
     func garbage(text: String) async throws {
         try await TransportFixture.with { fixture in
-            let server = try fixture.transport("server") { $0.limits.handshakeTimeout = .seconds(60) }
+            let server = try fixture.transport("server") { $0.limits.handshakeTimeout = .ample }
             let endpoint = try await server.start()
             try await Self.silent(Array(text.utf8), to: endpoint)
             #expect(server.counts.connectionsAbused == 1)
@@ -76,7 +76,7 @@ struct TimeLimitTests {
                 _, connection, endpoint in
                 await connection.closed()
                 #expect(connection.closeReason?.status != .overloaded)
-                await #expect(throws: CallError.self) { try await connection.call("/echo", within: .seconds(1)) }
+                await #expect(throws: CallError.self) { try await connection.call("/echo", within: .ample) }
             }
         }
     }
@@ -122,7 +122,7 @@ struct TimeLimitTests {
             try await fixture.withPair(routes: routes, server: { $0.limits.callTimeoutMax = .milliseconds(100) }) {
                 _, connection, _ in
                 let error = await #expect(throws: CallError.self) {
-                    try await connection.call("/never", within: .seconds(60))
+                    try await connection.call("/never", within: .ample)
                 }
                 #expect(error?.status == .deadlineExceeded)
             }

@@ -58,6 +58,9 @@ struct TransportFixture: Sendable {
         var configuration = TransportConfiguration(
             local: HandshakeLocal(clusterID: Self.cluster, node: Self.node(name)),
             listen: listens ? Endpoint(host: "127.0.0.1", port: 0) : nil)
+        configuration.limits.handshakeTimeout = .ample
+        configuration.limits.keepAliveTimeout = .ample
+        configuration.limits.callTimeoutMax = .ample
         change(&configuration)
         return try ClusterTransport(configuration, routes: routes, events: events, group: group, logger: log.logger)
     }

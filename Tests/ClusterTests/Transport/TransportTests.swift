@@ -2,7 +2,7 @@ import Cluster
 import Testing
 
 /// Nodes on real sockets of loopback: calls, deadlines, cancellation, refusals.
-@Suite(.timeLimit(.minutes(2)))
+@Suite
 struct TransportTests {
     private static var echoRoutes: TransportRoutes {
         var routes = TransportRoutes()
@@ -18,11 +18,11 @@ struct TransportTests {
     func call() async throws {
         try await TransportFixture.with { fixture in
             try await fixture.withPair(routes: Self.echoRoutes) { _, connection, _ in
-                let echoed = try await connection.call("/echo", [1, 2, 3], within: .seconds(5))
+                let echoed = try await connection.call("/echo", [1, 2, 3], within: .ample)
                 #expect(echoed == [1, 2, 3])
-                let empty = try await connection.call("/echo", within: .seconds(5))
+                let empty = try await connection.call("/echo", within: .ample)
                 #expect(empty == [])
-                let who = String(decoding: try await connection.call("/who", within: .seconds(5)), as: UTF8.self)
+                let who = String(decoding: try await connection.call("/who", within: .ample), as: UTF8.self)
                 #expect(who == "client#1 control /who")
                 #expect(
                     connection.peer
@@ -37,10 +37,10 @@ struct TransportTests {
         try await TransportFixture.with { fixture in
             try await fixture.withPair(routes: Self.echoRoutes) { _, connection, _ in
                 await #expect(throws: CallError(.failed, "as asked: ???", payload: [7])) {
-                    try await connection.call("/fail", [7], within: .seconds(5))
+                    try await connection.call("/fail", [7], within: .ample)
                 }
                 await #expect(throws: CallError(.unknownMethod, "this node does not serve /nothing")) {
-                    try await connection.call("/nothing", within: .seconds(5))
+                    try await connection.call("/nothing", within: .ample)
                 }
             }
         }
@@ -55,7 +55,7 @@ struct TransportTests {
                         group.addTask {
                             for number in 0..<50 {
                                 let body = [UInt8](repeating: UInt8(worker), count: number * 40) + [UInt8(number)]
-                                let answer = try await connection.call("/echo", body, within: .seconds(60))
+                                let answer = try await connection.call("/echo", body, within: .ample)
                                 #expect(answer == body)
                             }
                         }
@@ -110,7 +110,7 @@ struct TransportTests {
                 let status = await withTaskGroup(of: CallStatus?.self) { group in
                     group.addTask {
                         do throws(CallError) {
-                            _ = try await connection.call("/never", within: .seconds(60))
+                            _ = try await connection.call("/never", within: .ample)
                             return nil
                         } catch {
                             return error.status
@@ -141,7 +141,7 @@ struct TransportTests {
                 let status = await withTaskGroup(of: CallStatus?.self) { group in
                     group.addTask {
                         do throws(CallError) {
-                            _ = try await connection.call("/never", within: .seconds(60))
+                            _ = try await connection.call("/never", within: .ample)
                             return nil
                         } catch {
                             return error.status
@@ -154,7 +154,7 @@ struct TransportTests {
                 #expect(status == .unavailable)
                 _ = await events.wait(for: 2)
                 await connection.closed()
-                await #expect(throws: CallError.self) { try await connection.call("/never", within: .seconds(1)) }
+                await #expect(throws: CallError.self) { try await connection.call("/never", within: .ample) }
             }
         }
     }
@@ -169,11 +169,11 @@ struct TransportTests {
             ) { _, connection, _ in
                 for path in ["/echo", "/large"] {
                     let error = await #expect(throws: CallError.self) {
-                        try await connection.call(path, [UInt8](repeating: 0, count: 150_000), within: .seconds(5))
+                        try await connection.call(path, [UInt8](repeating: 0, count: 150_000), within: .ample)
                     }
                     #expect(error?.status == .tooLarge)
                 }
-                let echoed = try await connection.call("/echo", [1], within: .seconds(5))
+                let echoed = try await connection.call("/echo", [1], within: .ample)
                 #expect(echoed == [1])
             }
         }
@@ -221,7 +221,7 @@ struct TransportTests {
                 // The proof of the client never arrives when the server's is wrong, so that one is the client's refusal.
                 #expect(server.counts.connectionsRefused >= cases.count - 1)
                 #expect(fixture.log.contains("connection was refused"))
-                let echoed = try await connection.call("/echo", [5], within: .seconds(5))
+                let echoed = try await connection.call("/echo", [5], within: .ample)
                 #expect(echoed == [5])
             }
         }
@@ -260,23 +260,24 @@ struct TransportTests {
             return [42]
         }
         try await TransportFixture.with { fixture in
-            try await fixture.withPair(routes: routes) { server, connection, endpoint in
+            try await fixture.withPair(routes: routes, server: { $0.limits.drainTimeout = .ample }) {
+                server, connection, endpoint in
                 let answer = try await withThrowingTaskGroup(of: [UInt8].self) { group in
-                    group.addTask { try await connection.call("/slow", within: .seconds(30)) }
+                    group.addTask { try await connection.call("/slow", within: .ample) }
                     _ = await started.wait(for: 1)
                     group.addTask {
                         await server.shutDown()
                         return []
                     }
                     // The client has heard of the drain when it no longer takes calls.
-                    while connection.isUsable, !Task.isCancelled { await Task.yield() }
+                    await until { !connection.isUsable }
                     released.add(1)
                     var answers: [[UInt8]] = []
                     while let next = try await group.next() { answers.append(next) }
                     return answers.first { !$0.isEmpty }
                 }
                 #expect(answer == [42])
-                await #expect(throws: CallError.self) { try await connection.call("/slow", within: .seconds(1)) }
+                await #expect(throws: CallError.self) { try await connection.call("/slow", within: .ample) }
             }
         }
     }
@@ -291,9 +292,9 @@ struct TransportTests {
                 #expect(server.counts.connectionsOverLimit == 1)
                 connection.close(CallError(.unavailable, "test"))
                 await connection.closed()
-                while server.counts.connections > 0, !Task.isCancelled { await Task.yield() }
+                await until { server.counts.connections == 0 }
                 let late = try await second.connect(to: endpoint, purpose: .control)
-                let echoed = try await late.call("/echo", [1], within: .seconds(5))
+                let echoed = try await late.call("/echo", [1], within: .ample)
                 #expect(echoed == [1])
                 await second.shutDown()
             }

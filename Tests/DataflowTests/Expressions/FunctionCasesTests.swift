@@ -6,7 +6,7 @@ import Testing
 
 import Dataflow
 
-@Suite(.timeLimit(.minutes(5)))
+@Suite
 struct FunctionCasesTests {
     struct Case {
         let arguments: [String?]

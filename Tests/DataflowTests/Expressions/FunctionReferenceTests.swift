@@ -6,7 +6,7 @@ import Testing
 
 import Dataflow
 
-@Suite(.timeLimit(.minutes(2)))
+@Suite
 struct FunctionReferenceTests {
     static let begin =
         "<!-- functions: written by FunctionReferenceTests from the registry, with answers of PostgreSQL -->"

@@ -3,7 +3,7 @@
 import Dataflow
 import Testing
 
-@Suite(.timeLimit(.minutes(2))) struct LongTextTests {
+@Suite struct LongTextTests {
     private static let alphabet: [Unicode.Scalar] = ["a", "b", "c", " ", "é", "ß", "€", "漢", "🙂"]
 
     private static func text(_ length: Int, _ rng: inout EngineRandom) -> String {

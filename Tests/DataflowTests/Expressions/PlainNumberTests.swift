@@ -6,7 +6,7 @@ import Testing
     func castsReadPlainNumbersAsTheGeneralReaderDoes(type: DataType) throws {
         var rng = EngineRandom(seed: 24)
         var taken = 0
-        for _ in 0..<20_000 {
+        for _ in 0..<TestTier.size(2_000, 20_000) {
             let text = (0...rng.below(19)).map { _ in
                 rng.pick(rng.chance(6) ? ["-", ".", ".", "e", " "] : ["0", "1", "7", "9"])
             }.joined()
@@ -19,6 +19,6 @@ import Testing
                 Values.printed([builder.finish().datum(at: 0)])
                     == Values.printed([try TextFormat.parse(text, as: type)]), "\(text)")
         }
-        #expect(taken > 5000)
+        #expect(taken > TestTier.size(400, 5000))
     }
 }

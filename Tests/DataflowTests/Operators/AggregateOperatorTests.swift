@@ -5,7 +5,7 @@ import Testing
 
 @Suite struct AggregateOperatorTests {
     static let source = OperatorID(1)
-    static let seeds: [UInt64] = Array(1...12)
+    static let seeds: [UInt64] = Array(TestTier.seeds(3, 12, from: 1))
 
     static func graph(_ spec: OperatorKind.Aggregate, _ types: [DataType]) -> [GraphNode] {
         let output = spec.groupBy.map { types[$0] } + spec.calls.map(\.type)

@@ -58,7 +58,7 @@ import Testing
         return answers.filter { $0.value != Answer() }
     }
 
-    @Test(arguments: 1...20 as ClosedRange<UInt64>) func aggregatesSeeTheSame(seed: UInt64) throws {
+    @Test(arguments: TestTier.seeds(4, 20, from: 1)) func aggregatesSeeTheSame(seed: UInt64) throws {
         var rng = EngineRandom(seed: seed)
         let appendOnly = seed % 2 == 0
         var roles = Self.roles

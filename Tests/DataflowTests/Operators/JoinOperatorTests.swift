@@ -43,7 +43,7 @@ import Testing
     @Test(arguments: Values.types, [1, 2, 4])
     func pairsOfEveryKeyType(_ type: DataType, _ workers: Int) throws {
         let (leftTypes, rightTypes): ([DataType], [DataType]) = ([.text, type], [type, .bigint])
-        for seed in UInt64(1)...8 {
+        for seed in TestTier.seeds(2, 8, from: 1) {
             let spec = OperatorKind.Join(leftKeys: [1], rightKeys: [0])
             let cluster = Cluster(workers: workers, seed: seed)
             try cluster.install(Self.graph(spec, leftTypes, rightTypes))

@@ -42,7 +42,7 @@ import Testing
 
     @Test(arguments: [OperatorKind.Join.Kind.inner, .left, .full, .semi, .anti], conditions.indices)
     func equalsTheJoinOfAllPairs(_ kind: OperatorKind.Join.Kind, _ number: Int) throws {
-        for seed in UInt64(1)...3 {
+        for seed in TestTier.seeds(1, 3, from: 1) {
             var rng = EngineRandom(seed: seed)
             let searching = Cluster(workers: Int(seed), seed: seed, moves: seed == 3)
             let plain = Cluster(workers: 1, seed: seed)

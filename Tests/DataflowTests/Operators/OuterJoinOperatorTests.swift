@@ -112,7 +112,7 @@ import Testing
 
     @Test(arguments: cases, [1, 2, 4])
     func equalsNestedLoops(_ wanted: Case, _ workers: Int) throws {
-        for seed in UInt64(1)...8 {
+        for seed in TestTier.seeds(2, 8, from: 1) {
             let cluster = Cluster(workers: workers, seed: seed)
             try cluster.install(Self.graph(wanted))
             var (a, b) = (
@@ -149,7 +149,7 @@ import Testing
         } else if !wanted.hasKeys {
             (nodes[2].kind, nodes[3].kind) = (.exchange(key: []), .exchange(key: []))
         }
-        for seed in UInt64(1)...8 {
+        for seed in TestTier.seeds(2, 8, from: 1) {
             let cluster = Cluster(workers: workers, seed: seed)
             try cluster.install(nodes)
             var a = Changes(Self.types.left, isAppendOnly: seed % 3 == 0 || !isRight, seed: seed)

@@ -139,7 +139,7 @@ import Testing
         return changes
     }
 
-    @Test(arguments: 1...80 as ClosedRange<UInt64>)
+    @Test(arguments: TestTier.seeds(16, 80, from: 1))
     func changesAnywhere(seed: UInt64) throws {
         var rng = EngineRandom(seed: seed)
         let key = SortKey(column: 1, descending: rng.chance(30), nullsFirst: rng.chance(30))
@@ -165,7 +165,7 @@ import Testing
         }
     }
 
-    @Test(arguments: 1...40 as ClosedRange<UInt64>)
+    @Test(arguments: TestTier.seeds(8, 40, from: 1))
     func oldRowsGo(seed: UInt64) throws {
         var rng = EngineRandom(seed: seed)
         var spec = OperatorKind.Over(
@@ -188,7 +188,7 @@ import Testing
     }
 
     /// Most changes here must leave most results as they are.
-    @Test(arguments: 1...100 as ClosedRange<UInt64>)
+    @Test(arguments: TestTier.seeds(20, 100, from: 1))
     func updatesUnderLongFrames(seed: UInt64) throws {
         var rng = EngineRandom(seed: seed)
         let type = rng.pick([DataType.bigint, .bigint, .numeric, .double])

@@ -27,7 +27,7 @@ import Testing
         ]
     }
 
-    @Test(arguments: [1, 2] as [Int], 1...20 as ClosedRange<UInt64>)
+    @Test(arguments: [1, 2] as [Int], TestTier.seeds(4, 20, from: 1))
     func rowsThatStandForSeveral(workers: Int, seed: UInt64) throws {
         var rng = EngineRandom(seed: seed)
         let (combined, plain) = (Cluster(workers: workers, seed: seed), Cluster(workers: workers, seed: seed))

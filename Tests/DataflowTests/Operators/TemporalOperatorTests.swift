@@ -34,7 +34,7 @@ import Testing
 
     @Test(arguments: [1, 3])
     func followsTheClock(workers: Int) throws {
-        for seed in UInt64(1)...40 {
+        for seed in TestTier.seeds(8, 40, from: 1) {
             var rng = EngineRandom(seed: seed)
             let kinds: [OperatorKind.Temporal.Bound.Kind] = [.from, .after, .before, .until]
             let bounds = (0..<(1 + rng.below(3))).map { _ in

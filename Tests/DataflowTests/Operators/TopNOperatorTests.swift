@@ -54,7 +54,7 @@ import Testing
     @Test(arguments: Values.types, [1, 2, 4])
     func ordersByEveryType(_ type: DataType, _ workers: Int) throws {
         let types: [DataType] = [.text, type, .numeric]
-        for seed in UInt64(1)...10 {
+        for seed in TestTier.seeds(2, 10, from: 1) {
             let keys = [
                 SortKey(column: 1, descending: seed % 2 == 0, nullsFirst: seed % 3 == 0),
                 SortKey(column: 2, descending: true, nullsFirst: true),

@@ -8,7 +8,7 @@ import Testing
     @Test(arguments: Values.types, [1, 2, 4])
     func theLatestRowOfEachKey(_ type: DataType, _ workers: Int) throws {
         let types: [DataType] = [type, .bigint, .text]
-        for seed in UInt64(1)...10 {
+        for seed in TestTier.seeds(2, 10, from: 1) {
             let cluster = Cluster(workers: workers, seed: seed)
             try cluster.install(
                 [

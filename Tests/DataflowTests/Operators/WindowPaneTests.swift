@@ -37,7 +37,7 @@ import Testing
         ]
     }
 
-    @Test(arguments: [1, 2] as [Int], 1...6 as ClosedRange<UInt64>)
+    @Test(arguments: [1, 2] as [Int], TestTier.seeds(2, 6, from: 1))
     func windowsHaveTheSameRows(workers: Int, seed: UInt64) throws {
         var rng = EngineRandom(seed: seed)
         let slide = Int64(1 + rng.below(1000))

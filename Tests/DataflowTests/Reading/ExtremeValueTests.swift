@@ -20,8 +20,9 @@ import Testing
     @Test(arguments: DataType.scalars + [.array(of: .integer), .array(of: .timestamp), .array(of: .numeric)])
     func everyValueIsTakenOrRefused(_ type: DataType) throws {
         var rng = EngineRandom(seed: 3)
+        let count = TestTier.size(150, 1500)
         let texts =
-            (0..<1500).map { _ in
+            (0..<count).map { _ in
                 var text = ""
                 var rest = Substring(rng.pick(Self.values))
                 while let first = rest.first {

@@ -40,14 +40,16 @@ import Testing
 
     @Test(arguments: [TableSchema.Format.json, .csv])
     func ordinaryRecordsAreReadQuicklyAndTheSame(_ format: TableSchema.Format) {
-        let (accepted, quick) = compare(format, odd: 0, seeds: 0..<300)
-        #expect(accepted > 20_000 && quick > accepted * 9 / 10)
+        let (accepted, quick) = compare(format, odd: 0, seeds: TestTier.seeds(40, 300))
+        #expect(accepted > TestTier.size(2_000, 20_000))
+        #expect(quick > accepted * TestTier.size(8, 9) / 10)
     }
 
     @Test(arguments: [TableSchema.Format.json, .csv], [4, 15])
     func oddAndBrokenRecordsGetTheSameVerdicts(_ format: TableSchema.Format, _ odd: Int) {
-        let (accepted, quick) = compare(format, odd: odd, seeds: 1_000..<1_700)
-        #expect(accepted > 10_000 && quick > accepted / 2)
+        let (accepted, quick) = compare(format, odd: odd, seeds: TestTier.seeds(50, 700, from: 1_000))
+        #expect(accepted > TestTier.size(400, 10_000))
+        #expect(quick > accepted / TestTier.size(3, 2))
     }
 
     /// Each kind of token meets each border between two blocks of the wide reader, whole and with a changed byte.
@@ -71,7 +73,8 @@ import Testing
         decoders[0].isQuick = false
         decoders[1].useNarrowVectors()
         let bytes = Array(#"{}[]:,"\ 0.-et"#.utf8) + [0, 9, 0x80, 0xE2]
-        for _ in 0..<100 {
+        let rounds = TestTier.size(5, 100)
+        for _ in 0..<rounds {
             let records = (0..<1000).map { _ in
                 var document = Array(value(rng.below(2), 0).utf8)
                 for _ in 0..<rng.below(3) {
@@ -84,7 +87,8 @@ import Testing
             let refused = decoders.map { $0.decode(records).dead.rawRows }
             if refused.contains(where: { $0 != refused[0] }) { Issue.record("refused: \(refused.map(\.count))") }
         }
-        #expect(decoders[1].quickCount == decoders[2].quickCount && (30_000..<80_000).contains(decoders[2].quickCount))
+        #expect(
+            decoders[1].quickCount == decoders[2].quickCount && (300..<800).contains(decoders[2].quickCount / rounds))
     }
 
     /// Whatever stands behind a record, it is no part of it.

@@ -30,7 +30,7 @@ import Testing
     @Test func linesGetTheSpellingOfTheLog() throws {
         var rng = EngineRandom(seed: 69)
         var translated = 0
-        for _ in 0..<20_000 {
+        for _ in 0..<TestTier.size(1_000, 20_000) {
             let delimiter = rng.pick([",", ";", "|", "\t"])
             let decimal = rng.pick([".", ".", ",", "\0"])
             let isNumber = (0..<rng.pick([1, 2, 5, 16, 70])).map { $0 < 64 && rng.chance(40) }
@@ -57,7 +57,7 @@ import Testing
             try #require(Array(row[..<size]) == wanted, "\(spelling): \(line)")
             if size > 0 { translated += 1 }
         }
-        #expect(translated > 8_000)
+        #expect(translated > TestTier.size(300, 8_000))
     }
 
     @Test func textsAreCountedAndChangeTheirCase() {

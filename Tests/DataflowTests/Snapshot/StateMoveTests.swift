@@ -6,7 +6,7 @@ import Testing
 @Suite struct StateMoveTests {
     @Test(arguments: StateCases.all)
     func movedStateGivesTheSameRows(_ item: StateCases.Case) throws {
-        for seed in UInt64(1)...6 { #expect(try StateCases.difference(item, seed: seed) == nil) }
+        for seed in TestTier.seeds(1, 6, from: 1) { #expect(try StateCases.difference(item, seed: seed) == nil) }
     }
 
     /// The test above would also pass if every table were read from the files.

@@ -4,7 +4,7 @@ import Dataflow
 import Testing
 
 @Suite struct RowListsTests {
-    @Test(arguments: 1...3 as ClosedRange<UInt64>)
+    @Test(arguments: TestTier.seeds(2, 3, from: 1))
     func theyAreArrays(seed: UInt64) throws {
         var rng = EngineRandom(seed: seed)
         let lists = RowLists()

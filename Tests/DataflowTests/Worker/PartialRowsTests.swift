@@ -51,7 +51,7 @@ import Testing
 
     @Test func viewsAndErrorsAreThoseOfWholeRows() throws {
         var (rows, errors, spared) = (0, 0, 0)
-        for seed in UInt64(0)..<400 {
+        for seed in TestTier.seeds(80, 400) {
             var random = RandomRecords(rng: EngineRandom(seed: seed), odd: 0)
             let nodes = graph(&random.rng)
             let records = (0..<30).map { _ in random.record(schema) }
@@ -77,6 +77,8 @@ import Testing
             rows += results[0].rows.count
             errors += results[0].errors.count
         }
-        #expect(rows > 2_000 && errors > 1_000 && spared > 200)
+        #expect(rows > TestTier.size(200, 2_000))
+        #expect(errors > TestTier.size(100, 1_000))
+        #expect(spared > TestTier.size(20, 200))
     }
 }

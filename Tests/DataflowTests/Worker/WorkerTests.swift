@@ -20,7 +20,7 @@ import Testing
 
     @Test(arguments: [1, 2, 4])
     func filterProjectUnionAndTheirErrors(_ workers: Int) throws {
-        for seed in UInt64(1)...10 {
+        for seed in TestTier.seeds(2, 10, from: 1) {
             let cluster = Cluster(workers: workers, seed: seed)
             try cluster.install([
                 Self.source,
@@ -78,7 +78,7 @@ import Testing
             Self.node(8, .exchange(key: []), [7], pair), Self.node(9, .topN(top), [8], pair + [.bigint]),
             Self.node(10, .view(.init(id: "top", key: [])), [9], pair + [.bigint]),
         ]
-        for seed in UInt64(1)...8 {
+        for seed in TestTier.seeds(2, 8, from: 1) {
             let cluster = Cluster(workers: workers, seed: seed)
             try cluster.install(graph)
             var changes = Changes(Self.types, isAppendOnly: false, seed: seed)

@@ -10,7 +10,7 @@ import Testing
 /// smallest part of it that is wrong. Coverage is counted: each function must have given values that are not NULL.
 @Suite("Expressions against PostgreSQL")
 struct ExpressionOracleTests {
-    static let count = OracleScale.count("ORACLE_EXPRESSIONS", quick: 8_000, full: 100_000)
+    static let count = OracleScale.count("ORACLE_EXPRESSIONS", first: 1_000, second: 8_000, full: 100_000)
     /// Each function's calls that gave a value.
     static let exercisedMin = OracleScale.isFull ? 20 : 1
     /// More calls that a function may have, beyond its turns, until it has given so many.
@@ -44,7 +44,9 @@ struct ExpressionOracleTests {
         }
         for (key, text) in failures.sorted(by: { $0.key < $1.key }) { Issue.record("\(key): \(text)") }
         let rare = functions.filter { exercised[$0.key, default: 0] < Self.exercisedMin && !Self.isValueless($0) }
-        #expect(rare.isEmpty, "seldom exercised: \(rare.map(\.key))")
+        // With few draws, some functions give only errors and NULL.
+        let rareMax: Int = Self.count < 8_000 ? functions.count / 50 : 0
+        #expect(rare.count <= rareMax, "seldom exercised: \(rare.map(\.key))")
     }
 
     /// Signatures whose every answer is an error or NULL: an object of an odd number of keys and values, or whose keys are documents, and

@@ -17,7 +17,9 @@ struct NexmarkOracleTests {
 
     @Test("every query is equal at every epoch, with 1 and 3 workers", arguments: [1, 3])
     func equal(workers: Int) throws {
-        try Self.check(events: OracleScale.isFull ? 200_000 : 20_000, workers: workers, seed: UInt64(workers))
+        try Self.check(
+            events: OracleScale.isFull ? 200_000 : TestTier.size(4_000, 20_000), workers: workers, seed: UInt64(workers)
+        )
     }
 
     static func check(events: Int, workers: Int, seed: UInt64) throws {

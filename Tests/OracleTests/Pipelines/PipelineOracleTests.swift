@@ -10,13 +10,13 @@ import Testing
 /// A failing case is made smaller before it is shown: commit what is printed as a file of Tests/Seeds.
 @Suite("Pipelines against PostgreSQL")
 struct PipelineOracleTests {
-    /// Cases of `make test` and of `make oracle`; each has about four views and queries.
-    static let cases = OracleScale.count("ORACLE_PIPELINES", quick: quickCases, full: 1500)
+    /// Each case has about four views and queries.
+    static let cases = OracleScale.count("ORACLE_PIPELINES", first: 6, second: quickCases, full: 1500)
     private static let quickCases = 320
 
     /// How often each of ``Features/all`` must have come up, at some epoch, in views and queries that had rows with a value.
     static let exercisedMin = cases >= 1500 ? 20 : cases >= quickCases ? 1 : 0
-    /// Features that may come up less often: in so few cases as `make test` has, a few.
+    /// Features that may come up less often: in so few cases as `make test-all` has, a few.
     static let rareMax = cases >= 1500 ? 0 : 5
 
     @Test("views and queries are equal at every epoch, for 1, 2 and 4 workers, and after a replay")

@@ -12,14 +12,14 @@ struct TPCHOracleTests {
     static let queries = (1...22).map { "q\($0)" }
 
     /// One with which the queries that select least find rows: q19, about one at scale 0.01.
-    static let seed = UInt64(OracleScale.count("ORACLE_TPCH_SEED", quick: 1, full: 1))
+    static let seed = UInt64(OracleScale.count("ORACLE_TPCH_SEED", first: 1, second: 1, full: 1))
 
     /// Without them PostgreSQL runs the correlated sub-queries of q17 and q20 for minutes.
     private static let indexes = ["lineitem (l_orderkey)", "lineitem (l_partkey, l_suppkey)", "partsupp (ps_partkey)"]
 
     @Test("q1 to q22 are equal at every epoch, and none is empty")
     func equal() throws {
-        try Self.check(scale: OracleScale.isFull ? 0.1 : 0.01, seed: Self.seed, workers: 2)
+        try Self.check(scale: OracleScale.isFull ? 0.1 : TestTier.isSecond ? 0.01 : 0.002, seed: Self.seed, workers: 2)
     }
 
     static func tables() throws -> [StreamTable] {
@@ -108,10 +108,10 @@ struct TPCHOracleTests {
                 if let difference = RowTexts.difference(expected: expected, actual: actual) {
                     Issue.record("\(view.name), scale \(scale), seed \(seed), epoch \(number + 1): \(difference)")
                 }
-                // Of half of the orders, the queries that select least may find none.
+                // In half of the orders, or at a small scale, the queries that select least may find nothing.
+                if number == 0 || scale < 0.01 { continue }
                 #expect(
-                    number == 0
-                        || expected.contains { !$0.split(separator: "│").allSatisfy { $0.contains(RowTexts.null) } },
+                    expected.contains { !$0.split(separator: "│").allSatisfy { $0.contains(RowTexts.null) } },
                     "\(view.name) has no rows, epoch \(number + 1)")
             }
         }

@@ -1,0 +1,7 @@
+#include "TestWidth.h"
+
+#include <stdlib.h>
+
+__attribute__((constructor)) void limit_test_width(void) {
+    setenv("SWT_EXPERIMENTAL_MAXIMUM_PARALLELIZATION_WIDTH", "4", 0);
+}
