@@ -11,6 +11,9 @@ package protocol StoredLog: EventLog {
     /// Why the log deletes no records of a table's topic. nil if it has made that topic.
     func reasonToKeep(topic name: String) async throws(LogError) -> String?
 
+    /// Refuses the topic of a new table if it may be another log's.
+    func checkUnshared(topic name: String) async throws(LogError)
+
     /// From now on, the log treats a topic as if it had made it.
     func adopt(topic name: String) async throws(LogError)
 
@@ -41,6 +44,7 @@ package protocol StoredLog: EventLog {
 
 extension EmbeddedLog: StoredLog {
     package func reasonToKeep(topic name: String) -> String? { nil }
+    package func checkUnshared(topic name: String) {}
     package func adopt(topic name: String) {}
     package func dangers(to partitions: [String: Int]) -> [String] { [] }
 }

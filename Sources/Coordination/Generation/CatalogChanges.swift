@@ -309,6 +309,9 @@ internal import Log
     private func makeTopic(
         _ name: String, partitions count: Int, _ existing: inout [String: Int]?
     ) async throws(CoordinationError) -> Int {
+        if let log: any StoredLog = context.stored {
+            try await context.once { () async throws(LogError) in try await log.checkUnshared(topic: name) }
+        }
         if existing == nil {
             let topics = try await context.once { () async throws(LogError) in try await context.log.topics() }
             existing = Dictionary(topics.map { ($0.name, $0.configuration.partitions) }) { $1 }

@@ -49,6 +49,7 @@ extension LogLocation {
                 partition.topic, partitions: 1, replicas: given ?? usual, configuration: KafkaLog.created)
         }
         guard lacks.isEmpty else { return lacks }
+        await attempt("a prefix of its own") { try await asker.checkOverlap(of: prefix + ".") }
         await attempt("the settings of topics (DescribeConfigs)") {
             let found: [String: String] = try await asker.configurations(of: [partition.topic])[partition.topic] ?? [:]
             for (key, value) in KafkaLog.created where found[key] != value {

@@ -11,7 +11,7 @@ extension KafkaLog {
     }
 
     /// A topic is this log's if the register has its id.
-    private func tableTopics(named wanted: String?) async throws(LogError) -> [TopicDescription] {
+    func tableTopics(named wanted: String?) async throws(LogError) -> [TopicDescription] {
         let known: [String: String] = try await completeRegister()
         var own: [TopicDescription] = []
         for (full, count) in try await asker.partitionCounts().sorted(by: <) where full.hasPrefix(prefix) {
@@ -43,9 +43,7 @@ extension KafkaLog {
     private func likelyTopics(named wanted: String?) async throws(LogError) -> [TopicDescription] {
         let counts: [String: Int] = try await asker.partitionCounts()
 
-        let others: [String] = counts.keys.filter { $0.hasSuffix(Self.identityTopic) }
-            .map { String($0.dropLast(Self.identityTopic.count)) }
-            .filter { !prefix.hasPrefix($0) }
+        let others: [String] = try await asker.prefixes(overlapping: prefix).filter { $0.hasPrefix(prefix) }
         let names: [String] = counts.keys.filter { name in
             name.hasPrefix(prefix) && !name.hasPrefix(prefix + Self.ownPrefix)
                 && !others.contains(where: name.hasPrefix) && wanted.map { prefix + $0 == name } != false

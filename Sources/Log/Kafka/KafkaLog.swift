@@ -99,6 +99,7 @@ package final class KafkaLog: EventLog {
             if let given: Int = options.replicas { given } else {
                 try await asker.usualReplicas(beside: self.prefix + Self.identityTopic)
             }
+        try await asker.checkOverlap(of: self.prefix)
         let day = "\(25 * 3_600_000)"
         for (topic, configuration) in [
             (Self.noticeTopic, ["retention.ms": day]),

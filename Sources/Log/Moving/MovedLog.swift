@@ -241,6 +241,7 @@ final class MovedLog: StoredLog {
     func topics() async throws(LogError) -> [TopicDescription] { try await kafka.topics() }
     func tableTopics() async throws(LogError) -> [TopicDescription] { try await kafka.tableTopics() }
     func reasonToKeep(topic: String) async throws(LogError) -> String? { try await kafka.reasonToKeep(topic: topic) }
+    func checkUnshared(topic: String) async throws(LogError) { try await kafka.checkUnshared(topic: topic) }
     func adopt(topic: String) async throws(LogError) { try await kafka.adopt(topic: topic) }
     func dangers(to all: [String: Int]) async throws(LogError) -> [String] { try await kafka.dangers(to: all) }
     func bytes(of topic: TopicDescription) async throws(LogError) -> Int64 { try await kafka.bytes(of: topic) }
