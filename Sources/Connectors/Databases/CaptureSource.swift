@@ -263,7 +263,10 @@ private final class Capture {
     }
 
     private func show(_ table: CapturedTable) {
-        let failure: String? = table.trouble ?? table.copy?.failure
+        var failure: String? = table.trouble ?? table.copy?.failure
+        if failure == nil, table.state?.copy == nil, let misfit: Misfit = table.state?.misfit {
+            failure = ([misfit.text(for: table.fed.schema)] + table.warnings).joined(separator: "; ")
+        }
         let notes: [String] =
             table.warnings
             + (table.state?.copy.map {
@@ -286,7 +289,15 @@ private final class Capture {
             (copy.rows, copy.after) = (copy.rows + Int64(chunk.rows.count), chunk.end)
             if chunk.rows.isLent { copy.lentRows = (copy.lentRows ?? 0) + Int64(chunk.rows.count) }
             table.state?.copy = chunk.end != nil ? copy : copy.repeats == true ? CaptureState.Copy() : nil
+            if let misfit: Misfit = chunk.rows.misfit { table.state?.misfit = misfit }
             if table.rows.isNumbered {
+                // Without a key, a copy replaces all rows or none.
+                guard chunk.rows.misfit == nil else {
+                    table.numbers = nil
+                    table.state?.numbering = nil
+                    table.copy = nil
+                    return
+                }
                 table.numbers = RowNumbers()
                 table.state?.numbering = RowNumbers.Start(
                     ends: copy.ends ?? [], rows: copy.rows, columns: RowNumbers.signature(of: table.rows.fields))
@@ -296,7 +307,7 @@ private final class Capture {
             try tables.add(chunk.rows.records, chunk.rows.spooled, of: table, to: &batch)
             for changes in chunk.changes { try tables.add(changes, [], of: table, to: &batch) }
             guard chunk.end == nil else { continue }
-            if table.rows.hasKey { batch.sweep(table.fed, below: copy.ends ?? []) }
+            if table.rows.hasKey, table.state?.misfit == nil { batch.sweep(table.fed, below: copy.ends ?? []) }
             if let rows: Int64 = copy.lentRows {
                 tables.note("other nodes have read \(rows) rows of its copy", of: table)
             }
@@ -331,11 +342,13 @@ private final class Capture {
                 progress = CaptureState.Copy(
                     order: copy.order.map(\.id), ends: try await task.ends(of: table.fed), isShared: progress.isShared)
                 table.state?.copy = progress
+                table.state?.misfit = nil
             }
             table.copy = copy
             copy.readChunk(
                 after: progress.after, with: idle.popLast() ?? DatabaseLink(source.access),
-                loan: table.wantsHelp ? loans.lend(table, readers: table.number("tasks")) : nil)
+                loan: table.wantsHelp ? loans.lend(table, readers: table.number("tasks")) : nil,
+                findsMisfit: table.canCopyAgain && progress.protectsRows)
             (free, served) = (free - 1, served + step + 1)
             break
         }

@@ -19,6 +19,9 @@ struct CaptureState: Sendable, Equatable, Codable {
         var lentRows: Int64?
         /// Whether a chunk of another node may bring back a row that the stream has deleted.
         var mayRevive: Bool?
+
+        /// Whether it must keep the rows that it cannot replace. Only a first copy, as after a reset, is shared.
+        var protectsRows: Bool { isShared != true && (ends ?? []).contains { $0 > 0 } }
     }
 
     var server: String
@@ -44,6 +47,8 @@ struct CaptureState: Sendable, Equatable, Codable {
     var numbering: RowNumbers.Start?
     /// See ``RowEncoder/refused``.
     var refused: Set<UInt64>?
+    /// Why the newest copy removes no rows.
+    var misfit: Misfit?
 }
 
 /// A table that a stream feeds.
@@ -215,7 +220,9 @@ final class CapturedTables {
             )
             if table.rows.refused != table.state?.refused ?? [] { table.state?.refused = table.rows.refused }
             // The next copy numbers all rows anew.
-            if table.rows.isNumbered, table.state?.copy != nil || table.trouble != nil { continue }
+            if table.rows.isNumbered, table.state?.copy != nil || table.trouble != nil || table.state?.misfit != nil {
+                continue
+            }
             try add(records, pieces, of: table, to: &batch, placed)
         }
         committedBytes = 0
@@ -351,6 +358,8 @@ final class CapturedTables {
             copyAgain(table, because: "its publication has changed, or may have left out changes")
         } else if table.rows.hasKey, old?.narrow?.allSatisfy(narrow.contains) == false {
             copyAgain(table, because: "a column is now wide enough for its values")
+        } else if let misfit: Misfit = state.misfit, misfit.columns != Misfit.signature(of: schema) {
+            copyAgain(table, because: "its rows may fit the source's new columns")
         } else if table.rows.isNumbered, table.numbers == nil, state.copy == nil {
             copyAgain(table, because: "it has no key, and its rows must be counted anew")
         }

@@ -26,6 +26,10 @@ struct PollingSource: SplitSource {
         var table: UInt32?
         /// See ``TableBinding/wasUnique``.
         var wasUnique: Bool?
+        /// Whether a pass over all rows must keep those that it cannot replace. After a reset, it need not.
+        var protectsRows: Bool?
+        /// Why the newest such pass removes no rows.
+        var misfit: Misfit?
     }
 
     private static let name: String = "poll"
@@ -95,14 +99,17 @@ struct PollingSource: SplitSource {
             position.passed == nil ? false : try session.query("\(past) AND \(name) >= \(start) LIMIT 1").isEmpty
         // The rows that do not change lack a new column.
         let lacksColumns: Bool = stored.fed.map { !Set($0).isSuperset(of: position.fed ?? []) } ?? false
+        let mayFitNow: Bool = stored.misfit.map { $0.columns != Misfit.signature(of: fed.schema) } ?? false
         if !lacksColumns, hasGoneBack || stored.table ?? table.id != table.id {
             // Its owner may delete rows because we have them, as from an outbox. So ours stay.
             (position.passed, position.after) = (nil, nil)
             task.note(
                 "\(table.fullName) was emptied, replaced or restored, and is read again. The rows that it has lost stay here until the source is reset",
                 of: fed)
-        } else if lacksColumns {
+        } else if lacksColumns || mayFitNow {
             try await task.flush()
+            position.protectsRows = true
+            position.misfit = nil
             (position.passed, position.after, position.ends, known) = (nil, nil, try await task.ends(of: fed), [])
         }
         var order: [RemoteColumn] =
@@ -122,6 +129,7 @@ struct PollingSource: SplitSource {
             order = [column] + order.filter { $0 != column }
             conditions = ["\(name) >= \(start)"]
         }
+        if let misfit: Misfit = position.misfit { warnings.append(misfit.text(for: fed.schema)) }
         task.show(warnings.isEmpty ? nil : warnings.joined(separator: "; "), of: fed)
         if position.after?.count != order.count {
             (position.after, position.highest) = (nil, ["", "NULL"].contains(highest) ? position.passed : highest)
@@ -133,11 +141,14 @@ struct PollingSource: SplitSource {
             let range: [String] = conditions + session.range(order, after: position.after, upTo: end)
             _ = try session.read(session.select(rows.fields, from: table, where: range), into: rows, bytesMax: .max)
             if rows.size > 64 << 20 { count = max(count / 4, 1) }
+            if position.ends != nil, position.protectsRows == true, position.misfit == nil {
+                position.misfit = Misfit.first(in: rows, for: fed.schema)
+            }
             var batch: TaskBatch = TaskBatch()
             batch.add(Self.fresh(rows.take(), known, &seen), to: fed)
             position.after = end
             if end == nil {
-                if let ends: [Int64] = position.ends.take() { batch.sweep(fed, below: ends) }
+                if let ends: [Int64] = position.ends.take(), position.misfit == nil { batch.sweep(fed, below: ends) }
                 position.passed = position.highest
             }
             guard !batch.isEmpty || position.asked != stored.asked || position.ends != stored.ends else { continue }

@@ -58,6 +58,7 @@ final class RowEncoder {
     /// Hashes of the keys of rows that were too large. The database does not send their long values again.
     var refused: Set<UInt64> = []
     private static let refusedMax: Int = 10_000
+    static let sizeAdvice: String = "declare the table without its largest column"
 
     /// - Parameter isMySQL: binary values are not spelled out, and a date may have zeros for "none".
     init(_ fields: [TableBinding.Field] = [], isMySQL: Bool) {
@@ -235,7 +236,7 @@ final class RowEncoder {
         addRefusal(
             take(from: start).bytes,
             because: "the row has \(bytes) bytes; the limit is \(SourceDecoder.recordBytesMax): "
-                + "declare the table without its largest column")
+                + Self.sizeAdvice)
     }
 
     private func reserve(_ count: Int) {

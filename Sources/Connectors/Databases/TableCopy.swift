@@ -78,11 +78,12 @@ final class TableCopy {
     /// Begins to read the next chunk.
     ///
     /// - Parameter done: the last key that was appended.
-    func readChunk(after done: [String]?, with link: DatabaseLink, loan: ChunkLoan?) {
+    func readChunk(after done: [String]?, with link: DatabaseLink, loan: ChunkLoan?, findsMisfit: Bool) {
         let request: Request = Request(
             fed: fed, binding: binding, loan: loan, order: order, after: chunks.last?.progress.cut?.end ?? done,
             rowCount: rowCount, isDense: isDense, awaitsWriters: exchange(&hasForgotten, with: false),
-            bytesMax: order.isEmpty ? min(bytesMax, RecordSpool.memoryBytes) : Self.chunkBytesMax, isMySQL: isMySQL)
+            bytesMax: order.isEmpty ? min(bytesMax, RecordSpool.memoryBytes) : Self.chunkBytesMax, isMySQL: isMySQL,
+            findsMisfit: findsMisfit)
         let progress: Progress = Progress()
         let task: Task<Void, Never> = Task {
             do throws(ConnectorError) {
@@ -190,6 +191,7 @@ final class TableCopy {
         var count: Int = 0
         /// The stream must reach it first.
         var offset: UInt64 = 0
+        var misfit: Misfit?
     }
 
     /// What the reader of a chunk has found so far.
@@ -222,6 +224,7 @@ final class TableCopy {
         let awaitsWriters: Bool
         let bytesMax: Int
         let isMySQL: Bool
+        let findsMisfit: Bool
 
         /// The chunk's last key. Where numbers have few gaps, the server need not count rows to find it.
         private func bound(_ session: any DatabaseSession) throws(ConnectorError) -> [String]? {
@@ -258,6 +261,7 @@ final class TableCopy {
             let spool: RecordSpool = RecordSpool()
             rows.makeRoom = { rows in
                 guard order.isEmpty else { return false }
+                if findsMisfit, found.misfit == nil { found.misfit = Misfit.first(in: rows, for: fed.schema) }
                 do throws(ConnectorError) { found.spooled += try spool.keep(rows.take()) } catch {
                     failure = error
                     return false
@@ -273,6 +277,7 @@ final class TableCopy {
             (found.offset, found.count) = (
                 try session.endSnapshot(), found.spooled.reduce(rows.mark.count) { $0 + $1.count }
             )
+            if findsMisfit, found.misfit == nil { found.misfit = Misfit.first(in: rows, for: fed.schema) }
             if !order.isEmpty {
                 found.batch.add(chunk: rows, to: fed)
             } else if found.spooled.isEmpty {
