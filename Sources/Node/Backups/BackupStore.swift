@@ -47,6 +47,8 @@ struct Backup: Codable {
         var files: [[File]] = []
     }
 
+    var hasRecords: Bool { export == nil || topics != nil }
+
     var allPieces: [Piece] { pieces + (topics ?? [:]).values.flatMap { $0.files.joined().map(\.piece) } }
 
     struct Export: Codable {
@@ -109,7 +111,7 @@ struct BackupStore {
     func read(_ number: Int) async throws -> Backup {
         let (name, bytes) = ("\(address)/\(file(number))", try await top.bytes(of: file(number)))
         let text = Array(bytes.dropFirst(33))
-        guard bytes.starts(with: (LogPiece.hash(text) + "\n").utf8) else {
+        guard Self.isWhole(bytes) else {
             throw CommandFailure("\(name) is damaged; delete it, or choose another backup with --number")
         }
         let later = CommandFailure("\(name) is of a later release; use that release")
@@ -121,6 +123,19 @@ struct BackupStore {
             !names.contains(where: { $0.utf8.contains(UInt8(ascii: "/")) })
         else { throw later }
         return backup
+    }
+
+    /// Whether one of the newest backups has records. One that is damaged has none to restore.
+    func hasRecords(inLast count: Int) async throws -> Bool {
+        for number in try await numbers().suffix(count).reversed() {
+            let bytes: [UInt8] = try await top.bytes(of: file(number))
+            if Self.isWhole(bytes), try await read(number).hasRecords { return true }
+        }
+        return false
+    }
+
+    private static func isWhole(_ bytes: [UInt8]) -> Bool {
+        bytes.starts(with: (LogPiece.hash(Array(bytes.dropFirst(33))) + "\n").utf8)
     }
 
     func write(_ backup: Backup) async throws {

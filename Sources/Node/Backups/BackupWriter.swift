@@ -21,8 +21,8 @@ struct BackupWriter {
     let settings: NodeSettings
     /// Copies everything again, which also mends damaged files that earlier backups share with it.
     let isFull: Bool
-    /// Whether the backup of a log in Kafka has its records too.
-    let hasRecords: Bool
+    /// Whether the backup of a log in Kafka has its records too, even if the place has none so far.
+    let wantsRecords: Bool
 
     /// - Parameter count: how many backups stay. nil for all.
     func write(keeping count: Int?) async throws -> Outcome {
@@ -37,8 +37,10 @@ struct BackupWriter {
         if let directory = settings.log.directory {
             outcome = try await write(try LogSource(directory: directory), before)
         } else {
+            // A place that has records keeps getting them, so that its last ones are never deleted.
+            let hadRecords: Bool = try await store.hasRecords(inLast: count == nil ? 1 : Int.max)
             let log = try await settings.log.open()
-            outcome = try await write(log, before)
+            outcome = try await write(log, before, hasRecords: wantsRecords || hadRecords)
             await log.close()
         }
         if let lack = outcome.findings.lack {
@@ -106,7 +108,7 @@ struct BackupWriter {
     }
 
     /// The brokers keep the records. They have no copy of the snapshots.
-    private func write(_ log: any StoredLog, _ before: Backup?) async throws -> Outcome {
+    private func write(_ log: any StoredLog, _ before: Backup?, hasRecords: Bool) async throws -> Outcome {
         guard try await log.topics().contains(where: { StartCheck.topics[0]($0.name) }) else {
             throw ConfigurationFailure("log: no log found in \(settings.log.place); check the prefix")
         }

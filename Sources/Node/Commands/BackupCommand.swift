@@ -12,7 +12,7 @@ struct BackupCommand: AsyncParsableCommand {
         commandName: "backup", abstract: "Backs up a log with its snapshots, and restores it.",
         discussion: """
             A backup has the log and its snapshots at one moment. Nodes go on meanwhile. Later backups to the same
-            place copy only what is new. Of a log in Kafka, a backup has records only with --records.
+            place copy only what is new. Of a log in Kafka, backups have records from the first --records on.
 
             Examples:
               dataprism backup create /backups/shop --data data
@@ -81,7 +81,7 @@ struct BackupCommand: AsyncParsableCommand {
         func run() async throws {
             let store = try BackupStore(place)
             let writer = BackupWriter(
-                store: store, settings: try await flags.settings(), isFull: full, hasRecords: records)
+                store: store, settings: try await flags.settings(), isFull: full, wantsRecords: records)
             let made = try await reporting { try await writer.write(keeping: keep) }
             await writer.note(made)
             var report = BackupReport(made.backup, made.check, made.findings)

@@ -71,7 +71,7 @@ struct StandbyCommand: AsyncParsableCommand {
 
         private func copy(from other: BackupStore, to own: BackupStore) async throws {
             let backup: Backup = try await other.backup(nil)
-            guard backup.export == nil || backup.topics != nil else {
+            guard backup.hasRecords else {
                 throw CommandFailure("backup \(backup.number) has no records; make backups with --records")
             }
             if let last: Int = try await own.numbers().last {
