@@ -137,6 +137,9 @@ private final class ServiceAnswerer: Answerer {
                 answers = ordered(answers)
             }
             return answers.map { answer in
+                if let flaw: String = self.flaw(of: answer) {
+                    return .failure(CallFailure(.lasting, count == 1 ? "\(flaw); \(shown)" : flaw))
+                }
                 guard let value: UnsafeRawBufferPointer = path.find(in: answer) else {
                     let own: String = count == 1 ? "; \(shown)" : ""
                     return .failure(CallFailure(.lasting, "the answer has nothing at \"\(path.text)\"\(own)"))
@@ -159,6 +162,35 @@ private final class ServiceAnswerer: Answerer {
                 .passing, "option \"records\" finds \(found.count) answers for \(count) arguments; \(shown)")
         }
         return found
+    }
+
+    /// What services with OpenAI's API give as the `finish_reason` of a whole answer.
+    private static let normalEnds: Set<String> = [
+        "", "stop", "stop_sequence", "eos", "eos_token", "end_turn", "complete",
+    ]
+
+    /// Why a model's answer does not count, although the status is 200. It also checks requests that are written by hand.
+    private func flaw(of answer: UnsafeRawBufferPointer) -> String? {
+        func text(at place: String) -> String? {
+            var path = JSONPath(place)
+            return path.find(in: answer).flatMap(JSONPath.text(of:))
+        }
+        let place: String = options.text("result") ?? ""
+        let isChoice: Bool = place.contains("choices") || options.text("records") == "choices"
+        let endings: [String] = ["message.content", "text"]
+        if isChoice, let ending: String = endings.first(where: { place.hasSuffix($0) }) {
+            let choice = String(place.dropLast(ending.count))
+            if let end: String = text(at: choice + "finish_reason"), !Self.normalEnds.contains(end.lowercased()) {
+                return "the model did not finish its answer (finish_reason \"\(end.prefix(40))\")"
+            }
+            if text(at: choice + "message.refusal")?.isEmpty == false { return "the model refuses to answer" }
+        } else if options.text("model") == nil {
+            return nil
+        }
+        if let content: String = text(at: place), result == .text || !content.allSatisfy({ $0.isWhitespace }) {
+            return nil
+        }
+        return "the answer has nothing at \"\(place)\""
     }
 
     /// In the order of the arguments. It leaves out answers whose position is missing, or not that of an argument.
