@@ -210,6 +210,8 @@ package struct WindowFrame: Hashable, Sendable, Codable {
     package var start: Bound
     package var end: Bound
     package var exclusion: Exclusion
+    /// The time zone whose days and months the bounds count. nil for UTC.
+    package var zone: String?
 
     package init(unit: Unit, start: Bound, end: Bound, exclusion: Exclusion = .none) {
         self.unit = unit

@@ -24,8 +24,11 @@ extension OperatorKind.Over {
                     reach.rowsBefore = max(reach.rowsBefore, -Int(min(start, end)))
                     reach.rowsAfter = max(reach.rowsAfter, Int(max(start, end)))
                 } else {
-                    reach.timeBefore = max(reach.timeBefore, -min(start, end))
-                    reach.timeAfter = max(reach.timeAfter, start, end)
+                    // A change of the clocks moves an edge, and makes it depend on the rows just before.
+                    let spread: Int64 = call.frame.zone.flatMap(TimeZones.setting)?.spread ?? 0
+                    let before: Int64 = -min(start, end, 0)
+                    reach.timeBefore = max(reach.timeBefore, before + 2 * spread)
+                    reach.timeAfter = max(reach.timeAfter, max(start, end) + spread)
                 }
             default: return nil
             }

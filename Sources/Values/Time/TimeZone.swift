@@ -74,6 +74,9 @@ package final class TimeZone: Sendable {
 
     package var isUTC: Bool { offsets.allSatisfy { $0 == 0 } }
 
+    /// The greatest difference between two of its offsets, in microseconds.
+    package var spread: Int64 { Int64((offsets.max() ?? 0) - (offsets.min() ?? 0)) * 1_000_000 }
+
     /// Such as `CEST`. For a zone that is given by a rule, it is the name at the rule's start.
     package func abbreviation(ofOffset offset: Int) -> String {
         if let known: String = abbreviations[Int32(clamping: offset)] { return known }

@@ -16,6 +16,8 @@ struct Frame {
         var offset: RangeEdge?
         /// That offset, as a difference of places.
         var step: Int64?
+        /// It replaces `step` if the offset has days of a time zone.
+        var days: ZonedDays?
     }
 
     /// More rows than any partition has.
@@ -33,7 +35,15 @@ struct Frame {
                     return Edge(bound: bound, isStart: isStart, distance: sign * Self.count(offset))
                 }
                 let key: SortKey = orderBy[0]
-                let own = RangeEdge(offset, isPreceding: sign < 0, isStart: isStart, key: key, type: types[key.column])
+                let zone: TimeZone? = spec.zone.flatMap(TimeZones.setting)
+                let own = RangeEdge(
+                    offset, isPreceding: sign < 0, isStart: isStart, key: key, type: types[key.column], zone: zone)
+                if let zone, let step = own.step, case .interval(let length) = offset, length.days != 0,
+                    let signed = own.subtracts ? length.negated : length
+                {
+                    let days = ZonedDays(signed, in: zone, step: step, isDescending: key.descending)
+                    return Edge(bound: bound, isStart: isStart, distance: sign, offset: own, days: days)
+                }
                 return Edge(bound: bound, isStart: isStart, distance: sign, offset: own, step: own.step)
             }
         }
@@ -59,7 +69,7 @@ struct Frame {
 
     /// Whether a row that comes or goes moves no other row into a frame or out of one.
     var isSteady: Bool {
-        guard !excludes, spec.unit != .groups else { return false }
+        guard !excludes, spec.unit != .groups, spec.zone == nil else { return false }
         guard spec.unit == .rows else { return start.offset?.hasMonths != true && end.offset?.hasMonths != true }
         return isOpenBefore
             ? isOpenAfter || (-1...0).contains(end.distance) : isOpenAfter && (0...1).contains(start.distance)
@@ -99,6 +109,10 @@ struct Frame {
         if spec.unit == .rows { return min(max(position + distance, 0), partition.count) }
         let row: Entry = partition.rows.entry(at: position)
         if spec.unit == .groups { return partition.start(ofGroup: partition.group(of: row) + distance, near: guess) }
+        if let days = edge.days, ZonedDays.places.contains(row.place) {
+            let limit: Int64 = days.edge(of: position, in: partition) + (edge.isStart ? 0 : 1)
+            return partition.rows.search(near: guess) { $0.place < limit }
+        }
         guard edge.offset?.hasMonths == true else {
             return partition.rows.search(near: guess) { isBefore($0, edge, of: row, partition) }
         }
@@ -110,11 +124,16 @@ struct Frame {
         return found
     }
 
-    /// For RANGE: whether `other` comes before this edge of a row's frame.
+    /// For RANGE: whether `other` comes before this edge of a row's frame. With days of a time zone, it takes the
+    /// widest frame that the row can have.
     @inline(__always)
     private func isBefore(_ other: Entry, _ edge: Edge, of row: Entry, _ partition: WindowPartition) -> Bool {
         if let step: Int64 = edge.step, RangeEdge.small.contains(row.place) {
             return other.place < row.place &+ step &+ (edge.isStart ? 0 : 1)
+        }
+        if let days = edge.days, ZonedDays.places.contains(row.place) {
+            let margin: Int64 = edge.isStart ? -days.spread : days.spread + 1
+            return other.place < row.place + days.step + margin
         }
         if let isBefore: Bool = edge.offset?.isBefore(other.row, edgeOf: row.row, partition.store) { return isBefore }
         if edge.distance != 0 { return edge.distance > 0 }
@@ -150,7 +169,12 @@ struct Frame {
             let last: Int = partition.rows.search(near: change.position) {
                 !isBefore(change.entry, start, of: $0, partition)
             }
-            return first..<max(first, last)
+            let place: Int64 = change.entry.place
+            guard let limit = start.days?.lastHeld(by: place) ?? end.days?.lastHeld(by: place) else {
+                return first..<max(first, last)
+            }
+            let held: Int = partition.rows.search(near: change.position) { $0.place <= limit }
+            return min(first, change.position)..<max(last, held)
         }
     }
 }
@@ -160,8 +184,9 @@ private struct RangeEdge {
     private let offset: Datum
     private let key: SortKey
     private let isStart: Bool
+    private let zone: TimeZone?
     /// In descending order, everything is mirrored.
-    private let subtracts: Bool
+    let subtracts: Bool
     private let isUpper: Bool
     /// What is added to a row's place, if the key and the offset are integers or times and no sum can overflow.
     private(set) var step: Int64?
@@ -169,10 +194,11 @@ private struct RangeEdge {
 
     static var small: Range<Int64> { -(1 << 55)..<1 << 55 }
 
-    init(_ offset: Datum, isPreceding: Bool, isStart: Bool, key: SortKey, type: DataType) {
+    init(_ offset: Datum, isPreceding: Bool, isStart: Bool, key: SortKey, type: DataType, zone: TimeZone?) {
         self.offset = offset
         self.key = key
         self.isStart = isStart
+        self.zone = zone
         subtracts = isPreceding != key.descending
         isUpper = isStart == key.descending
         switch offset {
@@ -195,6 +221,7 @@ private struct RangeEdge {
         // NULLs are peers only of each other, and come before or after all values.
         if pair.isNull(0), pair.isNull(1) { return !isStart }
         if pair.isNull(0) || pair.isNull(1) { return pair.isNull(0) == key.nullsFirst }
-        return isStart != RangeOffset.isInside(pair, 0, pair, 1, offset, subtracts: subtracts, isUpper: isUpper)
+        return isStart
+            != RangeOffset.isInside(pair, 0, pair, 1, offset, subtracts: subtracts, isUpper: isUpper, zone: zone)
     }
 }

@@ -2,7 +2,7 @@
 enum RangeOffset {
     /// Whether `a[i] <= b[j] ± offset` (`isUpper`), or `>=`. A sum beyond the type's range is beyond all its values.
     static func isInside(
-        _ a: Column, _ i: Int, _ b: Column, _ j: Int, _ offset: Datum, subtracts: Bool, isUpper: Bool
+        _ a: Column, _ i: Int, _ b: Column, _ j: Int, _ offset: Datum, subtracts: Bool, isUpper: Bool, zone: TimeZone?
     ) -> Bool {
         let order: Int
         switch (a.datum(at: i), b.datum(at: j), offset) {
@@ -20,7 +20,7 @@ enum RangeOffset {
             order = compare(Double(value), Double(base), distance, subtracts)
         case (.timestamp(let value), .timestamp(let base), .interval(let distance)),
             (.timestamptz(let value), .timestamptz(let base), .interval(let distance)):
-            guard let result = compare(value, base, distance, subtracts) else { return subtracts != isUpper }
+            guard let result = compare(value, base, distance, subtracts, zone) else { return subtracts != isUpper }
             order = result
         case (.time(let value), .time(let base), .interval(let distance)):
             // Days and months do not change a time of day.
@@ -40,11 +40,15 @@ enum RangeOffset {
     }
 
     /// Compares a time with a base that is moved; nil if the sum is out of range.
-    private static func compare(_ value: Int64, _ base: Int64, _ distance: Interval, _ subtracts: Bool) -> Int? {
+    private static func compare(
+        _ value: Int64, _ base: Int64, _ distance: Interval, _ subtracts: Bool, _ zone: TimeZone?
+    ) -> Int? {
         guard base != Timestamp.infinity, base != Timestamp.negativeInfinity else {
             return value < base ? -1 : value > base ? 1 : 0
         }
-        guard let moved = subtracts ? distance.negated : distance, let limit = Calendar.add(moved, to: base) else {
+        guard let moved = subtracts ? distance.negated : distance,
+            let limit = zone == nil ? Calendar.add(moved, to: base) : zone?.add(moved, to: base)
+        else {
             return nil
         }
         return value < limit ? -1 : value > limit ? 1 : 0

@@ -15,6 +15,9 @@ class WindowCall {
     static func make(_ call: OverCall, of over: OperatorKind.Over, _ partition: WindowPartition) throws(GraphError)
         -> WindowCall
     {
+        if let zone = call.frame.zone, TimeZones.setting(zone) == nil {
+            throw GraphError("time zone \"\(zone)\" not recognized: install this node's tzdata")
+        }
         var frame: Frame { Frame(call.frame, orderBy: over.orderBy, types: partition.store.types) }
         if call.ignoresNulls == true { return NonNullCall(call, frame, partition) }
         return switch call.function {

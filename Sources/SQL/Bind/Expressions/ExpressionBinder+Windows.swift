@@ -109,7 +109,7 @@ extension ExpressionBinder {
         }
         var orderBy = try sortUses(over.orderBy)
         let frame = try frame(over.frame, orderBy, over.location)
-        if frame.hasIntervals, let day = orderBy.first, day.expression.type == .date {
+        if !frame.intervals.isEmpty, let day = orderBy.first, day.expression.type == .date {
             // Distances from a day count from its midnight.
             let key = Bound(expression: day.expression, location: over.location)
             orderBy[0].expression = try Coercion.coerce(key, to: .timestamp) ?? day.expression
@@ -259,9 +259,15 @@ extension ExpressionBinder {
             case .group: .group
             case .ties: .ties
             }
-        return WindowFrame(
+        var result = WindowFrame(
             unit: unit, start: try bound(syntax.start, unit, orderBy, "starting", location),
             end: try bound(syntax.end, unit, orderBy, "ending", location), exclusion: exclusion)
+        if let zone = TextStyle.current?.zone, orderBy.first?.expression.type == .timestamptz, !FormerRules.apply,
+            result.intervals.contains(where: { $0.months != 0 || $0.days != 0 })
+        {
+            result.zone = zone.name
+        }
+        return result
     }
 
     private func bound(
@@ -335,12 +341,12 @@ extension ExpressionBinder {
 }
 
 extension WindowFrame {
-    /// Whether a bound is given by an interval.
-    fileprivate var hasIntervals: Bool {
-        [start, end].contains { bound in
+    /// The intervals by which its bounds are given.
+    fileprivate var intervals: [Interval] {
+        [start, end].compactMap { bound -> Interval? in
             switch bound {
-            case .preceding(.interval), .following(.interval): true
-            default: false
+            case .preceding(.interval(let length)), .following(.interval(let length)): length
+            default: nil
             }
         }
     }
