@@ -26,7 +26,9 @@ struct Platform: Sendable {
     func change(_ operations: [CatalogOperation], access: [AccessOperation] = [], after version: Int64)
         async throws(SessionError) -> [String]
     {
-        let before: Catalog = await catalog().0
+        let (before, current): (Catalog, Int64) = await catalog()
+        // The coordinator refuses a change of any other version.
+        if current == version { try await checkPolicies(operations, access, before) }
         try await checkSources(of: operations, before)
         await endAlerts(of: operations, before)
         let given: [CatalogOperation] = operations.map { $0.withStoredOwner(coordinator.lastPolicy?.access) }

@@ -44,7 +44,8 @@ extension Releaser {
 
     /// That may take time, and the switch must not. Nobody gives way to a release that would be refused.
     func makeWay(for release: Release, toNew: Bool, _ catalog: Catalog, _ version: Int64) async throws(SessionError) {
-        _ = try await checked(release, toNew: toNew, note: nil, catalog)
+        let step: ReleaseStep = try await checked(release, toNew: toNew, note: nil, catalog)
+        try await platform.checkPolicies(step.exchange.operations, step.access, catalog)
         try await drop(catalog.makingWay(for: release), after: version)
     }
 

@@ -69,6 +69,7 @@ extension QueryBinder {
         case .relation(let name, let alias):
             if name.name.isEmpty, let given { return given }
             let (plan, columns) = try relation(name)
+            if alias?.columns.isEmpty == false { noteUseOfPlaces() }
             var scope: Scope = try Self.scope(columns, alias, default: name.name, at: name.location)
             if alias == nil, name.qualifier != nil || commonTable(name.name) == nil {
                 let schema: String? = name.qualifier ?? (viewDepth > 0 ? Scope.anySchema : catalog[name]?.schemaName)
@@ -78,6 +79,7 @@ extension QueryBinder {
             return (plan, scope)
         case .subquery(let query, let alias, _):
             let (plan, columns) = try subquery(query)
+            if alias?.columns.isEmpty == false { noteUseOfPlaces() }
             return (plan, try Self.scope(columns, alias, default: nil, at: nil))
         case .function(let function, let alias, let location):
             if alias == nil, viewDepth == 1 { unaliased.insert(location) }

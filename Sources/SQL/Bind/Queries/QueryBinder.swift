@@ -94,6 +94,8 @@ final class QueryBinder {
     /// In a policy's sub-query: the client, and the relations whose policies are being bound.
     var reader: Restriction?
     var guarded: [RelationID] = []
+    /// Whether the statement itself takes columns by their places, or whole rows.
+    private(set) var usesPlaces = false
 
     init(catalog: Catalog, mode: Mode) {
         self.catalog = catalog
@@ -139,6 +141,7 @@ final class QueryBinder {
             bound.relationCount = exchange(&relationCount, with: before) - before
             bound.plan = bound.visiblePlan
             bound.depth = frames.count
+            if !table.columns.isEmpty { noteUseOfPlaces() }
             try Self.rename(&bound.columns, table.columns, of: table.name, at: table.location)
             commonTables[commonTables.count - 1][table.name] = bound
         }
@@ -363,6 +366,8 @@ final class QueryBinder {
             .undefinedTable, "relation \"\(name.text)\" does not exist", at: name.location,
             hint: Suggestion.hint(for: name.text, among: knownNames))
     }
+
+    func noteUseOfPlaces() { if views.isEmpty { usesPlaces = true } }
 
     /// Notes what the statement itself names.
     func note(_ id: RelationID, as name: String) { if views.isEmpty { bindings[name] = id } }

@@ -146,8 +146,9 @@ extension Restriction {
 
 extension RowCondition {
     /// The client's search path, time zone and tables of WITH mean nothing to it.
-    fileprivate func bind(
-        over given: [Scope.Column], of relation: Relation, for reader: Restriction, _ outer: QueryBinder?
+    func bind(
+        over given: [Scope.Column], of relation: Relation, for reader: Restriction, _ outer: QueryBinder?,
+        checksOwners: Bool = true
     )
         throws(Failure) -> (Expression, ExpressionBinder)
     {
@@ -170,7 +171,7 @@ extension RowCondition {
                 "recursion or the node's own state in a policy", at: nil, hint: "Read a materialized view.")
         }
         // It knows them by name, and anybody may take a name that has become free.
-        for id in inner.dependencies where ![nil, relation.owner].contains(inner.catalog[id]?.owner) {
+        for id in inner.dependencies where checksOwners && ![nil, relation.owner].contains(inner.catalog[id]?.owner) {
             throw Failure(
                 .insufficientPrivilege,
                 "permission denied: a policy on \(relation.name) cannot read \(inner.catalog.name(of: id)), which has another owner"

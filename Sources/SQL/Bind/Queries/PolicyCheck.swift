@@ -1,0 +1,127 @@
+package import Dataflow
+
+/// Finds out whether a change of the catalog gives the condition of a policy another meaning.
+///
+/// A condition follows the renamed columns of its own relation. Its sub-queries look all other names up at each query.
+package struct PolicyCheck {
+    private let before: Catalog
+    private let after: Catalog
+    private var created: [RelationID: Relation] = [:]
+    /// The versions that take the place of others, in order.
+    private var handovers: [(from: RelationID, to: RelationID)] = []
+
+    package init(_ operations: [CatalogOperation], _ catalog: Catalog) {
+        before = catalog
+        after = catalog.applying(operations)
+        for operation in operations {
+            handovers += [operation].handovers
+            guard case .create(let new) = operation else { continue }
+            created[new.relation.id] = new.relation
+            if let old = new.succeeds { handovers.append((from: old, to: new.relation.id)) }
+        }
+    }
+
+    /// A relation after the change.
+    package struct Successor {
+        package let relation: Relation
+        /// The new name of each column that stays.
+        let names: [String: String]
+    }
+
+    /// nil if the change drops the relation.
+    package func successor(of old: Relation) -> Successor? {
+        var last = old
+        var names: [String: String] = old.columnNames(in: old)
+        for (from, to) in handovers where from == last.id && after.entry(from) == nil {
+            guard let next = before[to] ?? created[to] else { return nil }
+            let kept: [String: String] = last.columnNames(in: next).filter {
+                next.mayDerive($0.value, from: $0.key, of: last) && last.mayDerive($0.key, from: $0.value, of: next)
+            }
+            names = names.compactMapValues { kept[$0] }
+            last = next
+        }
+        return after.entry(last.id).map { Successor(relation: $0, names: names) }
+    }
+
+    /// What the change does to a condition, as the end of a sentence about its policy. nil if it does no harm.
+    package func harm(to condition: RowCondition, on old: Relation, _ new: Successor) -> String? {
+        let hasSubqueries = !condition.subqueries.isEmpty
+        // A view knows its columns only by name. While one is missing, the policy refuses all readers.
+        guard hasSubqueries || old.schema != nil else { return nil }
+        for column in old.columns where condition.columns.values.contains(column.name) && new.names[column.name] == nil
+        {
+            return "uses column \"\(column.name)\" of \"\(old.name)\""
+        }
+        guard hasSubqueries, let former = try? Self.binder(of: condition, on: old, before) else { return nil }
+        for id in former.dependencies {
+            if let input = before[id], let found = harm(through: input, condition.text, usesPlaces: former.usesPlaces) {
+                return found
+            }
+        }
+        var followed = condition
+        followed.columns = condition.columns.mapValues { new.names[$0] ?? $0 }
+        let present: QueryBinder?
+        do throws(Failure) { present = try Self.binder(of: followed, on: new.relation, after) } catch {
+            return "would fail after this change: \(error.message)"
+        }
+        for (name, id) in former.bindings {
+            guard let input = before[id], present?.bindings[name] != replacement(of: input)?.relation.id else {
+                continue
+            }
+            return "would read another relation in the place of \"\(input.name)\""
+        }
+        return nil
+    }
+
+    /// One change may also drop a relation and give its name to another, as ADD PRIMARY KEY does.
+    private func replacement(of old: Relation) -> Successor? {
+        if let own = successor(of: old) { return own }
+        return after[named: old.name].map { Successor(relation: $0, names: $0.columnNames(in: $0)) }
+    }
+
+    /// Checks the columns of a relation that a sub-query reads.
+    private func harm(through old: Relation, _ text: String, usesPlaces: Bool) -> String? {
+        guard let new = replacement(of: old) else { return "uses \"\(old.name)\"" }
+        let words: [String] = ReadingView.identifiers(text)
+        let usesAll = usesPlaces || words.contains("natural")
+        let former: [String] = old.columns.map(\.name)
+        let present: [String] = new.relation.columns.map(\.name)
+        for name in former where new.names[name] != name && (usesAll || words.contains(name)) {
+            return "uses column \"\(name)\" of \"\(old.name)\""
+        }
+        if usesAll, former != present { return "uses all columns of \"\(old.name)\"" }
+        for name in present where !former.contains(name) && Self.hasUnqualified(name, in: text) {
+            return "could take \"\(name)\" for the new column of \"\(old.name)\""
+        }
+        return nil
+    }
+
+    private static func hasUnqualified(_ name: String, in text: String) -> Bool {
+        let bytes = Array(text.utf8)
+        let tokens: [Token] = Lexer.tokens(bytes)
+        return tokens.indices.contains { place in
+            tokens[place].identifier(in: bytes) == name && (place == 0 || !tokens[place - 1].isSymbol("."))
+        }
+    }
+
+    /// Binds the sub-queries. Their relations may get another owner one after the other.
+    private static func binder(of condition: RowCondition, on relation: Relation, _ catalog: Catalog) throws(Failure)
+        -> QueryBinder?
+    {
+        try condition.bind(
+            over: relation.columns.map(QueryBinder.scopeColumn), of: relation,
+            for: Restriction(user: "", columns: nil, rows: nil), QueryBinder(catalog: catalog, mode: .adHoc),
+            checksOwners: false
+        ).1.queries
+    }
+}
+
+extension Relation {
+    /// False if this table is the next version of `old`, and its column does not come from `former`.
+    fileprivate func mayDerive(_ name: String, from former: String, of old: Relation) -> Bool {
+        guard let lineage = schema?.lineage, lineage.predecessor == old.id,
+            let place = columns.firstIndex(where: { $0.name == name }), place < lineage.origins.count
+        else { return true }
+        return lineage.origins[place] == old.columns.firstIndex(where: { $0.name == former })
+    }
+}

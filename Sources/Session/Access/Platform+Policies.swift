@@ -1,0 +1,55 @@
+internal import Coordination
+internal import Dataflow
+internal import SQL
+
+extension Platform {
+    /// Refuses a change that would give a policy another meaning, unless `access` rewrites or drops that policy.
+    func checkPolicies(_ operations: [CatalogOperation], _ access: [AccessOperation], _ before: Catalog)
+        async throws(SessionError)
+    {
+        guard operations.contains(where: { $0.changesNames }) else { return }
+        await coordinator.readAccessNews()
+        guard let all: [String: RowSecurity] = coordinator.lastPolicy?.access.rowSecurity else { return }
+        let whole: Catalog = before.with(sessions.system.objects)
+        do throws(SQLError) {
+            try await SQLCompiler.binding { () throws(Failure) in
+                let check = PolicyCheck(operations, whole)
+                for (id, security) in all.sorted(by: { $0.key < $1.key }) {
+                    guard let old: Relation = whole.entry(RelationID(id)) else { continue }
+                    try check.run(security.policies, on: old, access)
+                }
+            }
+        } catch { throw SessionError(error) }
+    }
+}
+
+extension PolicyCheck {
+    fileprivate func run(_ policies: [RowPolicy], on old: Relation, _ access: [AccessOperation]) throws(Failure) {
+        guard let new = successor(of: old) else { return }
+        for policy in policies {
+            var next: RowPolicy? = policy
+            for case .policy(let id, let name, let written) in access where id == new.relation.id && name == policy.name
+            {
+                next = written
+            }
+            guard let condition = policy.using, next?.using?.text == condition.text,
+                let reason = harm(to: condition, on: old, new)
+            else { continue }
+            throw Failure(
+                .dependentObjectsStillExist, "policy \"\(policy.name)\" on \"\(old.name)\" \(reason)",
+                hint:
+                    "Run ALTER POLICY \(SQLText.typed(policy.name)) ON \(SQLText.typed(old)) USING (false) first, and set its condition again afterwards. Or change both in one release."
+            )
+        }
+    }
+}
+
+extension CatalogOperation {
+    /// Whether a name may stand for something else after it.
+    fileprivate var changesNames: Bool {
+        switch self {
+        case .create, .drop, .bind, .move, .standBy: true
+        default: false
+        }
+    }
+}
