@@ -124,6 +124,17 @@ package enum ColumnName {
         return name.first?.isNumber == true ? "_" + name : name
     }
 
+    /// The names for the fields of a header. A field without a name of its own is named after its place.
+    static func inferred(from titles: [String]) -> [String] {
+        var taken: Set<String> = [""]
+        return titles.enumerated().map { index, title -> String in
+            var name = folded(title)
+            if taken.contains(name) { name = "column_\(index + 1)" }
+            taken.insert(name)
+            return name
+        }
+    }
+
     /// Whether the name has only letters, digits and underscores, and is not reserved in SQL.
     static func isWord(_ name: String) -> Bool {
         let isWord = name.utf8.allSatisfy { $0 | 0x20 >= 0x61 && $0 | 0x20 <= 0x7A || $0 &- 0x30 <= 9 || $0 == 0x5F }

@@ -185,7 +185,12 @@ struct CSVLayoutFinder {
         guard fits(record, count: nil, fields: nil) else { return false }
         let values: [FieldText] = zip(record, schema.columns).filter { !$0.isBlank && $1.type != .text }.map(\.0)
         if values.isEmpty { return false }
-        let hasNumberAsName: Bool = schema.columns.contains { $0.name.first?.isNumber == true }
+        if options.header == true,
+            ColumnName.inferred(from: record.map(\.string)).starts(with: schema.columns.map(\.name))
+        {
+            return false
+        }
+        let hasNumberAsName: Bool = schema.columns.contains { HeaderMatch.word($0.name).first?.isNumber == true }
         if !hasNumberAsName, values.contains(where: { $0.bytes[0] &- 0x30 <= 9 }) { return true }
         // Names may look like values: `q1` like a number, and `paid` like a boolean. `2026` is one, unless a header is expected.
         let columns: [String] = schema.columns.map(\.name) + (schema.lineage?.fields.aliases ?? [:]).keys

@@ -27,17 +27,14 @@ extension InputDescription {
         guard let first = records.first else { return false }
         let hasHeader = ReadingOptions(schema.options).header ?? Self.isHeader(records)
         let data = records.dropFirst(hasHeader ? 1 : 0).filter { $0.count >= best.width }
-        var taken: Set<String> = []
+        let names: [String] = ColumnName.inferred(from: first.map { hasHeader ? $0.string : "" })
         // Whether there is a number like 1,234.
         var hasUnclearNumber = false
         for index in 0..<best.width {
-            let title = hasHeader ? first[index].string : ""
             let values = data.map { $0[index] }
             // A separator at the end of each line gives an unnamed column without values.
             if hasHeader, first[index].isBlank, values.allSatisfy(\.isBlank) { continue }
-            var name = ColumnName.folded(title)
-            if name.isEmpty || taken.contains(name) { name = "column_\(index + 1)" }
-            taken.insert(name)
+            let name = names[index]
             let (type, reason) = ValueGuess.type(of: values, named: name)
             if type != .text { assumeOrder(of: values) }
             if type == .numeric {
