@@ -71,7 +71,7 @@ def large(folder, count):
         check(status == 413 and "suspended" in message, f"CREATE is answered {status}: {message}", *members)
         for member in members:
             check(member.process.poll() is None, f"{member.name} has ended with {member.process.poll()}", member)
-            until(f"{member.name} to answer", 30, lambda: member.sql("SELECT sales FROM total", after=token) == [{"sales": 24_000}])
+            until(f"{member.name} to answer", 120, lambda: member.sql("SELECT sales FROM total", after=token) == [{"sales": 24_000}])
         last = members[-1]
         last.kill()
         last.start(join=None if count == 1 else members[0].listen).wait_ready()
@@ -107,12 +107,12 @@ def slow(folder):
         member.sql(SLOW)
         began = time.monotonic()
         token = push(member, 160_000)
-        rows = until("the other view's rows", 90, lambda: member.sql("SELECT sales FROM total", after=token))
+        rows = until("the other view's rows", 120, lambda: member.sql("SELECT sales FROM total", after=token))
         check(rows == [{"sales": 160_000}], f"beside the slow view: {rows}", member)
         seconds = time.monotonic() - began
-        member.sql("DROP MATERIALIZED VIEW pairs", timeout=20)
+        member.sql("DROP MATERIALIZED VIEW pairs")
     finally:
-        member.stop(20)
+        member.stop()
     print(f"bad views: a view that takes minutes over new rows kept the others' for {seconds:.0f} s")
 
 

@@ -12,6 +12,7 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from node import Node, Refused, binary, log_of, spelled
+from pace import PATIENCE_SECONDS, polls
 
 PIPELINE = """
 CREATE TABLE events (id bigint NOT NULL, grp integer, amount bigint) WITH (connector = 'http', partitions = 4);
@@ -50,7 +51,7 @@ class Member(Node):
             self.process.wait()
 
     def cluster(self):
-        status, _, body = self.request("GET", "/admin/v1/cluster", timeout=5)
+        status, _, body = self.request("GET", "/admin/v1/cluster")
         if status != 200:
             raise Refused(status, body)
         return json.loads(body)
@@ -80,8 +81,7 @@ class Pusher(threading.Thread):
             self.failure = error
 
     def push(self, key, rows):
-        end = time.monotonic() + 120
-        while True:
+        for _ in polls():
             try:
                 answer = self.random.choice(self.members()).append("events", rows, key=key, timeout=10)
                 self.acknowledged.append((rows, spelled("events", answer)))
@@ -91,23 +91,19 @@ class Pusher(threading.Thread):
                     raise
             except OSError:
                 pass
-            if time.monotonic() > end:
-                raise RuntimeError(f"the batch {key} was not taken within 120 s")
             self.retries += 1
-            time.sleep(0.05)
+        raise RuntimeError(f"the batch {key} was not taken within {PATIENCE_SECONDS} s")
 
 
 def until(what, seconds, test):
-    end = time.monotonic() + seconds
     last = None
-    while time.monotonic() < end:
+    for _ in polls(seconds):
         try:
             found = test()
             if found:
                 return found
         except (OSError, Refused) as error:
             last = error
-        time.sleep(0.02)
     sys.exit(f"cluster: {what} did not happen within {seconds} s; last: {last}")
 
 

@@ -21,6 +21,7 @@ from cluster import until
 from harness.disk import use_own_mounts
 from live import Live
 from node import Node, Refused
+from pace import polls
 
 PIPELINE = """
 CREATE TABLE events (id bigint NOT NULL, payload text) WITH (connector = 'http', partitions = 1);
@@ -45,7 +46,7 @@ def fill(disk, free):
 
 def answer(member, method, path, body=None):
     try:
-        status, _, text = member.request(method, path, body, timeout=10)
+        status, _, text = member.request(method, path, body)
     except TimeoutError:
         return "not", ""
     return status, text.decode()
@@ -129,17 +130,16 @@ def main():
         if node.process.poll() is not None:
             sys.exit("disk_full: the node ended")
         os.unlink(ballast)
-        end = time.monotonic() + 30
-        while True:
+        for _ in polls():
             try:
                 for key, lines in unknown.items():
                     token = node.append("events", lines, key=key)["token"]
                     acknowledged.update(row["id"] for row in lines)
                 break
             except Refused:
-                if time.monotonic() > end:
-                    sys.exit("disk_full: the node did not recover within 30 s after space returned")
-                time.sleep(0.1)
+                continue
+        else:
+            sys.exit("disk_full: the node did not recover after space returned")
         seen = {row["id"]: row["times"] for row in node.sql("SELECT id, times FROM seen", after=token)}
         if set(seen) != acknowledged or set(seen.values()) != {1}:
             sys.exit(f"disk_full: {len(acknowledged - set(seen))} lost, {len(set(seen) - acknowledged)} invented")

@@ -28,6 +28,7 @@ sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 import cluster
 import kafka
 from node import Refused, binary
+from pace import PATIENCE_SECONDS
 
 NETWORK = "10.77.0."
 INSIDE = "DATAPRISM_TEST_HOSTS"
@@ -39,11 +40,7 @@ class Host:
     def __init__(self, number):
         self.number, self.address = number, f"{NETWORK}{number}"
         self.holder = subprocess.Popen(["unshare", "--net", "sleep", "infinity"])
-        end = time.monotonic() + 60
-        while self.namespace() == os.readlink("/proc/self/ns/net"):
-            if time.monotonic() > end:
-                sys.exit("hosts: no network namespace of its own")
-            time.sleep(0.01)
+        cluster.until("a network namespace of its own", PATIENCE_SECONDS, lambda: self.namespace() != os.readlink("/proc/self/ns/net"))
         ip("link", "add", self.link, "type", "veth", "peer", "name", "eth0", "netns", str(self.holder.pid))
         ip("link", "set", self.link, "master", "bridge", "up")
         for command in (["addr", "add", f"{self.address}/24", "dev", "eth0"], ["link", "set", "eth0", "up"], ["link", "set", "lo", "up"]):

@@ -28,6 +28,7 @@ from pathlib import Path
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from node import free_port
+from pace import polls
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 VENV = os.path.join(ROOT, ".build", "kafka-venv")
@@ -99,13 +100,13 @@ class Broker:
                 self.inside([*preload, os.path.join(install(), "noida-db"), "start", "--only", "kafka", "--host", self.host,
                              "--kafka-port", str(self.port), "--data-dir", self.folder]), stdout=out, stderr=out,
                 start_new_session=True)
-        end = time.monotonic() + 60
-        while time.monotonic() < end and self.process.poll() is None:
+        for _ in polls():
             try:
                 socket.create_connection((self.host, self.port), 1).close()
                 return self
             except OSError:
-                time.sleep(0.02)
+                if self.process.poll() is not None:
+                    break
         raise RuntimeError(f"the broker does not listen on {self.address}: {open(self.folder + '.out').read()[-500:]}")
 
     def stop(self):

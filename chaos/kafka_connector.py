@@ -27,6 +27,7 @@ if sys.prefix != kafka.VENV:
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewPartitions, NewTopic
 from node import Node, Refused
+from pace import PATIENCE_SECONDS, polls
 
 PIPELINE = """
 CREATE SOURCE payments (id bigint, grp text, amount bigint, place integer, number bigint, trace jsonb)
@@ -44,16 +45,15 @@ CREATE SINK names_out FROM names WITH (connector = 'kafka', brokers = '{brokers}
 """
 
 
-def until(what, test, seconds=90):
-    end, last = time.monotonic() + seconds, None
-    while time.monotonic() < end:
+def until(what, test, seconds=PATIENCE_SECONDS):
+    last = None
+    for _ in polls(seconds):
         try:
             last = test()
             if last is True:
                 return
         except (OSError, Refused) as error:
             last = error
-        time.sleep(0.1)
     sys.exit(f"kafka_connector: {what} did not happen within {seconds} s; last: {last}")
 
 
@@ -97,7 +97,7 @@ def deleted_topic(folder, broker, admin):
             until("an empty view", lambda: node.sql("SELECT n FROM items") == [{"n": 0}])
             if counted("item", f"item{number}", rows) != rows:
                 sys.exit("kafka_connector: a table with a new topic misses records")
-            admin.delete_topics([f"{broker.prefix}own.item{number}"])[f"{broker.prefix}own.item{number}"].result(20)
+            admin.delete_topics([f"{broker.prefix}own.item{number}"])[f"{broker.prefix}own.item{number}"].result(PATIENCE_SECONDS)
             if number == 1:
                 with open(path, "a", encoding="utf-8") as handle:
                     handle.write(statements)
@@ -119,8 +119,8 @@ def main():
         admin = AdminClient({"bootstrap.servers": broker.address})
         for future in admin.create_topics([NewTopic(prefix + name, num_partitions=3, replication_factor=broker.replicas)
                                            for name in ("payments", "people", "notes", "names_out")]).values():
-            future.result(20)
-        admin.create_topics([NewTopic(prefix + "kept", 2, broker.replicas, config={"retention.ms": "-1"})])[prefix + "kept"].result(20)
+            future.result(PATIENCE_SECONDS)
+        admin.create_topics([NewTopic(prefix + "kept", 2, broker.replicas, config={"retention.ms": "-1"})])[prefix + "kept"].result(PATIENCE_SECONDS)
         producer = Producer({"bootstrap.servers": broker.address})
         writer = Producer({"bootstrap.servers": broker.address, "transactional.id": "kept"})
         writer.init_transactions()
@@ -178,7 +178,7 @@ def main():
             (row["place"], row["batch"]): (row["first"], row["payments"]) for row in node.sql("SELECT * FROM places")} == places or places)
         until("the notes to be as they were written", lambda: {
             row["name"]: row["body"] for row in node.sql("SELECT name, body FROM notes")} == {"a": "\"newer\"", "c": ""})
-        admin.create_partitions([NewPartitions(prefix + "payments", 4)])[prefix + "payments"].result(20)
+        admin.create_partitions([NewPartitions(prefix + "payments", 4)])[prefix + "payments"].result(PATIENCE_SECONDS)
         time.sleep(1)
         producer.poll(0)
         late = Producer({"bootstrap.servers": broker.address})
@@ -196,7 +196,7 @@ def main():
         for number in range(50):
             late.produce(prefix + "payments", json.dumps({"id": count + number, "grp": "g0", "amount": 1}).encode(), partition=0)
         late.flush()
-        admin.delete_records([TopicPartition(prefix + "payments", 0, end + 30)])[TopicPartition(prefix + "payments", 0)].result(20)
+        admin.delete_records([TopicPartition(prefix + "payments", 0, end + 30)])[TopicPartition(prefix + "payments", 0)].result(PATIENCE_SECONDS)
         count += 20
         node.start()
         until("what is left to be read", counted)

@@ -9,7 +9,8 @@ import signal
 import socket
 import subprocess
 import sys
-import time
+
+from pace import PATIENCE_SECONDS, polls
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 
@@ -108,7 +109,7 @@ class Node:
             raise Refused(status, body)
         return self.host, int(json.loads(body)["postgres"].rsplit(":", 1)[1])
 
-    def start(self, wait=60.0):
+    def start(self, wait=PATIENCE_SECONDS):
         with open(self.log_path, "ab") as log:
             self.process = subprocess.Popen(
                 [binary(), "dev", self.pipeline, "--data", self.data, "--http", f"127.0.0.1:{self.port}", "--workers",
@@ -117,18 +118,16 @@ class Node:
             self.wait_ready(wait)
         return self
 
-    def wait_ready(self, seconds=60.0):
-        end = time.monotonic() + seconds
-        while time.monotonic() < end:
+    def wait_ready(self, seconds=PATIENCE_SECONDS):
+        for _ in polls(seconds):
             if self.process.poll() is not None:
                 raise RuntimeError(f"the node ended with {self.process.returncode}; see {self.log_path}:\n{self.tail()}")
             try:
-                status, _, _ = self.request("GET", "/readyz", timeout=2)
+                status, _, _ = self.request("GET", "/readyz", timeout=PATIENCE_SECONDS)
                 if status == 200:
                     return
             except OSError:
                 pass
-            time.sleep(0.05)
         raise RuntimeError(f"not ready after {seconds} s; see {self.log_path}:\n{self.tail()}")
 
     def tail(self):
@@ -139,7 +138,7 @@ class Node:
         self.process.send_signal(signal.SIGKILL)
         self.process.wait()
 
-    def stop(self, seconds=30.0):
+    def stop(self, seconds=PATIENCE_SECONDS):
         """SIGTERM; returns the exit code."""
         if self.process and self.process.poll() is None:
             self.process.send_signal(signal.SIGTERM)
@@ -152,13 +151,13 @@ class Node:
 
     def command(self, *arguments):
         """What a command of the CLI prints that asks this node. Raises Refused with the exit code if it fails."""
-        ended = subprocess.run([binary(), *map(str, arguments)], capture_output=True, text=True, timeout=120, check=False,
+        ended = subprocess.run([binary(), *map(str, arguments)], capture_output=True, text=True, timeout=PATIENCE_SECONDS, check=False,
                                env=self.environment | {"DATAPRISM_URL": self.url})
         if ended.returncode:
             raise Refused(ended.returncode, ended.stderr)
         return ended.stdout
 
-    def request(self, method, path, body=None, headers=None, timeout=30.0):
+    def request(self, method, path, body=None, headers=None, timeout=PATIENCE_SECONDS):
         """(status, headers, body bytes) of one request on a connection of its own."""
         if self.tls:
             connection = http.client.HTTPSConnection(self.host, self.port, timeout=timeout, context=self.tls)
@@ -174,7 +173,7 @@ class Node:
         finally:
             connection.close()
 
-    def append(self, topic, rows, key=None, timeout=30.0):
+    def append(self, topic, rows, key=None, timeout=PATIENCE_SECONDS):
         """Appends NDJSON; the answer's JSON. Raises Refused, or OSError when the outcome is unknown."""
         body = "".join(json.dumps(row) + "\n" for row in rows).encode()
         headers = {"Content-Type": "application/x-ndjson"}
@@ -185,7 +184,7 @@ class Node:
             raise Refused(status, answer)
         return json.loads(answer)
 
-    def sql(self, text, after=None, timeout=60.0):
+    def sql(self, text, after=None, timeout=PATIENCE_SECONDS):
         """The rows of a query as objects. `after` is a token, or a list of them: each covers one append alone."""
         tokens = [after] if isinstance(after, str) else after or []
         path = "/sql" + "".join(f"{'&' if number else '?'}after={token}" for number, token in enumerate(tokens))

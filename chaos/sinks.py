@@ -39,6 +39,7 @@ if "--kafka" in sys.argv:
     from confluent_kafka.admin import AdminClient, NewTopic
 from cluster import Member
 from node import Node, Refused, binary, free_port, log_of
+from pace import PATIENCE_SECONDS, polls
 
 PIPELINE = """
 CREATE TABLE events (id bigint NOT NULL, grp integer, amount bigint) WITH (connector = 'http', partitions = 3);
@@ -55,16 +56,14 @@ CREATE SINK totals_kafka FROM totals WITH (connector = 'kafka', brokers = '{brok
 
 
 def until(what, seconds, test):
-    end = time.monotonic() + seconds
     last = None
-    while time.monotonic() < end:
+    for _ in polls(seconds):
         try:
             last = test()
             if last is True:
                 return
         except (OSError, Refused) as error:
             last = error
-        time.sleep(0.05)
     sys.exit(f"sinks: {what} did not happen within {seconds} s; last: {last}")
 
 
@@ -124,7 +123,7 @@ class Topic:
     def __init__(self, broker, name):
         brokers, name = broker.address, broker.prefix + name
         admin = AdminClient({"bootstrap.servers": brokers})
-        admin.create_topics([NewTopic(name, num_partitions=self.PARTITIONS, replication_factor=broker.replicas)])[name].result(20)
+        admin.create_topics([NewTopic(name, num_partitions=self.PARTITIONS, replication_factor=broker.replicas)])[name].result(PATIENCE_SECONDS)
         self.consumer, self.values = Consumer({"bootstrap.servers": brokers, "group.id": "test", "enable.auto.commit": False,
                                                "isolation.level": "read_committed"}, logger=kafka.QUIET), []
         self.consumer.assign([TopicPartition(name, number, 0) for number in range(self.PARTITIONS)])
@@ -236,16 +235,15 @@ class Pusher(threading.Thread):
                     for i in range(self.random.randint(1, 40))]
             key = f"{self.next}"
             self.next += len(rows)
-            end = time.monotonic() + 120
-            while True:
+            for _ in polls():
                 try:
                     self.tokens.append(self.nodes.any().append("events", rows, key=key, timeout=10)["token"])
                     break
                 except (OSError, Refused) as error:
-                    if time.monotonic() > end:
-                        self.failure = error
-                        return
-                time.sleep(0.02)
+                    last = error
+            else:
+                self.failure = last
+                return
             time.sleep(0.005)
 
 

@@ -20,6 +20,7 @@ import time
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from cluster import Member, until
 from node import Node, Refused, free_port, spelled, watched
+from pace import polls
 
 PIPELINE = """
 CREATE TABLE events (id bigint NOT NULL, grp integer, amount bigint) WITH (connector = 'http', partitions = 3);
@@ -92,14 +93,13 @@ def snapshots(node):
 
 def order(node, path):
     """A generation may end at any time, as when a node has just joined. Then the node says to ask again."""
-    end = time.monotonic() + 120
-    while True:
+    for _ in polls():
         status, _, body = node.request("POST", f"/admin/v1/{path}", timeout=120)
         if status == 200:
             return json.loads(body)
-        if not (status == 503 and b'"not_ready"' in body and path == "snapshots/create" and time.monotonic() < end):
-            raise Refused(status, body)
-        time.sleep(0.05)
+        if not (status == 503 and b'"not_ready"' in body and path == "snapshots/create"):
+            break
+    raise Refused(status, body)
 
 
 def damage(folder, epoch, rng):

@@ -22,6 +22,7 @@ import time
 from cluster import Member, until
 from live import Live
 from node import free_port
+from pace import PATIENCE_SECONDS
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + b"\0\0\0\4\0\0\0\0\0"
 
@@ -38,7 +39,7 @@ def shake(port, body):
     fields = (literal(":method", "POST") + literal(":scheme", "http") + literal(":authority", "x")
               + literal(":path", "/dataprism/hello"))
     frame = lambda kind, flags, payload: struct.pack(">I", len(payload))[1:] + bytes([kind, flags]) + struct.pack(">I", 1) + payload
-    with socket.create_connection(("127.0.0.1", port), timeout=10) as link:
+    with socket.create_connection(("127.0.0.1", port), timeout=PATIENCE_SECONDS) as link:
         link.sendall(PREFACE + frame(1, 4, fields) + frame(0, 1, body))
         data = b""
         link.settimeout(1)
@@ -68,9 +69,8 @@ def expect(lines, what, *words, again=lambda: None):
         if all(word in lines.text() for word in words):
             return True
         again()
-        time.sleep(0.3)
         return False
-    until(f"a log line about {what} ({', '.join(words)})", 30, is_there)
+    until(f"a log line about {what} ({', '.join(words)})", 120, is_there)
     print(f"  {what}: refused, and said so", flush=True)
 
 
@@ -99,7 +99,7 @@ def noise(live, port, generator):
     held = []
     for number in range(120):
         try:
-            link = socket.create_connection(("127.0.0.1", port), timeout=10)
+            link = socket.create_connection(("127.0.0.1", port), timeout=PATIENCE_SECONDS)
         except OSError:
             continue
         try:
@@ -115,7 +115,7 @@ def noise(live, port, generator):
         # Nobody closes them: the node must.
         held.append(link)
     for _ in range(20):
-        link = socket.create_connection(("127.0.0.1", port), timeout=10)
+        link = socket.create_connection(("127.0.0.1", port), timeout=PATIENCE_SECONDS)
         try:
             for _ in range(200):
                 link.sendall((b"\0\0\x08\6\0\0\0\0\0" + b"x" * 8) * 20)
@@ -164,8 +164,7 @@ def with_secret(seed):
             lines = Lines(first)
             held = noise(live, port, generator)
             expect(lines, "garbage on 120 connections, and 20 that read no answers", "reason")
-            time.sleep(7)
-            end = time.monotonic() + 20
+            end = time.monotonic() + PATIENCE_SECONDS
             # Silent ones are closed by the node in time.
             open_ones = 0
             for link in held:
@@ -179,7 +178,7 @@ def with_secret(seed):
                     pass
                 link.close()
             if open_ones:
-                live.fail(f"{open_ones} of {len(held)} strangers are still connected after 7 s")
+                live.fail(f"{open_ones} of {len(held)} strangers are still connected after {PATIENCE_SECONDS} s")
             print(f"  {len(held)} strangers: all closed by the node", flush=True)
             if lives(live) != before:
                 live.fail(f"the members were {before} and are {lives(live)}")

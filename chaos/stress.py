@@ -7,8 +7,7 @@ import sys
 import threading
 
 from node import ROOT, product
-
-WAIT_SECONDS = 60
+from pace import PATIENCE_SECONDS
 
 
 def binary():
@@ -57,7 +56,7 @@ class Stress:
         self.wanted = count
         if len(self.acknowledgements) >= count:
             return
-        if not self.enough.wait(WAIT_SECONDS) or len(self.acknowledgements) < count:
+        if not self.enough.wait(PATIENCE_SECONDS) or len(self.acknowledgements) < count:
             self.kill()
             sys.exit(f"LogStress acknowledged {len(self.acknowledgements)} of {count}: {self.error.decode()}")
 
@@ -70,9 +69,9 @@ class Stress:
 
     def finish(self):
         """(exit code, standard error) once the process has ended."""
-        code = self.process.wait(WAIT_SECONDS)
+        code = self.process.wait(PATIENCE_SECONDS)
         for thread in self.threads:
-            thread.join(WAIT_SECONDS)
+            thread.join(PATIENCE_SECONDS)
         return code, self.error.decode().strip()
 
     @staticmethod

@@ -18,6 +18,7 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from node import Node, binary, free_port, log_of
+from pace import PATIENCE_SECONDS, polls
 
 SOURCE = """
 CREATE SOURCE first WITH (connector = 'generator', kind = 'bid', storage = 'stored', rate = '2000', count = '1000');
@@ -33,12 +34,10 @@ def fail(text):
     sys.exit(f"updown: {text}")
 
 
-def until(what, test, seconds=30):
-    end = time.monotonic() + seconds
-    while time.monotonic() < end:
+def until(what, test, seconds=PATIENCE_SECONDS):
+    for _ in polls(seconds):
         if found := test():
             return found
-        time.sleep(0.05)
     fail(f"waited {seconds} s for {what}")
 
 

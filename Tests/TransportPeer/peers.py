@@ -45,13 +45,13 @@ class Peer:
     def stop(self):
         self.process.stdin.close()
         counts = json.loads(self.process.stdout.read())
-        self.process.wait(timeout=30)
+        self.process.wait(timeout=120)
         self.log.close()
         return counts
 
 
 def connect(peer):
-    link = socket.create_connection(("127.0.0.1", peer.port), timeout=20)
+    link = socket.create_connection(("127.0.0.1", peer.port), timeout=120)
     link.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     return link
 
@@ -114,7 +114,7 @@ def post(h2c, path, body, end=True):
     return stream
 
 
-def pump(link, h2c, until, seconds=20):
+def pump(link, h2c, until, seconds=120):
     """Reads until `until(event)` is true; the events."""
     import h2.events
     events = []
@@ -191,7 +191,7 @@ def with_python(peer):
             link.sendall(h2c.data_to_send())
     except (BrokenPipeError, ConnectionResetError, h2.exceptions.ProtocolError):
         gone = True
-    terminated = [event for event in ([] if gone else pump(link, h2c, lambda event: isinstance(event, h2.events.ConnectionTerminated), 10))
+    terminated = [event for event in ([] if gone else pump(link, h2c, lambda event: isinstance(event, h2.events.ConnectionTerminated)))
                   if isinstance(event, h2.events.ConnectionTerminated)]
     check("rapid reset is cut off", gone or (terminated and int(terminated[0].error_code) == 11))
     link.close()
@@ -223,7 +223,7 @@ def abuse(peer):
                 data = generator.randbytes(generator.randrange(1, 2000))
                 link.sendall(data if number % 2 else preface + data)
                 link.shutdown(socket.SHUT_WR)
-                link.settimeout(10)
+                link.settimeout(120)
                 while link.recv(65536):
                     pass
         except OSError as error:

@@ -3,7 +3,6 @@
 import secrets
 import shutil
 import sys
-import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import NoReturn, TypeVar
@@ -11,6 +10,7 @@ from typing import NoReturn, TypeVar
 from clock import Clock
 from cluster import Member
 from node import Refused, free_port
+from pace import polls
 
 PATIENCE_SECONDS = 300
 Found = TypeVar("Found")
@@ -33,8 +33,8 @@ class Site:
 
     def until(self, what: str, test: Callable[[], Found]) -> Found:
         """Asks until the answer is something true. Nodes that are away or not ready are asked again."""
-        end, last = time.monotonic() + PATIENCE_SECONDS, None
-        while time.monotonic() < end:
+        last = None
+        for _ in polls(PATIENCE_SECONDS):
             for member in self.members:
                 if member.process.poll() is not None:
                     self.fail(f"{member.name} has ended with {member.process.returncode} while waiting for {what}:\n{member.tail()[-600:]}")
@@ -47,7 +47,6 @@ class Site:
                 if refusal.status not in (503, 504):
                     raise
                 last = refusal
-            time.sleep(0.02)
         self.fail(f"waited {PATIENCE_SECONDS} s for {what}; last: {last}")
 
     def add(self) -> None:

@@ -5,7 +5,8 @@ import errno
 import os
 import subprocess
 import sys
-import time
+
+from pace import polls
 
 OWN_MOUNTS = "DATAPRISM_TEST_OWN_MOUNTS"
 
@@ -37,10 +38,9 @@ class Disk:
         subprocess.run(["xfs_io", "-x", "-c", "shutdown", self.mount_point], check=True, capture_output=True)
 
     def unmount(self):
-        for _ in range(1200):
+        for _ in polls():
             if subprocess.run(["umount", self.mount_point], capture_output=True).returncode == 0:
                 return
-            time.sleep(0.05)
         raise OSError(f"{self.mount_point} cannot be unmounted")
 
     def fill(self):

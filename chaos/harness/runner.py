@@ -96,7 +96,7 @@ def record_decisions(system, last):
 def record_sinks(system, clients):
     """Sinks follow a little later. If they never come right, their checker says how."""
     answers = model.batch_answers(system.history.events)
-    system.wait(lambda: time.sleep(0.5) or not any(checkers.sink_faults(clients.sink_files(), answers))
+    system.wait(lambda: not any(checkers.sink_faults(clients.sink_files(), answers))
                 and not any(checkers.posts(list(system.history.events))))
     for file in clients.sink_files():
         system.history.add("sink", **file)

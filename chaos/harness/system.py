@@ -5,11 +5,11 @@ import json
 import os
 import signal
 import subprocess
-import time
 from pathlib import Path
 
 import kafka
 from node import Node, Refused, binary, free_port
+from pace import polls
 
 from .disk import Disk
 from .history import Violation
@@ -179,13 +179,11 @@ class System:
 
     def wait(self, test):
         """What `test` returns once it is true. None if the patience runs out."""
-        end = time.monotonic() + self.patience
-        while time.monotonic() < end:
+        for _ in polls(self.patience, pause=0.1):
             self.bury()
             with contextlib.suppress(OSError, Refused):
                 if found := test():
                     return found
-            time.sleep(0.1)
         return None
 
     def require(self, what, test):

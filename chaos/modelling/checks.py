@@ -2,15 +2,16 @@
 
 import collections
 import re
-import time
 from collections.abc import Callable, Iterable
 
 from node import Refused
+from pace import PATIENCE_SECONDS, polls
 
 from .site import Difference, Site, Subscriber
 from .world import LOG_RETENTION, OVER, SINK, STAGED, SWITCHED, TABLE, TEAM, USERS, Relation, Row, World
 
 # How long other nodes may be behind, how long sinks and subscribers, and how long an interrupted step may take to complete.
+# These limits count only while a history is shrunk. A slow machine must not cause a difference.
 CATALOG_SECONDS, OUTPUT_SECONDS, RECOVERY_SECONDS = 3, 15, 20
 # What is compared of a relation's definition.
 PATTERNS = {
@@ -30,16 +31,14 @@ def compare(kind: str, what: str, found: Iterable, expected: Iterable) -> None:
 
 
 def patiently(site: Site, seconds: float, check: Callable[[], object]) -> None:
-    end = time.monotonic() + seconds
-    while True:
+    for _ in polls(seconds if site.is_shrinking else PATIENCE_SECONDS):
         site.require_life()
         try:
             check()
             return
-        except Difference:
-            if time.monotonic() > end:
-                raise
-        time.sleep(0.02)
+        except Difference as difference:
+            last = difference
+    raise last
 
 
 def described(world: World, relation: Relation) -> dict[str, list[str]]:

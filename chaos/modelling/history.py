@@ -189,9 +189,10 @@ class Run:
         self.world = shown
 
 
-def play(steps: list[Step], nodes: int, folder: Path, tally: Tally, say: Callable[[str], None] | None = None, trusted: int = 0) -> list[Finding]:
+def play(steps: list[Step], nodes: int, folder: Path, tally: Tally, say: Callable[[str], None] | None = None, trusted: int = 0,
+         is_shrinking: bool = False) -> list[Finding]:
     shutil.rmtree(folder, ignore_errors=True)
-    with contextlib.closing(Site(folder, nodes)) as site, own_log():
+    with contextlib.closing(Site(folder, nodes, is_shrinking)) as site, own_log():
         run = Run(site, tally, say or (lambda _: None), trusted)
         try:
             site.open()
@@ -231,7 +232,7 @@ def shrink(finding: Finding, nodes: int, folder: Path, seconds: float) -> Findin
         if time.monotonic() > end or tuple(steps) in tried:
             return False
         tried.add(tuple(steps))
-        again = [each for each in play(steps, nodes, folder, Tally(), trusted=len(steps) - 3) if each.kind == finding.kind]
+        again = [each for each in play(steps, nodes, folder, Tally(), trusted=len(steps) - 3, is_shrinking=True) if each.kind == finding.kind]
         finding = again[0] if again else finding
         return bool(again)
 

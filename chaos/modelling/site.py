@@ -7,7 +7,6 @@ import os
 import secrets
 import socket
 import threading
-import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import TypeVar
@@ -15,11 +14,11 @@ from typing import TypeVar
 from cluster import Member
 from events import Ended, Events
 from node import Refused, free_port
+from pace import PATIENCE_SECONDS, polls
 
 from .wire import Answer, Connection
 from .world import ADMIN, TEAM, USERS, Row, World
 
-PATIENCE_SECONDS = 120
 Found = TypeVar("Found")
 # The ports of each node, by its name. All histories use the same ones.
 ports: dict[str, list[int]] = collections.defaultdict(lambda: [free_port() for _ in range(3)])
@@ -63,8 +62,9 @@ class Subscriber(threading.Thread):
 
 
 class Site:
-    def __init__(self, folder: Path, nodes: int) -> None:
+    def __init__(self, folder: Path, nodes: int, is_shrinking: bool) -> None:
         self.folder: Path = folder
+        self.is_shrinking = is_shrinking
         self.tokens: dict[str, str] = {ADMIN: secrets.token_hex(24)}
         self.members: list[Member] = [self.member(f"n{number}", is_alone=nodes == 1) for number in range(nodes)]
         # It chooses the node that is asked.
@@ -120,15 +120,14 @@ class Site:
 
     def until(self, what: str, test: Callable[[], Found], seconds: float = PATIENCE_SECONDS) -> Found:
         """Asks until the answer is something true."""
-        end, last = time.monotonic() + seconds, None
-        while time.monotonic() < end:
+        last = None
+        for _ in polls(seconds):
             self.require_life()
             try:
                 if last := test():
                     return last
             except (OSError, Refused, Difference) as error:
                 last = error
-            time.sleep(0.05)
         raise Difference(f"waited in vain for {what}", f"{seconds} s; last: {last}")
 
     def settle(self) -> None:

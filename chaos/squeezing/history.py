@@ -6,7 +6,6 @@ import json
 import random
 import socket
 import threading
-import time
 import urllib.parse
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -15,6 +14,7 @@ from typing import Any
 
 from cage import Caged
 from node import Refused
+from pace import polls
 
 from .shapes import SHAPES, TABLES, Data
 
@@ -84,17 +84,17 @@ class History:
 
     def patiently(self, call: Callable[[], Any], final: tuple[bytes, ...] = ()) -> Any:
         """Tries again while the node is busy. A refusal with one of the `final` words gives None."""
-        end = time.monotonic() + PATIENCE
-        while True:
+        for _ in polls(PATIENCE, pause=0.2):
             try:
                 return call()
             except (Refused, OSError) as error:
                 if isinstance(error, Refused) and any(word in error.body for word in final):
                     return None
-                time.sleep(0.2)
+                last = error
                 self.check_nodes()
-                if time.monotonic() > end or isinstance(error, Refused) and error.status < 500 and b"57014" not in error.body:
-                    raise Fault(str(error)) from error
+                if isinstance(error, Refused) and error.status < 500 and b"57014" not in error.body:
+                    break
+        raise Fault(str(last)) from last
 
     def text(self, name: str) -> str:
         return SHAPES[name].sql.format(table=self.table, copies=self.data.copies)

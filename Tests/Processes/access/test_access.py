@@ -387,14 +387,9 @@ def test_a_node_that_was_frozen_does_not_trust_its_old_rights(cluster):
     admin = User.keeper(a)
     ada = admin.token("FOR ada", node=b, keeps=True)
     until("a log-in", lambda: ada.status("SELECT 1") == 200)
-    # If the frozen node held the log's lock, nothing could be revoked.
-    while True:
-        b.process.send_signal(signal.SIGSTOP)
-        frozen = time.monotonic()
-        with contextlib.suppress(Refused, OSError):
-            admin.sql("ALTER USER ada NOLOGIN", timeout=10)
-            break
-        b.process.send_signal(signal.SIGCONT)
+    cluster.freeze(b)
+    frozen = time.monotonic()
+    until("the revocation", lambda: [admin.sql("ALTER USER ada NOLOGIN")])
     until("five seconds", lambda: time.monotonic() > frozen + 5)
     ada.connection.request("POST", "/sql", b"SELECT 1", {"Authorization": ada.authorization})
     b.process.send_signal(signal.SIGCONT)

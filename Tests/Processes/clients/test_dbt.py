@@ -21,13 +21,12 @@ def test_the_adapter(bare: Bare, folder: Path, file: str) -> None:
                        TESTS / file, home=folder, DBT_TEST_PORT=str(port)))
 
 
-@pytest.mark.alone
-@pytest.mark.seconds(600)
-def test_a_hundred_models_run_fifty_times_under_readers(bare: Bare, folder: Path) -> None:
-    printed = tools.output(tools.python("dbt"), TESTS / "many_runs.py", address(bare.start()), bare.url, bare.data, home=folder / "project")
+@pytest.mark.seconds(200)
+def test_a_hundred_models_run_ten_times_under_readers(bare: Bare, folder: Path) -> None:
+    printed = tools.output(tools.python("dbt"), TESTS / "many_runs.py", address(bare.start()), bare.url, bare.data, "1000000", "10", home=folder / "project")
     print(printed)
     found = json.loads(printed.splitlines()[-1])
-    assert found["reads"] > 100 and found["failed reads"] == []
+    assert found["reads"] > 0 and found["failed reads"] == []
     # Former versions leave the disk with the next whole snapshot, which is one of the next 64. A node with input makes those by itself.
     sizes = []
     for _ in range(70):

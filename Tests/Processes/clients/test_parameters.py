@@ -231,10 +231,8 @@ def test_random_values_are_drawn_once_for_each_row_and_stored(db, bare):
     for query in ("SELECT id, random() FROM t", "SELECT * FROM sample", "SELECT pg_sleep(1)"):
         with pytest.raises(psycopg.errors.FeatureNotSupported, match="in a materialized view"):
             db.execute(f"CREATE MATERIALIZED VIEW never AS {query}")
-    db.execute("SET statement_timeout = 500")
     with pytest.raises(psycopg.errors.QueryCanceled):
-        db.execute("SELECT pg_sleep(600) FROM ones")
-    db.execute("RESET ALL")
+        db.execute("SET LOCAL statement_timeout = 500; SELECT pg_sleep(600) FROM ones")
     assert one("SELECT pg_sleep(0.01)") == ("",)
     stored = db.execute("SELECT * FROM t ORDER BY id").fetchall()
     bare.kill()

@@ -100,7 +100,6 @@ def test_one_row_of_many_moves_few_bytes(bare: Bare) -> None:
         bare.sql("CREATE SINK back FROM t WITH (connection = 'shop', table = 'u')")
         # One batch may have most rows, so the bytes show the progress.
         def has_all() -> bool:
-            time.sleep(1)
             return (status(bare, "back")["records"] or 0) >= count
         while not has_all():
             until("more rows on their way", lambda before=tally.bytes: has_all() or tally.bytes >= before + size // 50)

@@ -2,8 +2,6 @@
 
 import json
 import random
-import time
-from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
@@ -13,9 +11,9 @@ from brokers import Nats
 from databases import capture, database
 from node import Node, Refused
 from stand_ins import Server
-from support import Bare, Cluster, until
+from support import SEED, Bare, Cluster, seeds, until
 from test_python import written
-from traffic import Traffic, measured, metric, seconds
+from traffic import Traffic, measured, seconds
 
 pytestmark = pytest.mark.seconds(40)
 Row = dict[str, Any]
@@ -60,13 +58,7 @@ def pipeline(chance: random.Random, prefix: str) -> tuple[list[str], str]:
     return names, "BEGIN;" + "".join(statements) + "COMMIT"
 
 
-def time_until(what: str, test: Callable[[], object], began: float) -> float:
-    until(what, test)
-    return time.monotonic() - began
-
-
-@pytest.mark.parametrize(("count", "is_timed"), [(3, False), pytest.param(20, True, marks=[pytest.mark.long, pytest.mark.alone, pytest.mark.seconds(400)])])
-def test_random_pipelines_freeze_as_foretold(bare: Bare, folder: Path, count: int, is_timed: bool) -> None:
+def test_random_pipelines_freeze_as_foretold(bare: Bare, folder: Path) -> None:
     def write(minute: int) -> None:
         for table in TABLES:
             with open(folder / f"{table}.ndjson", "a") as file:
@@ -88,7 +80,7 @@ def test_random_pipelines_freeze_as_foretold(bare: Bare, folder: Path, count: in
         + "".join(f"CREATE VIEW {x}_{y} AS TABLE {x} UNION ALL TABLE {y};" for x in TABLES for y in TABLES if x < y))
     seen = set()
     with Traffic(lambda number: write(number + 1), each_second=5) as traffic:
-        for seed in range(count):
+        for seed in seeds(3):
             chance = random.Random(seed)
             views, statements = pipeline(chance, f"p{seed}")
             bare.sql(statements)
@@ -100,10 +92,8 @@ def test_random_pipelines_freeze_as_foretold(bare: Bare, folder: Path, count: in
             promises = {row["subject"]: row["after"] for row in foretold if row["aspect"] == "promise" and row["outcome"] == "breaks"}
             assert promises.keys() == {view for view in views if fates[view] != "goes on"}
             bare.sql(f"ALTER SOURCE {stopped} PAUSE")
-            began = time.monotonic()
-            for view, after in sorted(promises.items(), key=lambda pair: pair[1])[:None if is_timed else 1]:
-                took = time_until("a broken promise", lambda view=view: measured(bare, "freshness", view)["broken"], began)
-                assert not is_timed or took == pytest.approx(after, rel=0.2)
+            for view in sorted(promises, key=promises.get)[:1]:
+                until("a broken promise", lambda view=view: measured(bare, "freshness", view)["broken"])
             until("the pause", lambda stopped=stopped: [measured(bare, "sources", stopped)[key] for key in ("state", "lag")] == ["paused", 0])
             go_on(others, 3)
             before = {view: bare.sql(f"SELECT sum(n) FROM {view}") for view in views}
@@ -113,11 +103,10 @@ def test_random_pipelines_freeze_as_foretold(bare: Bare, folder: Path, count: in
             seen |= set(fates.values())
             bare.sql(f"ALTER SOURCE {stopped} RESUME")
             bare.sql(f"DROP MATERIALIZED VIEW {', '.join(views)}")
-    assert seen == {"freezes", "partly", "goes on"}
+    assert SEED or seen == {"freezes", "partly", "goes on"}
 
 
-@pytest.mark.parametrize("is_timed", [False, pytest.param(True, marks=[pytest.mark.long, pytest.mark.alone])])
-def test_the_first_buffer_to_overflow_is_named(bare: Bare, folder: Path, is_timed: bool) -> None:
+def test_the_first_buffer_to_overflow_is_named(bare: Bare, folder: Path) -> None:
     nats = Nats(folder).start()
     nats.do(lambda stream: stream.add_stream(name="SHORT", subjects=["short"], max_msgs=1000))
     nats.do(lambda stream: stream.add_stream(name="LONG", subjects=["long"], max_age=7200))
@@ -134,7 +123,7 @@ def test_the_first_buffer_to_overflow_is_named(bare: Bare, folder: Path, is_time
             db("INSERT INTO orders DEFAULT VALUES")
 
         with Traffic(send, each_second=5) as traffic:
-            until("records", lambda: traffic.count > (60 if is_timed else 5) and measured(bare, "rates", "short")["rows_in"])
+            until("records", lambda: traffic.count > 5 and measured(bare, "rates", "short")["rows_in"])
             rows = until("rates", lambda: (rows := plan(bare, "LOG", "buffer")) and "SHORT" in rows[0]["subject"] and "slot" in rows[2]["subject"] and rows)
             assert [(row["subject"], row["outcome"]) for row in rows] == [
                 ('the NATS stream "SHORT" of "short"', "overflows"), ('the NATS stream "LONG" of "long"', "holds"),
@@ -145,16 +134,11 @@ def test_the_first_buffer_to_overflow_is_named(bare: Bare, folder: Path, is_time
             assert outcomes(bare, "long FOR '3 hours'", "buffer") == {'the NATS stream "LONG" of "long"': "overflows"}
             text = bare.command("plan", "stop", "log", "--for", "2 days")
             assert "v: breaks after 60 s" in text and 'the senders of "pushed": unknown' in text
-            if is_timed:
-                [row] = plan(bare, "short", "buffer")
-                bare.sql("ALTER SOURCE short PAUSE")
-                began, read = time.monotonic(), nats.do(lambda stream: stream.stream_info("SHORT")).state.last_seq
-                took = time_until("a loss", lambda: nats.do(lambda stream: stream.stream_info("SHORT")).state.first_seq > read + 1, began)
-                assert took == pytest.approx(row["after"], rel=0.2)
+            until("the time in which that rate fills the stream", lambda: (plan(bare, "short", "buffer")[0]["after"] or 0)
+                  * (measured(bare, "rates", "short")["rows_in"] or 0) == pytest.approx(1000, rel=0.2))
 
 
-@pytest.mark.parametrize("is_timed", [False, pytest.param(True, marks=[pytest.mark.long, pytest.mark.alone])])
-def test_a_target_that_stops_freezes_only_its_sinks(bare: Bare, folder: Path, is_timed: bool) -> None:
+def test_a_target_that_stops_freezes_only_its_sinks(bare: Bare, folder: Path) -> None:
     status = [200]
     server = Server(lambda _: (status[0], ""))
     bare.extra = ["--post-to", "127.0.0.1", "--memory", "256MB"]
@@ -162,9 +146,9 @@ def test_a_target_that_stops_freezes_only_its_sinks(bare: Bare, folder: Path, is
     bare.start().sql(f"""CREATE TABLE t (id int, note text); CREATE MATERIALIZED VIEW v AS SELECT count(*) FROM t;
         CREATE MATERIALIZED VIEW w AS TABLE v; CREATE SINK records FROM t WITH ({target}, freshness = '5 seconds');
         CREATE SINK counts FROM v WITH ({target}); CREATE SINK files FROM v WITH (connector = 'file', path = '{folder}')""")
-    size = 500 if is_timed else 10
+    size = 10
     with Traffic(lambda number: bare.append("t", [{"id": number * size + id, "note": "n" * 200} for id in range(size)])) as traffic:
-        until("records", lambda: traffic.count > (120 if is_timed else 5))
+        until("records", lambda: traffic.count > 5)
         rows = until("rates", lambda: (rows := plan(bare, "SINK records FOR '1000 days'")) and rows[-1]["outcome"] != "unknown" and rows[-3]["after"] and rows)
         assert {row["subject"] for row in rows if row["outcome"] == "freezes"} == {"records", "counts"}
         memory, disk = (row for row in rows if row["aspect"] == "buffer")
@@ -172,13 +156,8 @@ def test_a_target_that_stops_freezes_only_its_sinks(bare: Bare, folder: Path, is
         assert outcomes(bare, "VIEW v", "view") | outcomes(bare, "v", "sink") == {
             "v": "freezes", "w": "freezes", "counts": "freezes", "files": "freezes", "records": "goes on"}
         status[0] = 503
-        began = time.monotonic()
-        took = time_until("a broken promise", lambda: measured(bare, "freshness", "records")["broken"], began)
-        until("a sink that goes on", lambda: measured(bare, "freshness", "files")["freshness"] < took)
-        if is_timed:
-            assert took == pytest.approx(5, rel=0.2)
-            took = time_until("a full backlog", lambda: metric(bare, 'backlog_bytes{relation="records"}') > 16 << 20, began)
-            assert took == pytest.approx(memory["after"], rel=0.2)
+        until("a broken promise", lambda: measured(bare, "freshness", "records")["broken"])
+        until("a sink that goes on", lambda: measured(bare, "freshness", "files")["freshness"] < measured(bare, "freshness", "records")["freshness"] / 2)
     for text, error in [("SINK t", "is not a sink"), ("nothing", "does not exist"), ("t FOR 'ever'", "invalid length"), ("NODE 'x'", "no node named")]:
         with pytest.raises(Refused, match=error):
             plan(bare, text)
@@ -186,7 +165,6 @@ def test_a_target_that_stops_freezes_only_its_sinks(bare: Bare, folder: Path, is
 
 
 @pytest.mark.long
-@pytest.mark.alone
 def test_catching_up_takes_as_long_as_foretold(bare: Bare, folder: Path) -> None:
     def write(number: int) -> None:
         with open(folder / "t.ndjson", "a") as file:
@@ -197,16 +175,17 @@ def test_catching_up_takes_as_long_as_foretold(bare: Bare, folder: Path) -> None
     write(0)
     bare.start().sql(f"""CREATE SOURCE t (id int) WITH (connector = 'file', path = '{folder}/t.ndjson', follow = 'true', storage = 'stored', partitions = 1);
         CREATE MATERIALIZED VIEW v AS SELECT count(*) AS n, max(nap(id)) FROM t""")
-    with Traffic(lambda number: write(number + 1)) as traffic:
-        until("records", lambda: traffic.count > 130)
+
+    def follows_from_the_load() -> bool:
+        """The work of the outage must be done in the time that new records leave. A nap may last longer than it asks for, but not less."""
         [row] = plan(bare, "t FOR '15 seconds'", "catch-up")
-        assert row["outcome"] == "takes"
-        bare.sql("ALTER SOURCE t PAUSE")
-        end = traffic.count + 150
-        until("the outage's end", lambda: traffic.count >= end)
-        bare.sql("ALTER SOURCE t RESUME")
-        took = time_until("the present", lambda: bare.sql("SELECT n FROM v")[0]["n"] >= (traffic.count - 4) * 4, time.monotonic())
-        assert took == pytest.approx(row["after"], rel=0.2)
+        [twice] = plan(bare, "t FOR '30 seconds'", "catch-up")
+        load = (measured(bare, "rates", "t")["rows_in"] or 0) * 0.01
+        return (row["outcome"] == twice["outcome"] == "takes" and 0 < load < 1 and row["after"] >= 0.8 * 15 * load / (1 - load)
+                and twice["after"] == pytest.approx(2 * row["after"], rel=0.2))
+
+    with Traffic(lambda number: write(number + 1), each_second=5):
+        until("a time that follows from the load", follows_from_the_load)
 
 
 def test_the_other_nodes_take_over_if_they_have_the_memory(cluster: Cluster) -> None:

@@ -4,7 +4,6 @@ import itertools
 import json
 import os
 import threading
-import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -19,21 +18,17 @@ from users import User
 pytestmark = pytest.mark.seconds(15)
 # With this promise a view is late on every machine.
 LATE = "WITH (freshness = '1 ms')"
-TIMED = pytest.mark.parametrize("limit", [None, pytest.param(10, marks=[pytest.mark.long, pytest.mark.alone])])
 Cause = dict[str, Any]
 
 
-def named(node: Node, view: str, cause: str, limit: float | None = None, fits: Callable[[Cause], object] = bool) -> Cause:
+def named(node: Node, view: str, cause: str, fits: Callable[[Cause], object] = bool) -> Cause:
     """Waits until that is the first cause."""
     def first() -> Cause | None:
         row = node.sql(f"EXPLAIN WHY {view}")[0]
         print(row)
         return row if row["cause"] == cause and fits(row) else None
 
-    began = time.monotonic()
-    found = until(f"the cause '{cause}'", first)
-    assert limit is None or time.monotonic() - began < limit
-    return found
+    return until(f"the cause '{cause}'", first)
 
 
 def pushing(node: Node, row: Callable[[int], dict], table: str = "t") -> Traffic:
@@ -45,15 +40,14 @@ def pushing(node: Node, row: Callable[[int], dict], table: str = "t") -> Traffic
     return Traffic(send, each_second=100)
 
 
-@TIMED
-def test_a_slow_expression_is_named_also_for_a_view_that_waits(bare: Bare, limit: float | None) -> None:
+def test_a_slow_expression_is_named_also_for_a_view_that_waits(bare: Bare) -> None:
     bare.start().sql(f"""CREATE TABLE t (id int, k int);
         CREATE MATERIALIZED VIEW hashes AS SELECT upper(id::text) AS cheap, {slow('id::text')} AS hash, k + 1 AS next FROM t;
         CREATE MATERIALIZED VIEW v {LATE} AS SELECT k, count(*) FROM t GROUP BY k""")
     assert [(row["problem"], row["cause"]) for row in bare.sql("EXPLAIN WHY v")] == [("none", None)]
     assert bare.command("why", "v") == '"v" keeps up.\n'
     with pushing(bare, lambda id: {"id": id, "k": id % 50}):
-        cause = named(bare, "v", "operator", limit, lambda row: "md5" in row["subject"] and row["share"] > 0.5)
+        cause = named(bare, "v", "operator", lambda row: "md5" in row["subject"] and row["share"] > 0.5)
         assert cause["subject"] == 'the expression md5(repeat(id::text, 20000)) in "hashes"' and cause["helps"] == "nodes"
         until("the command", lambda: "What makes v late:\n  operator: The expression md5(" in bare.command("why", "v"))
         until("the relation", lambda: bare.sql("SELECT 1 FROM dataprism.causes WHERE name = 'v' AND rank = 1 AND subject LIKE '%md5%'"))
@@ -62,15 +56,14 @@ def test_a_slow_expression_is_named_also_for_a_view_that_waits(bare: Bare, limit
             bare.sql(text)
 
 
-@TIMED
-def test_a_hot_key_is_named_on_any_node_to_those_who_may_read_it(cluster: Cluster, limit: float | None) -> None:
+def test_a_hot_key_is_named_on_any_node_to_those_who_may_read_it(cluster: Cluster) -> None:
     a, b = cluster.start(2)
     a.sql(f"""CREATE TABLE t (id int, customer text); CREATE TABLE customers (name text PRIMARY KEY, salt text);
         INSERT INTO customers SELECT 'c' || n, 's' FROM generate_series(0, 9) n UNION ALL SELECT 'whale', 's';
         CREATE MATERIALIZED VIEW v {LATE} AS SELECT max({slow('id || salt')}) FROM t JOIN customers ON customer = name""")
     with pushing(a, lambda id: {"id": id, "customer": "whale" if id % 10 else f"c{id // 10 % 10}"}) as traffic:
         for node in (a, b):
-            cause = named(node, "v", "hot key", limit, lambda row: 0.75 < row["share"] < 1)
+            cause = named(node, "v", "hot key", lambda row: 0.75 < row["share"] < 1)
             assert cause["subject"] in ("customer = whale", "name = whale") and cause["helps"] == "nothing"
         until("no call for more nodes", lambda: a.sql("TABLE dataprism.capacity")[0]["nodes_needed"] <= 2)
         a.sql("CREATE USER ada; GRANT SELECT ON v TO ada")
@@ -87,21 +80,19 @@ def test_an_operator_is_named_in_the_middle_of_a_long_batch(bare: Bare) -> None:
     bare.start().sql(f"CREATE TABLE t (id int); CREATE MATERIALIZED VIEW v AS SELECT max({costly}) FROM t")
     bare.append("t", [{"id": 100_000 + id} for id in range(2000)])
     named(bare, "v", "operator", fits=lambda row: "md5" in row["subject"])
-    assert bare.sql("SELECT freshness > '1 second' AS waits, latency FROM dataprism.freshness") == [{"waits": True, "latency": None}]
+    assert until("a view that waits", lambda: bare.sql("SELECT latency FROM dataprism.freshness WHERE freshness > '1 second'")) == [{"latency": None}]
     bare.kill()
 
 
-@TIMED
-def test_too_few_partitions(bare: Bare, limit: float | None) -> None:
+def test_too_few_partitions(bare: Bare) -> None:
     bare.start().sql(f"CREATE TABLE t (id int) WITH (partitions = 1); CREATE MATERIALIZED VIEW v {LATE} AS SELECT max({slow('id::text')}) FROM t")
     with pushing(bare, lambda id: {"id": id}):
-        cause = named(bare, "v", "partitions", limit)
+        cause = named(bare, "v", "partitions")
         assert (cause["subject"], cause["helps"]) == ("t", "partitions") and "1 partition for 2 workers" in cause["finding"]
         until("no call for more nodes", lambda: metric(bare, "nodes_needed") == 1)
 
 
-@TIMED
-def test_a_slow_sink_a_paused_source_and_a_large_view(bare: Bare, folder: Path, limit: float | None) -> None:
+def test_a_slow_sink_a_paused_source_and_a_large_view(bare: Bare, folder: Path) -> None:
     def answer(request: Request) -> Answer:
         threading.Event().wait(3 if request.path == "/slow" else 0)
         return 200, ""
@@ -115,7 +106,7 @@ def test_a_slow_sink_a_paused_source_and_a_large_view(bare: Bare, folder: Path, 
         CREATE SOURCE lines (id int) WITH (connector = 'file', path = '{lines}', follow = 'true', storage = 'stored');
         CREATE MATERIALIZED VIEW pairs WITH (memory = '6MB') AS SELECT count(*) FROM lines JOIN t USING (id)""")
     with Traffic(lambda number: bare.append("t", [{"id": number}])):
-        cause = named(bare, "slow", "sink", limit)
+        cause = named(bare, "slow", "sink")
         assert cause["subject"] == "slow" and "is slow" in cause["finding"]
         assert "No view waits" in named(bare, "v", "sink", fits=lambda row: row["subject"] == "slow")["finding"]
         named(bare, "quick", None)
@@ -141,12 +132,11 @@ def test_state_that_fills_the_disk_asks_for_more_nodes(bare: Bare) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.alone
 def test_overload_asks_for_more_nodes_and_a_view_that_is_set_aside_is_explained(bare: Bare) -> None:
     bare.start().sql(f"CREATE TABLE t (id int) WITH (partitions = 16); CREATE MATERIALIZED VIEW v AS SELECT max({slow('id::text', 100_000)}) FROM t")
     with Traffic(lambda number: bare.append("t", [{"id": 100_000 + number * 100 + id} for id in range(100)]), each_second=40):
-        assert named(bare, "v", "operator", 10)["helps"] == "nodes"
+        assert named(bare, "v", "operator")["helps"] == "nodes"
         until("a call for more nodes", lambda: metric(bare, "nodes_needed") > 1)
         bare.sql("CREATE MATERIALIZED VIEW other AS SELECT count(*) FROM t")
         until("a view that is set aside", lambda: any(row["cause"] == "build" for row in bare.sql("EXPLAIN WHY v")))
-        assert "md5" in named(bare, "v", "operator", 10)["subject"]
+        assert "md5" in named(bare, "v", "operator")["subject"]

@@ -5,7 +5,6 @@ import json
 import os
 import random
 import threading
-import time
 from collections.abc import Callable
 from pathlib import Path
 
@@ -189,7 +188,7 @@ def test_no_resync_replaces_the_only_copy_of_old_rows(bare: Bare, folder: Path) 
     bare.start().sql(f"CREATE TABLE t (id int); CREATE SINK lake FROM t WITH ({options(folder / 'lake')}); INSERT INTO t VALUES (1)")
     arrives(bare, "t", folder / "lake")
     bare.sql("ALTER TABLE t SET (retention = '1 second')")
-    until("the retention", lambda: (bare.command("snapshot", "create"), time.sleep(0.3)) and not bare.sql("TABLE t"))
+    until("the retention", lambda: [bare.command("snapshot", "create")] and not bare.sql("TABLE t"))
     with pytest.raises(Refused, match="a retention has deleted"):
         bare.sql("ALTER SINK lake RESYNC")
 

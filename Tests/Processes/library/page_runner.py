@@ -6,7 +6,6 @@ import signal
 import ssl
 import subprocess
 import sys
-import time
 import urllib.request
 from dataclasses import dataclass
 from pathlib import Path
@@ -14,6 +13,7 @@ from pathlib import Path
 import support
 from manual import ROOT, Block, Page
 from node import binary, free_port
+from pace import polls
 
 STARTS_NODE = re.compile(r"\bdataprism (dev|node|cluster up)\b")
 
@@ -92,13 +92,11 @@ class Reader:
             self.keep_running(block)
             self.watch(block, expected)
             return
-        deadline = time.monotonic() + support.PATIENCE_SECONDS * ("retry" in block.marks)
-        while True:
+        for _ in polls(support.PATIENCE_SECONDS * ("retry" in block.marks), pause=0.3):
             job = self.start(block)
             is_right = job.process.wait() == int(block.marks.get("exit", 0)) and has_lines(job.printed(), expected)
-            if is_right or time.monotonic() >= deadline:
+            if is_right:
                 break
-            time.sleep(0.3)
         print(f"--- {block.place}\n{job.printed()}", end="")
         assert is_right, f"{block.place}: exit code {job.process.returncode}, and the output\n{job.printed()}"
         if (left := job.output.with_suffix(".env")).exists():
@@ -116,7 +114,7 @@ class Reader:
     def answers(self, route: str) -> bool:
         authority = self.environment.get("DATAPRISM_CA_FILE")
         trust = authority and ssl.create_default_context(cafile=Path(self.environment["PWD"], authority))
-        with urllib.request.urlopen(self.environment["DATAPRISM_URL"] + route, context=trust, timeout=10):
+        with urllib.request.urlopen(self.environment["DATAPRISM_URL"] + route, context=trust, timeout=support.PATIENCE_SECONDS):
             return True
 
     def watch(self, block: Block, expected: str) -> None:

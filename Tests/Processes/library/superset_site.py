@@ -2,13 +2,13 @@
 
 import os
 import subprocess
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 import tools
 from node import free_port
+from pace import polls
 
 # One process sets it up and serves, because each start takes long.
 PROGRAM = """
@@ -34,8 +34,9 @@ def superset(home: Path) -> Iterator[str]:
         process = subprocess.Popen([python, "-u", "-c", PROGRAM, str(port)], cwd=home, env=variables, stdout=file, stderr=file)
     try:
         # Its migrations can take minutes on a busy machine, so only the test's own time limit applies.
-        while "Serving Flask app" not in log.read_text() and process.poll() is None:
-            time.sleep(0.5)
+        for _ in polls(float("inf")):
+            if "Serving Flask app" in log.read_text() or process.poll() is not None:
+                break
         assert process.poll() is None, log.read_text()[-3000:]
         yield f"http://127.0.0.1:{port}"
     finally:

@@ -16,16 +16,22 @@ import moves
 import processes
 import pytest
 from node import ROOT, Node, binary, free_port, log_of
+from pace import PATIENCE_SECONDS
 
-# Only a failure takes this long, so it can be far more than the slowest machine needs.
-PATIENCE_SECONDS = 120
 Found = TypeVar("Found")
+# chaos/all searches by running a seeded test again and again, each time with another $TEST_SEED.
+SEED = int(os.environ.get("TEST_SEED", "0"))
+
+
+def seeds(count: int) -> range:
+    return range(SEED * count, (SEED + 1) * count)
 
 
 def until(what: str, test: Callable[[], Found]) -> Found:
     """The one way to wait: asks until `test` returns something true, and returns that.
 
-    A node that does not answer, or refuses, is asked again. Tests never sleep.
+    A node that does not answer, or refuses, is asked again. Tests never sleep. It asks less and less often,
+    so it can miss a state that passes: hold that state.
     """
     __tracebackhide__ = True
     try:
