@@ -9,6 +9,7 @@ import sys
 import tempfile
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
+import pace
 from cluster import until
 from moves import members, shared
 from node import Refused
@@ -112,6 +113,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--rounds", type=int, default=4)
+    pace.add_minutes(parser)
     arguments = parser.parse_args()
     with tempfile.TemporaryDirectory() as folder, members(folder, "abcd") as nodes:
         series = Series(nodes, arguments.seed)
@@ -121,9 +123,11 @@ def main():
         series.first.sql(TABLES)
         for number in range(len(VIEWS)):
             series.create(number)
-        for _ in range(arguments.rounds):
+        done = 0
+        for _ in pace.rounds(arguments.rounds, arguments.minutes):
+            done += 1
             series.round()
-    print(f"after each of {arguments.rounds} series of moves, {len(VIEWS) + 2} views have the rows of a replay")
+    print(f"after each of {done} series of moves, {len(VIEWS) + 2} views have the rows of a replay")
 
 
 if __name__ == "__main__":

@@ -18,6 +18,7 @@ import tempfile
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
+import pace
 from stress import Stress
 
 PROCESSES = 3
@@ -59,11 +60,12 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--schedules", type=int, default=1000)
     parser.add_argument("--seed", type=int, default=1)
+    pace.add_minutes(parser)
     arguments = parser.parse_args()
     folder = tempfile.mkdtemp(prefix="dataprism-schedules-")
     counts = {"kills": 0, "freezes": 0}
-    log, acknowledged, total = "", [], 0
-    for schedule in range(arguments.schedules):
+    log, acknowledged, total, done = "", [], 0, 0
+    for schedule in pace.rounds(arguments.schedules, arguments.minutes):
         rng = random.Random(f"{arguments.seed}/{schedule}")
         if schedule % SCHEDULES_A_LOG == 0:
             if log:
@@ -71,6 +73,7 @@ def main():
             log, acknowledged = os.path.join(folder, str(schedule)), []
         made = run(log, rng, schedule * 1_000_000, counts)
         acknowledged += made
+        done += 1
         total += len(made)
         name = f"schedules: seed {arguments.seed}, schedule {schedule}"
         Stress.verify(log, acknowledged, name)
@@ -81,9 +84,9 @@ def main():
         if integrity != "ok":
             sys.exit(f"{name}: {integrity} (log kept in {log})")
     shutil.rmtree(folder)
-    print(f"schedules: seed {arguments.seed}: {arguments.schedules} schedules of {PROCESSES} processes, {counts['kills']} kills, "
+    print(f"schedules: seed {arguments.seed}: {done} schedules of {PROCESSES} processes, {counts['kills']} kills, "
           f"{counts['freezes']} freezes, {total} appends acknowledged, 0 lost, 0 twice")
-    if min(counts.values()) * 10 < arguments.schedules:
+    if min(counts.values()) * 10 < done:
         sys.exit("schedules: too few kills and freezes took effect: the run is void")
 
 

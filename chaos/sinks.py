@@ -37,6 +37,7 @@ if "--kafka" in sys.argv:
         os.execve(PYTHON, [PYTHON, os.path.abspath(__file__), *sys.argv[1:]], kafka.environment())
     from confluent_kafka import Consumer, TopicPartition
     from confluent_kafka.admin import AdminClient, NewTopic
+import pace
 from cluster import Member
 from node import Node, Refused, binary, free_port, log_of
 from pace import PATIENCE_SECONDS, polls
@@ -279,12 +280,13 @@ def main():
     parser.add_argument("--kafka", action="store_true", help="keep the log in Kafka, and write there, too")
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--keep", help="work in this folder and leave it behind")
+    pace.add_minutes(parser)
     arguments = parser.parse_args()
     rng = random.Random(arguments.seed)
     folder = arguments.keep or tempfile.mkdtemp(prefix="dataprism-sinks-")
     out = os.path.join(folder, "out")
     os.makedirs(out, exist_ok=True)
-    print(f"sinks: seed {arguments.seed}, {arguments.nodes} nodes, {arguments.rounds} rounds", flush=True)
+    print(f"sinks: seed {arguments.seed}, {arguments.nodes} nodes", flush=True)
     target = Target(rng.random())
     pipeline, topics, broker = PIPELINE.format(folder=out, port=target.port), [], None
     if arguments.kafka:
@@ -295,7 +297,7 @@ def main():
     nodes = Alone(folder, pipeline) if arguments.nodes == 1 else Several(folder, pipeline, arguments.nodes, rng)
     first, kills, disturbances = 0, 0, 0
     try:
-        for number in range(arguments.rounds):
+        for number in pace.rounds(arguments.rounds, arguments.minutes):
             is_away = number % 3 == 1
             if is_away:
                 target.leave()

@@ -18,6 +18,7 @@ import tempfile
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
+import pace
 from cluster import Member, until
 from node import Node, Refused, free_port, spelled, watched
 from pace import polls
@@ -228,8 +229,9 @@ def alone(folder, rounds, rng):
 def together(folder, rounds, rng):
     """A cluster that is killed as a whole, and comes back with another number of nodes."""
     os.makedirs(folder)
-    os.environ.update(DATAPRISM_SNAPSHOT_INTERVAL="1", DATAPRISM_LOG_LEVEL="info")
     members = [Member(folder, name, free_port(), f"127.0.0.1:{free_port()}") for name in "abc"]
+    for member in members:
+        member.environment.update(DATAPRISM_SNAPSHOT_INTERVAL="1", DATAPRISM_LOG_LEVEL="info")
     load, running = Load(rng), []
     try:
         for number in range(rounds + 1):
@@ -264,22 +266,30 @@ def together(folder, rounds, rng):
     return begun
 
 
+def search(arguments: argparse.Namespace, seed: int) -> None:
+    folder = arguments.keep or tempfile.mkdtemp(prefix="dataprism-snapshots-")
+    if arguments.keep and arguments.minutes:
+        folder = os.path.join(folder, str(seed))
+    os.makedirs(folder, exist_ok=True)
+    print(f"snapshots: seed {seed}, {arguments.rounds} rounds alone, {arguments.cluster_rounds} of a cluster", flush=True)
+    begun, damaged = alone(folder, arguments.rounds, random.Random(seed))
+    commands(folder, random.Random(seed))
+    others = together(os.path.join(folder, "cluster"), arguments.cluster_rounds, random.Random(seed + 1))
+    print(f"snapshots: {begun + others} starts from a snapshot, {damaged} damaged ones passed over, every acknowledged event once")
+    if not arguments.keep:
+        shutil.rmtree(folder)
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--rounds", type=int, default=12)
     parser.add_argument("--cluster-rounds", type=int, default=4)
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--keep", help="work in this folder and leave it behind")
+    pace.add_minutes(parser)
     arguments = parser.parse_args()
-    folder = arguments.keep or tempfile.mkdtemp(prefix="dataprism-snapshots-")
-    os.makedirs(folder, exist_ok=True)
-    print(f"snapshots: seed {arguments.seed}, {arguments.rounds} rounds alone, {arguments.cluster_rounds} of a cluster", flush=True)
-    begun, damaged = alone(folder, arguments.rounds, random.Random(arguments.seed))
-    commands(folder, random.Random(arguments.seed))
-    others = together(os.path.join(folder, "cluster"), arguments.cluster_rounds, random.Random(arguments.seed + 1))
-    print(f"snapshots: {begun + others} starts from a snapshot, {damaged} damaged ones passed over, every acknowledged event once")
-    if not arguments.keep:
-        shutil.rmtree(folder)
+    for seed in pace.rounds(1, arguments.minutes, arguments.seed):
+        search(arguments, seed)
 
 
 if __name__ == "__main__":

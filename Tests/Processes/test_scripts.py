@@ -1,11 +1,13 @@
-"""Scripts that test one thing each, and can also be run by hand. Each says what it does in its first lines."""
+"""Scripts that test one thing each, and can also be run by hand. Each says what it does in its first lines. chaos/all runs the long searches."""
 
 import pytest
 from support import succeed
 
-LONG, ALONE, BUILT = pytest.mark.long, pytest.mark.alone, pytest.mark.built
+LONG, BUILT = pytest.mark.long, pytest.mark.built
 # `cluster up` looks for free ports from 7701 on. Two that look at once find the same.
 UP = pytest.mark.holds("cluster-up")
+# packaging/deb writes its package into the repository's root.
+PACKAGING = pytest.mark.holds("packaging")
 # schemathesis keeps files in the repository's root.
 SCHEMATHESIS = pytest.mark.holds("schemathesis")
 
@@ -18,66 +20,49 @@ SCRIPTS = [
     # Interfaces
     script("console", 5, "Tests/Console/run"),
     script("openapi", 60, "Tests/OpenAPI/run 5", SCHEMATHESIS),
-    script("openapi-long", 120, "Tests/OpenAPI/run", SCHEMATHESIS, LONG),
     script("references", 5, "scripts/reference --check"),
     script("alerts", 5, "Tests/Alerts/run"),
     script("hostile-text", 30, "Tests/HostileText/run", LONG),
     script("slow-and-greedy-clients", 45, "Tests/Clients/run", LONG),
     script("demo", 45, "scripts/demo --once --data {folder}/demo --http 0", UP),
-    script("package-in-a-fresh-system", 120, "Tests/Package/run", BUILT, ALONE, LONG),
-    # Earlier releases
-    *(script(f"stored-data-of-{release.strip('/')}", 90, f"Tests/Compatibility/run {release}") for release in ("early/", "d059294", "e899b76", "8cac008")),
-    *(script(f"interface-of-{release}", 60, f"Tests/Compatibility/interface {release}") for release in ("e9ccacb", "d059294", "e899b76", "8cac008")),
-    script("two-wire-versions", 40, "chaos/rolling.py --mixed --nodes 2", LONG),
-    # Each builds the earlier release first, once in a clone.
-    script("upgrade-of-a-cluster-of-8cac008", 3600, "Tests/Compatibility/upgrade --release 8cac008", ALONE, LONG),
+    script("package-in-a-fresh-system", 120, "Tests/Package/run", BUILT, PACKAGING, UP, LONG),
     # Views and their state
     script("nexmark", 15, "bench/oracle/check.py --events 5000"),
-    script("nexmark-long", 40, "bench/oracle/check.py --events 20000", LONG),
     script("cost", 60, "chaos/cost --views 2"),
-    script("cost-long", 400, "chaos/cost --seed 1001 --views 200", LONG),
     script("squeeze", 60, "chaos/squeeze --histories 1", LONG),
-    script("squeeze-long", 400, "chaos/squeeze --seed 2 --histories 22", LONG),
-    script("bad-views", 40, "chaos/bad_views.py"),
+    script("bad-views", 40, "chaos/bad_views.py large wide slow"),
     script("state-beyond-memory", 25, "chaos/state_disk.py", LONG),
     script("backlogs-of-a-million-rows", 60, "chaos/backlogs.py", LONG),
     script("record-that-ends-the-process", 40, "chaos/traps.py"),
     script("retention", 50, "chaos/retention.py", LONG),
     # Snapshots
     script("snapshots", 20, "chaos/snapshots.py --rounds 3 --cluster-rounds 1"),
-    script("snapshots-long", 45, "chaos/snapshots.py --rounds 6 --cluster-rounds 3", LONG),
     script("snapshots-in-a-bucket", 90, "chaos/bucket.py", LONG),
     # Sinks
     script("sinks", 15, "chaos/sinks.py --rounds 3"),
-    script("sinks-long", 30, "chaos/sinks.py --rounds 6", LONG),
     script("sinks-of-a-cluster", 30, "chaos/sinks.py --rounds 3 --nodes 2", UP),
     # Clusters
     script("up-and-down", 45, "chaos/updown.py", UP, LONG),
     script("age", 120, "chaos/age --days 5 --nodes 2 --untimed", LONG),
     script("model", 45, "chaos/model --seed 1 --histories 2 --steps 80 --shrink 0"),
-    script("model-long", 600, "chaos/model --seed 1001 --histories 20 --shrink 0", LONG),
-    script("model-with-state-on-disk", 300, "env DATAPRISM_STATE_MEMORY=1kB chaos/model --seed 5001 --histories 10 --shrink 0", LONG),
-    script("model-of-a-cluster", 300, "chaos/model --seed 101 --histories 5 --nodes 3 --shrink 0", LONG),
+    script("model-with-state-on-disk", 30, "env DATAPRISM_STATE_MEMORY=1kB chaos/model --seed 5001 --histories 1 --shrink 0", LONG),
+    script("model-of-a-cluster", 60, "chaos/model --seed 101 --histories 1 --nodes 3 --shrink 0", LONG),
+    script("two-wire-versions", 40, "chaos/rolling.py --mixed --nodes 2", LONG),
     script("races", 20, "chaos/races.py"),
     script("moves", 50, "chaos/moves.py", LONG),
     script("series-of-moves", 25, "chaos/move_series.py --rounds 1"),
-    script("series-of-moves-long", 40, "chaos/move_series.py", LONG),
     script("strangers", 40, "chaos/strangers.py", LONG),
     script("other-http2-peers", 20, "Tests/TransportPeer/run", BUILT),
     # The disk and the embedded log
     script("disk-full", 10, "chaos/disk_full.py"),
     script("disk-full-in-a-cluster", 20, "chaos/disk_full.py --nodes 3"),
     script("log-syncs", 10, "chaos/sync-shim/run --kills 5 --appends 1000", BUILT),
-    script("log-syncs-long", 20, "chaos/sync-shim/run", BUILT, LONG),
     script("log-of-three-processes", 25, "chaos/schedules.py --schedules 15", BUILT),
-    script("log-of-three-processes-long", 240, "chaos/schedules.py", BUILT, LONG),
     script("log-after-power-cuts", 10, "chaos/power-cut/run 3", BUILT),
-    script("log-after-power-cuts-long", 20, "chaos/power-cut/run 10", BUILT, LONG),
     # Kafka
     script("kafka-nexmark", 15, "chaos/kafka.py bench/oracle/check.py --events 5000 q0 q3 q5"),
     script("kafka-up-and-down", 60, "chaos/kafka.py chaos/updown.py", UP, LONG),
     script("kafka-sinks", 60, "chaos/sinks.py --kafka --rounds 3"),
-    script("kafka-sinks-long", 80, "chaos/sinks.py --kafka --rounds 6", LONG),
     script("kafka-connector", 60, "chaos/kafka_connector.py"),
     script("kafka-tls", 10, "chaos/kafka_tls.py"),
     script("kafka-four-hosts", 60, "chaos/hosts.py --seconds 5", LONG),

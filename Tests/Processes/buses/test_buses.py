@@ -225,7 +225,7 @@ def test_mqtt_loses_and_repeats_nothing(bare, folder, version):
 
 @pytest.mark.seconds(30)
 @pytest.mark.parametrize(("kind", "count"), [
-    (Mosquitto, 2000), (Nats, 2000), *(pytest.param(kind, 20_000, marks=pytest.mark.long) for kind in (Rabbit, Mosquitto, Nats))])
+    (Mosquitto, 2000), (Nats, 2000), pytest.param(Rabbit, 2000, marks=pytest.mark.long)])
 def test_kills_in_the_middle_of_a_backlog(bare, folder, kind, count):
     broker = kind(folder).start()
     if kind is Rabbit:

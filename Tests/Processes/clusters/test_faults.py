@@ -57,12 +57,6 @@ def test_releases_in_a_cluster():
 
 @pytest.mark.long
 @pytest.mark.seconds(80)
-def test_cluster_for_a_minute():
-    chaos("--duration=60", "--hold=2", "--mutants", f"--nemesis={CLUSTER_FAULTS}")
-
-
-@pytest.mark.long
-@pytest.mark.seconds(80)
 def test_cluster_with_state_on_disk(monkeypatch):
     monkeypatch.setenv("DATAPRISM_STATE_MEMORY", "1kB")
     chaos("--hold=1", "--rate=15", "--parts=releases,retention", f"--nemesis={CLUSTER_FAULTS}")

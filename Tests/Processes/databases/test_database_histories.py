@@ -16,9 +16,9 @@ import pymysql
 import pytest
 from databases import Database, database
 from postgres_client import connect
-from support import Bare, until
+from support import SEED, Bare, until
 
-FIRST, _, LAST = os.environ.get("TEST_HISTORIES", "0-19").partition("-")
+FIRST, _, LAST = os.environ.get("TEST_HISTORIES", f"{20 * SEED}-{20 * SEED + 19}").partition("-")
 END = int(LAST or FIRST) + 1
 STEPS, SIDE_BY_SIDE, OF_CONNECTION = 60, 20, 5
 

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 import pytest
 from node import Node
-from support import Bare
+from support import Bare, seeds
 from test_trace import Trace
 
 
@@ -112,7 +112,7 @@ def check(node: Node, seed: int) -> None:
     node.sql(f"DROP SCHEMA {whole}, {alone} CASCADE")
 
 
-@pytest.mark.parametrize("seeds", [range(6), pytest.param(range(6, 206), marks=[pytest.mark.long, pytest.mark.seconds(90)])], ids=["few", "200"])
+@pytest.mark.parametrize("seeds", [seeds(6)], ids=["few"])
 def test_the_named_records_give_the_row(bare: Bare, seeds: range) -> None:
     bare.start()
     for seed in seeds:

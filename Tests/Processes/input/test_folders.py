@@ -8,7 +8,7 @@ import json
 import random
 
 import pytest
-from support import until
+from support import SEED, until
 
 STEPS = 12
 
@@ -155,7 +155,7 @@ def agrees(node, history):
 
 
 @pytest.mark.seconds(10)
-@pytest.mark.parametrize("first", [0, *(pytest.param(first, marks=pytest.mark.long) for first in range(20, 500, 20))])
+@pytest.mark.parametrize("first", [20 * SEED])
 def test_a_table_equals_the_model_of_its_folder(bare, folder, first):
     luck = random.Random(first)
     histories = [(Log if seed % 4 else Documents)(folder, seed) for seed in range(first, first + 20)]

@@ -136,7 +136,7 @@ def test_an_api_server_takes_the_manifests(folder):
 @pytest.mark.long
 @pytest.mark.built
 @pytest.mark.seconds(240)
-@pytest.mark.alone
+@pytest.mark.holds("packaging")
 def test_the_services_of_compose_run_in_the_image(folder):
     if os.geteuid() != 0:
         pytest.skip("only root can give a process its own mounts")

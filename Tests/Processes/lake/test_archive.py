@@ -15,7 +15,7 @@ import pytest
 from lakes import KEY, SECRET, bag, clickhouse_rows, duckdb_rows, opened, pyiceberg_rows, s3_settings
 from moto.moto_server.werkzeug_app import create_backend_app
 from node import Node, Refused, binary, free_port
-from support import Bare, Cluster, run, succeed, until
+from support import SEED, Bare, Cluster, run, succeed, until
 from werkzeug.serving import make_server
 from zstd_frames import unpacked
 
@@ -101,7 +101,7 @@ def lines(node: Node, query: str) -> list[bytes]:
     return sorted(answer.splitlines())
 
 
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 9))])
+@pytest.mark.parametrize("seed", [SEED, pytest.param(SEED + 1, marks=pytest.mark.long)])
 def test_a_replay_from_the_archive_equals_one_from_the_log(bare: Bare, folder: Path, seed: int) -> None:
     dice, is_keyed = random.Random(seed), seed % 3 == 1
     columns = f"id int{' PRIMARY KEY' * is_keyed}, at timestamptz, other timestamp, " + ", ".join(f'"{name}" {kind}' for name, (kind, _) in VALUES.items())

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from lakes import bag
-from support import Bare
+from support import SEED, Bare
 from test_archive import AT_ONCE, move, others_see, start
 
 BEGINNING = 1_700_000_000
@@ -63,7 +63,7 @@ class Oracle:
 
 
 @pytest.mark.seconds(20)
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 12))])
+@pytest.mark.parametrize("seed", [SEED, pytest.param(SEED + 5, marks=pytest.mark.long)])
 def test_rows_and_dead_letters_equal_the_oracles(bare: Bare, folder: Path, seed: int) -> None:
     dice = random.Random(seed)
     oracle = Oracle(dice)

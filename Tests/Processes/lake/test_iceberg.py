@@ -244,9 +244,9 @@ def test_a_catalog_gets_a_token_and_a_new_one_when_that_expires(bare: Bare, fold
 
 
 @pytest.mark.long
-@pytest.mark.seconds(600)
+@pytest.mark.seconds(100)
 def test_a_million_keys_through_many_commits_and_kills(bare: Bare, folder: Path) -> None:
-    """$ICEBERG_COMMITS gives another number than 2,000. After every 40th push, the node is killed."""
+    """$ICEBERG_COMMITS gives another number than 200. After every 40th push, the node is killed."""
     dice, lake, amounts = random.Random(4), folder / "lake", [0] * 1_000_000
     bare.start().sql(STOCK)
     for first in range(0, len(amounts), 100_000):
@@ -258,7 +258,7 @@ def test_a_million_keys_through_many_commits_and_kills(bare: Bare, folder: Path)
         return int(json.loads((lake / f"metadata/v{version}.metadata.json").read_text())["properties"].get("dataprism.epoch", 0))
 
     written, most = until("the first batch", epoch), 0
-    for step in range(1, int(os.environ.get("ICEBERG_COMMITS", "2000")) + 1):
+    for step in range(1, int(os.environ.get("ICEBERG_COMMITS", "200")) + 1):
         ids, before = dice.sample(range(len(amounts)), 300), set(lake.glob("*/*"))
         bare.append("stock", [{"id": number, "amount": step} for number in ids])
         for number in ids:

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from lake_writer import LakeWriter
 from lakes import bag, opened, sail
-from support import Bare, until
+from support import SEED, Bare, until
 from test_iceberg import copies, error, options
 
 pytestmark = pytest.mark.seconds(20)
@@ -16,7 +16,7 @@ def follow(node: Bare, name: str, lake: Path, more: str = "") -> None:
     node.sql(f"CREATE SOURCE {name} (id bigint PRIMARY KEY, shop bigint, name text) WITH ({options(lake)}{more})")
 
 
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 3))])
+@pytest.mark.parametrize("seed", [SEED, pytest.param(SEED + 1, marks=pytest.mark.long)])
 def test_equality_deletes_take_older_rows_of_their_partition(bare: Bare, folder: Path, seed: int) -> None:
     dice, lake, rows, earlier = random.Random(seed), LakeWriter(folder / "lake"), [], []
 

@@ -22,7 +22,7 @@ from pyiceberg.expressions.literals import literal
 from pyiceberg.schema import Schema
 from pyiceberg.table import Table
 from pyiceberg.types import DoubleType, IntegerType, LongType, NestedField
-from support import Bare, until
+from support import Bare, seeds, until
 from test_iceberg import STOCK, arrives, change, copies, error, options, publish
 from test_iceberg_deletes import follow
 from werkzeug import Request, Response
@@ -133,10 +133,10 @@ def rounded(value: object) -> object:
 
 @pytest.mark.filterwarnings("ignore:Delete operation did not match")
 @pytest.mark.seconds(60)
-@pytest.mark.parametrize("count", [2, pytest.param(int(os.environ.get("ICEBERG_HISTORIES", "30")), marks=pytest.mark.long)])
+@pytest.mark.parametrize("count", [2])
 def test_random_histories_of_another_writer(bare: Bare, folder: Path, count: int) -> None:
     bare.start()
-    for seed in range(count):
+    for seed in seeds(count):
         history, place = History(folder, seed), options(folder / f"t{seed}")
         publish(history.table)
         bare.sql(f"CREATE SOURCE early{seed} (id bigint PRIMARY KEY, shop bigint, step bigint) WITH ({place})")
@@ -226,10 +226,10 @@ def test_a_sink_writes_partitions_and_resyncs_in_one_commit(bare: Bare, folder: 
     assert "other side" in str(found := bare.sql("VERIFY back")) and found[0]["result"] == "equal"
 
 
-@pytest.mark.parametrize("count", [1, pytest.param(int(os.environ.get("HISTORIES", "20")), marks=pytest.mark.long)])
+@pytest.mark.parametrize("count", [1])
 def test_random_acts_of_the_owner_of_a_sinks_table(bare: Bare, folder: Path, count: int) -> None:
     bare.start()
-    for seed in range(count):
+    for seed in seeds(count):
         dice, lake, theirs = random.Random(seed), folder / f"t{seed}", set()
         publish(table := create(folder, lake.name, pa.schema([("note", pa.string()), ("amount", pa.int32()), ("id", pa.int32())]), {"owner": "lake team"}))
         catalog, names = table.catalog, {"note"}

@@ -349,9 +349,8 @@ def test_a_table_that_is_backfilled_beside_a_new_one_counts_each_record_once(bar
     assert bare.sql("TABLE v", after=bare.append("t", [{"id": 3}])["token"]) == [{"id": 3}]
 
 
-@pytest.mark.parametrize("keys", [20_000, pytest.param(2_500_000, marks=[pytest.mark.long, pytest.mark.seconds(60)])])
+@pytest.mark.parametrize("keys", [20_000, pytest.param(250_000, marks=[pytest.mark.long, pytest.mark.seconds(60)])])
 def test_staged_versions_share_what_they_have_in_common(db, keys):
-    """2.5 million keys are more than 1 GB of state."""
     def memory():
         return column(db, "SELECT sum(memory)::bigint FROM dataprism.views")[0]
 

@@ -12,7 +12,7 @@ import psycopg
 import pytest
 from node import Refused, binary
 from postgres_client import connect
-from support import run, until
+from support import SEED, run, until
 from users import User
 
 pytestmark = pytest.mark.seconds(10)
@@ -251,9 +251,9 @@ def random_queries(chance):
     return first, f"SELECT region, CAST({total} AS bigint) AS total FROM a GROUP BY region HAVING count(*) > {chance.choice([0, 3])}"
 
 
-@pytest.mark.parametrize("pairs", [4, pytest.param(200, marks=pytest.mark.long)])
+@pytest.mark.parametrize("pairs", [4])
 def test_random_pairs_equal_the_oracle(bare, folder, pairs):
-    node, chance, oracle, ids = bare.start(), random.Random(pairs), sqlite3.connect(":memory:"), iter(range(10**9))
+    node, chance, oracle, ids = bare.start(), random.Random(pairs + SEED), sqlite3.connect(":memory:"), iter(range(10**9))
     (out := folder / "out").mkdir()
     oracle.execute(TABLE)
     waiting = []

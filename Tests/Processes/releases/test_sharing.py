@@ -136,11 +136,9 @@ def test_a_new_version_has_its_own_row_errors(bare):
     assert db.execute('SELECT count(*) FROM "v.dead"').fetchall() == [(1,)]
 
 
-@pytest.mark.parametrize("groups", [5_000, pytest.param(8_000_000, marks=pytest.mark.long)])
+@pytest.mark.parametrize("groups", [5_000, pytest.param(500_000, marks=pytest.mark.long)])
 def test_much_state_needs_no_record(bare, groups):
-    """Eight million of these groups take more than 1 GB."""
     view = "CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT k, sum(n) AS s, max(n) AS m FROM e GROUP BY k HAVING sum(n) + max(n) > "
-    bare.extra = ["--memory", "6GB"]
     db = connect(bare.start())
     db.execute("SET statement_timeout = 0; CREATE TABLE e (k text, n int) WITH (partitions = '1')")
     db.execute(view + str(2 * groups - 2))

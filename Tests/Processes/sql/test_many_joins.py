@@ -5,7 +5,7 @@ import re
 
 import pytest
 from mirror import Mirror, answer
-from support import until
+from support import SEED, until
 
 NAMES = "abcde"
 TABLES = ";".join(f"CREATE TABLE {name} (id int{' PRIMARY KEY' * (name != 'e')}, x int, y bigint, note text)" for name in NAMES)
@@ -39,7 +39,7 @@ def joins(dice):
 
 
 @pytest.mark.seconds(20)
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 12))])
+@pytest.mark.parametrize("seed", [SEED, pytest.param(SEED + 1, marks=pytest.mark.long)])
 def test_views_through_changes_kills_and_new_plans(bare, postgres, seed):
     dice = random.Random(seed)
     bare.extra = ["--state-memory", "1kB"] * (seed % 2)

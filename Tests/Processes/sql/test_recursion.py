@@ -5,7 +5,7 @@ import random
 import psycopg
 import pytest
 from mirror import Mirror, answer
-from support import until
+from support import SEED, until
 
 TABLES = "CREATE TABLE links (id int PRIMARY KEY, here int, there int); CREATE TABLE roots (id int PRIMARY KEY)"
 VIEWS = ["WITH RECURSIVE " + text for text in (
@@ -26,7 +26,7 @@ VIEWS = ["WITH RECURSIVE " + text for text in (
 
 
 @pytest.mark.seconds(15)
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 8))])
+@pytest.mark.parametrize("seed", [SEED, pytest.param(SEED + 1, marks=pytest.mark.long)])
 def test_a_graph_that_changes(bare, postgres, seed):
     dice = random.Random(seed)
     bare.extra = ["--state-memory", "1kB"] * (seed % 2)

@@ -1,19 +1,18 @@
 """Random nesting gives PostgreSQL's rows, once and as a view. `SEEDS=FIRST-END` chooses the queries of the long test."""
 
-import os
 import random
 from collections import Counter
 
 import pytest
 from mirror import Mirror, answer
 from nested_queries import TABLES, changes, nested_query
+from support import seeds
 
 # Not supported, and too complex.
 REFUSALS = ("0A000", "54001")
 
 
-@pytest.mark.parametrize("seeds", [pytest.param("0-100", marks=pytest.mark.seconds(20), id="few"),
-                                   pytest.param(os.environ.get("SEEDS", "100-5000"), marks=[pytest.mark.long, pytest.mark.seconds(2000)], id="many")])
+@pytest.mark.parametrize("seeds", [pytest.param(seeds(100), marks=pytest.mark.seconds(20), id="few")])
 def test_nested_queries(bare, postgres, seeds):
     both = Mirror(bare.start(), postgres)
     both.run(TABLES)
@@ -30,7 +29,7 @@ def test_nested_queries(bare, postgres, seeds):
             print(faults[-1])
         return found == expected
 
-    for first in range(*map(int, seeds.split("-")), 10):
+    for first in seeds[::10]:
         dice, views = random.Random(first), {}
         both.run("TRUNCATE p, q, r;" + ";".join(changes(dice) for _ in range(4)))
         for seed in range(first, first + 10):

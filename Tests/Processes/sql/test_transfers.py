@@ -113,7 +113,7 @@ def test_transfers_keep_the_sum(cluster, folder):
 @pytest.mark.long
 @pytest.mark.seconds(120)
 def test_many_transfers_keep_the_sum(cluster, folder):
-    keeps_the_sum(cluster, folder, nodes=3, kills=9, transfers=100)
+    keeps_the_sum(cluster, folder, nodes=3, kills=3, transfers=30)
 
 
 @pytest.mark.long

@@ -11,7 +11,7 @@ from beside_postgres import beside, outcome
 from node import Refused
 from postgres_client import connect
 from psycopg import errors, pq
-from support import until
+from support import SEED, until
 
 STATEMENTS = """
 CREATE TABLE t (id int PRIMARY KEY, name varchar(5) NOT NULL DEFAULT 'none', n numeric(6,2) CHECK (n >= 0), tags text[])
@@ -300,9 +300,9 @@ def random_statement(chance):
     ])
 
 
-@pytest.mark.parametrize("count", [500, pytest.param(10_000, marks=pytest.mark.long)])
+@pytest.mark.parametrize("count", [500])
 def test_random_statements(db, postgres, count):
-    chance = random.Random(count)
+    chance = random.Random(count + SEED)
     with beside(db, postgres) as both:
         both.run("CREATE TABLE p (id int PRIMARY KEY, n int); CREATE TABLE q (id int PRIMARY KEY, n int); CREATE TABLE seen (a int, b int)")
         db.execute("CREATE MATERIALIZED VIEW joined AS SELECT id, p.n + q.n AS n FROM p FULL JOIN q USING (id)")
