@@ -7,7 +7,11 @@
 #pragma clang diagnostic ignored "-Wc23-extensions"
 
 static const unsigned char font[] = {
+#if __has_embed("/usr/share/fonts/truetype/inter-vf/InterVariable.ttf")
+#embed "/usr/share/fonts/truetype/inter-vf/InterVariable.ttf"
+#else
 #embed "/usr/share/fonts/truetype/inter-vf/Inter-roman.var.ttf"
+#endif
 };
 
 static const struct {

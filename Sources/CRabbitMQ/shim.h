@@ -1,9 +1,15 @@
 #pragma once
 #include <sys/time.h>
 #include <openssl/ssl.h>
+#if __has_include(<rabbitmq-c/amqp.h>)
+#include <rabbitmq-c/amqp.h>
+#include <rabbitmq-c/tcp_socket.h>
+#include <rabbitmq-c/ssl_socket.h>
+#else
 #include <amqp.h>
 #include <amqp_tcp_socket.h>
 #include <amqp_ssl_socket.h>
+#endif
 
 /// Swift cannot call the library's function, which is variadic. Without a password, the client's certificate counts.
 static inline amqp_rpc_reply_t amqp_log_in(
