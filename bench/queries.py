@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Queries over one large view beside PostgreSQL 15.
+"""Queries over one large view beside PostgreSQL.
 
   bench/queries.py BINARY [--rows 2800000] [--runs 9]
 
@@ -21,8 +21,8 @@ import tempfile
 import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "chaos"))
+from postgres_programs import PROGRAMS, VERSION
 
-POSTGRES = "/usr/lib/postgresql/15/bin"
 KINDS = 1000
 PIPELINE = """
 CREATE TABLE rows (id bigint PRIMARY KEY, kind integer, amount bigint, note text)
@@ -47,14 +47,14 @@ class Postgres:
             os.chown(folder, user.pw_uid, user.pw_gid)
             self.user = ["setpriv", f"--reuid={user.pw_uid}", f"--regid={user.pw_gid}", "--clear-groups"]
         data = os.path.join(folder, "data")
-        subprocess.run([*self.user, f"{POSTGRES}/initdb", "-D", data, "-U", "bench", "--auth=trust", "--locale=C.UTF-8", "--no-sync"],
+        subprocess.run([*self.user, f"{PROGRAMS}/initdb", "-D", data, "-U", "bench", "--auth=trust", "--locale=C.UTF-8", "--no-sync"],
                        check=True, cwd="/", stdout=subprocess.DEVNULL)
         with open(os.path.join(folder, "log"), "wb") as log:
             self.process = subprocess.Popen(
-                [*self.user, f"{POSTGRES}/postgres", "-D", data, "-k", folder, "-c", "listen_addresses=", "-c", "fsync=off", "-c", "jit=off",
+                [*self.user, f"{PROGRAMS}/postgres", "-D", data, "-k", folder, "-c", "listen_addresses=", "-c", "fsync=off", "-c", "jit=off",
                  "-c", "shared_buffers=2GB", "-c", "work_mem=256MB", "-c", "max_parallel_workers_per_gather=2"],
                 cwd="/", stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-        while subprocess.run([f"{POSTGRES}/pg_isready", "-q", "-h", folder], check=False).returncode:
+        while subprocess.run([f"{PROGRAMS}/pg_isready", "-q", "-h", folder], check=False).returncode:
             if self.process.poll() is not None:
                 sys.exit(f"PostgreSQL ended with {self.process.returncode}; see {folder}/log")
             time.sleep(0.05)
@@ -129,7 +129,7 @@ def main():
             client = Client(node)
             while client.ask("SELECT count(*) AS n FROM items")[0] != [(arguments.rows,)]:
                 time.sleep(0.2)
-            print(f"\n{arguments.rows:,} rows, ms, median of {arguments.runs} rounds\n{'query':<8}{'PostgreSQL 15':>15}{'Dataprism':>11}{'ratio':>7}")
+            print(f"\n{arguments.rows:,} rows, ms, median of {arguments.runs} rounds\n{'query':<8}  PostgreSQL {VERSION}{'Dataprism':>11}{'ratio':>7}")
             wrong = 0
             for name, text in QUERIES.items():
                 times = []

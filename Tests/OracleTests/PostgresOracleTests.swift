@@ -1,6 +1,13 @@
 import PostgresOracle
 import Testing
 
+extension Trait where Self == ConditionTrait {
+    /// Dataprism answers as version 15 does. Later ones have infinite intervals, other scales of powers, and more literals.
+    static var needsPostgres15: ConditionTrait {
+        .enabled(if: PostgresOracle.version == 15, "this PostgreSQL is newer than 15, and some edge cases differ")
+    }
+}
+
 /// The second engine itself: a harness that lost an error, a NULL or a row would let every difference pass.
 @Suite("PostgreSQL as an oracle")
 struct PostgresOracleTests {
@@ -22,7 +29,7 @@ struct PostgresOracleTests {
         #expect(throws: PostgresError.self) { try PostgresOracle().query("SELECT * FROM t") }
     }
 
-    @Test("UTC, collation C, UTF-8, version 15")
+    @Test("UTC, collation C, UTF-8, the version")
     func settings() throws {
         let rows = try PostgresOracle().query(
             """
@@ -30,6 +37,6 @@ struct PostgresOracleTests {
               'a' < 'B' COLLATE "default", datcollate FROM pg_database WHERE datname = 'postgres'
             """
         ).rows
-        #expect(rows == [["UTC", "UTF8", "15", "f", "C.UTF-8"]])
+        #expect(rows == [["UTC", "UTF8", String(PostgresOracle.version), "f", "C.UTF-8"]])
     }
 }

@@ -6,7 +6,7 @@ import Testing
 /// After each of three epochs the rows must be PostgreSQL's, and of a query the columns' names and types too; what PostgreSQL refuses must be
 /// refused with its SQLSTATE, and what fails for a row must be that row's error in the view. It finds a construct that is bound to another
 /// meaning, typed or named otherwise, or not taken back. `STATEMENTS=path` adds the lines of a file, for reviews.
-@Suite("Statements against PostgreSQL")
+@Suite("Statements against PostgreSQL", .needsPostgres15)
 struct StatementOracleTests {
     @Test("the same rows, names, types and errors", arguments: Statements.groups)
     func equal(group: Statements.Group) throws {

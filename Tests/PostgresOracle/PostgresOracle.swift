@@ -1,7 +1,7 @@
 import CPQ
 import Synchronization
 
-/// A connection to a real PostgreSQL 15: the independent engine that answers are checked against.
+/// A connection to a real PostgreSQL: the independent engine that answers are checked against.
 ///
 ///     let postgres = try PostgresOracle()                          // starts the process's server at the first use (2 s)
 ///     try postgres.run("CREATE TABLE t (a int, b text)")           // anything; several statements may be in one text
@@ -11,12 +11,15 @@ import Synchronization
 ///
 /// Every connection has an empty schema of its own as its search path, dropped at the end. The time zone is UTC, the
 /// collation C, the style ISO; a statement is cancelled after a minute. A connection is used by one thread at a time.
-/// Needs the package `postgresql-15`; the server takes no network connections, and goes when the test process ends, however it ends.
+/// Needs the package `postgresql`; the server takes no network connections, and goes when the test process ends, however it ends.
 package final class PostgresOracle {
     private let connection: OpaquePointer
     private let schema: String
 
     private static let schemas = Atomic<Int>(0)
+
+    /// The server's major version.
+    package static var version: Int { PostgresServer.version }
 
     /// Connects to the process's server.
     package init() throws(PostgresError) {

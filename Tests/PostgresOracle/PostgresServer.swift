@@ -6,7 +6,9 @@ import Synchronization
 /// A shell is its parent: it starts the server, says so, and waits for the end of its standard input, which is a pipe that only
 /// this process holds. However the process ends, the pipe closes; the shell then stops the server and removes the directory.
 enum PostgresServer {
-    private static let binaries = "/usr/lib/postgresql/15/bin"
+    /// Dataprism follows version 15, so the oldest one from 15 on is taken.
+    static let version: Int = (15..<100).first { access("/usr/lib/postgresql/\($0)/bin/postgres", X_OK) == 0 } ?? 15
+    private static let binaries = "/usr/lib/postgresql/\(version)/bin"
 
     private enum State {
         case none
@@ -57,7 +59,7 @@ enum PostgresServer {
 
     private static func start() throws(PostgresError) -> String {
         guard access("\(binaries)/postgres", X_OK) == 0 else {
-            throw PostgresError(message: "\(binaries)/postgres is missing: run scripts/setup, or install postgresql-15")
+            throw PostgresError(message: "/usr/lib/postgresql has no server of version 15 or newer: run make setup")
         }
         var template = Array("/tmp/dataprism-oracle-XXXXXX".utf8CString)
         guard mkdtemp(&template) != nil else { throw failure("mkdtemp") }

@@ -38,7 +38,7 @@ def db(bare: Bare) -> Iterator[psycopg.Connection]:
 
 @pytest.fixture
 def postgres(folder: Path) -> Iterator[str]:
-    """The URL of an empty database in PostgreSQL 15 itself."""
+    """The URL of an empty database in PostgreSQL itself."""
     with real_postgres() as url:
         yield url
 

@@ -1,4 +1,4 @@
-"""A PostgreSQL 15 server on loopback, with its default settings: each commit is durable."""
+"""A PostgreSQL server on loopback, with its default settings: each commit is durable."""
 
 import os
 import pwd
@@ -12,9 +12,12 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Self
 
-from .common import free_port, measured
+from .common import ROOT, free_port, measured
 
-PROGRAMS = Path("/usr/lib/postgresql/15/bin")
+sys.path.append(str(ROOT / "chaos"))
+from postgres_programs import PROGRAMS, VERSION
+
+NAME = f"PostgreSQL {VERSION}"
 
 
 class Postgres:

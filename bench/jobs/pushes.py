@@ -14,12 +14,12 @@ from pathlib import Path
 from typing import NamedTuple
 
 from .common import Goal, Session, measured, spread, table
-from .postgres import Postgres
+from .postgres import NAME, Postgres
 from .server import Server
 
 RUNS, SECONDS = 3, 4
 CLIENTS = (64, 1)
-POSTGRES, OURS, OTHER = "PostgreSQL 15", "Dataprism", "the other build"
+POSTGRES, OURS, OTHER = NAME, "Dataprism", "the other build"
 
 RECORD = {"customer": "c_004252", "article": 307, "amount": 183.97, "placed": "2026-03-01T01:00:03+01:00"}
 TABLE = "CREATE TABLE orders (customer text, article integer, amount numeric(12,2), placed timestamptz)"

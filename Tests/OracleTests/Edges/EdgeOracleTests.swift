@@ -8,7 +8,7 @@ import Testing
 ///
 /// Method: each line of the `.txt` files beside this one is what stands behind SELECT; both engines must give the same text or the
 /// same SQLSTATE. A line that begins with `~N ` differs on purpose, by the rule N of docs/sql.md, and must go on doing so.
-@Suite("Edge values against PostgreSQL")
+@Suite("Edge values against PostgreSQL", .needsPostgres15)
 struct EdgeOracleTests {
     private static let folder = "Tests/OracleTests/Edges"
 

@@ -8,7 +8,7 @@ import Testing
 /// Method: every function of the registry in turn is called with columns, constants and other calls, up to three levels deep. Values must have
 /// PostgreSQL's text; where a row fails it must fail in both, with the same SQLSTATE. A wrong expression is cut down to the
 /// smallest part of it that is wrong. Coverage is counted: each function must have given values that are not NULL.
-@Suite("Expressions against PostgreSQL")
+@Suite("Expressions against PostgreSQL", .needsPostgres15)
 struct ExpressionOracleTests {
     static let count = OracleScale.count("ORACLE_EXPRESSIONS", first: 1_000, second: 8_000, full: 100_000)
     /// Each function's calls that gave a value.

@@ -99,7 +99,7 @@ struct RuleOracleTests {
         }
     }
 
-    @Test("each rule has a test, and each test both answers")
+    @Test("each rule has a test, and each test both answers", .needsPostgres15)
     func answers() throws {
         let postgres = try PostgresOracle()
         let harness = PipelineHarness(workers: 1, seed: 0, partitions: [:])

@@ -1,4 +1,4 @@
-"""A server of PostgreSQL 15 itself, on loopback: an oracle, and a client through postgres_fdw."""
+"""A server of PostgreSQL itself, on loopback: an oracle, and a client through postgres_fdw."""
 
 import os
 import shutil
@@ -12,10 +12,9 @@ from pathlib import Path
 import psycopg
 import pytest
 from node import free_port
+from postgres_programs import PROGRAMS
 from server_process import ServerProcess
 from support import PATIENCE_SECONDS
-
-PROGRAMS = Path("/usr/lib/postgresql/15/bin")
 
 
 @contextmanager
@@ -25,7 +24,7 @@ def real_postgres(settings: Mapping[str, str] | None = None, programs: Path = PR
     Capturing its changes needs the settings `{"wal_level": "logical"}`.
     """
     if not programs.exists():
-        pytest.skip("PostgreSQL 15 is not installed: run scripts/setup test")
+        pytest.skip("PostgreSQL 15 or newer is not installed: run scripts/setup test")
     # Its user cannot enter the test's own folder.
     with tempfile.TemporaryDirectory(prefix="postgres-", dir="/tmp") as place:
         user = {"user": "postgres"} if os.geteuid() == 0 else {}

@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 from node import Refused, binary
+from postgres_programs import PROGRAMS
 from support import until
 
 pytestmark = pytest.mark.seconds(10)
-POSTGRES = Path("/usr/lib/postgresql/15/bin")
 ENDINGS = {"json": "ndjson", "csv": "csv", "debezium": "ndjson"}
 TEXTS = ["", " ", "a", r"\N", r"\.", "a\n\\.\nb", "NULL", "null", "a,b", '"', "a\r\nb", "\r", " é ", "1,5", '{"a":1}', "=1+1",
          "a;b\tc", "\\", "true", "#", "\ufeffa"]
@@ -128,14 +128,14 @@ def postgres(folder, statements):
     if user:
         shutil.chown(folder, "postgres")
     options = {"cwd": folder, "check": True, "timeout": 300, "stdout": subprocess.DEVNULL, **user}
-    subprocess.run([POSTGRES / "initdb", "-D", "data", "--no-sync", "--locale=C.UTF-8", "--auth=trust"], **options)
-    subprocess.run([POSTGRES / "postgres", "--single", "-D", "data", "-F", "-c", "exit_on_error=on", "-c", "timezone=UTC", "postgres"],
+    subprocess.run([PROGRAMS / "initdb", "-D", "data", "--no-sync", "--locale=C.UTF-8", "--auth=trust"], **options)
+    subprocess.run([PROGRAMS / "postgres", "--single", "-D", "data", "-F", "-c", "exit_on_error=on", "-c", "timezone=UTC", "postgres"],
                    input="\n".join(statements).encode(), **options)
 
 
 def test_copy_of_postgresql_reads_what_a_sink_and_the_command_write(node, folder):
-    if not POSTGRES.exists():
-        pytest.skip("PostgreSQL 15 is not installed: run scripts/setup test")
+    if not PROGRAMS.exists():
+        pytest.skip("PostgreSQL 15 or newer is not installed: run scripts/setup test")
     deploy(node, folder, "csv")
     luck, pushed = random.Random(9), {}
     for _ in range(3):
