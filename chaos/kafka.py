@@ -27,6 +27,7 @@ import time
 from pathlib import Path
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
+import venvs
 from node import free_port
 from pace import polls
 
@@ -55,8 +56,7 @@ def install():
         fcntl.flock(lock, fcntl.LOCK_EX)
         libraries = os.path.join(VENV, "lib-kafka")
         if not os.path.exists(libraries):
-            subprocess.run([sys.executable, "-m", "venv", VENV], check=True)
-            subprocess.run([os.path.join(VENV, "bin", "pip"), "install", "-q", *PACKAGES], check=True)
+            venvs.install(VENV, *PACKAGES)
             found = [os.path.join(folder, name) for folder, _, names in os.walk(os.path.join(VENV, "lib")) for name in names]
             shutil.rmtree(libraries + ".new", ignore_errors=True)
             os.makedirs(libraries + ".new")

@@ -11,6 +11,8 @@ from pathlib import Path
 
 # scripts/setup installs Debian's, so every machine tests with the same one.
 PYTHON: str = "/usr/bin/python3" if Path("/etc/debian_version").exists() else sys.executable
+# pip cannot tell sizes beforehand. These were measured, for the environments of the demos and of `make test`.
+MEGABYTES: dict[str, int] = {".build-pytest": 950, ".build-lint": 110, "kafka-venv": 40, "demo-connectors-venv": 40, "transport-venv": 15}
 
 
 def install(folder: str | Path, *packages: str) -> Path:
@@ -21,6 +23,8 @@ def install(folder: str | Path, *packages: str) -> Path:
     with open(folder / "lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not (python.exists() and done.exists() and done.read_text().split() == list(packages)):
+            size = f" (about {MEGABYTES[folder.name]} MB)" if folder.name in MEGABYTES else ""
+            print(f"setup: installing with pip into {folder}{size}: {' '.join(packages)}", file=sys.stderr)
             subprocess.run([PYTHON, "-m", "venv", folder], check=True)
             subprocess.run([python, "-m", "pip", "install", "--quiet", "--no-compile", "--disable-pip-version-check",
                             *packages], check=True)

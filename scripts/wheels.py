@@ -12,7 +12,7 @@ def is_right(package: Path, checksum: str) -> bool:
     return package.exists() and hashlib.sha256(package.read_bytes()).hexdigest() == checksum
 
 
-def fetch(name: str, version: str, checksums: dict[str, str], cache: Path, otherwise: str) -> Path:
+def fetch(name: str, version: str, checksums: dict[str, str], cache: Path, megabytes: int, otherwise: str) -> Path:
     """The package for this machine, which pip fetches once. `checksums` has its SHA-256 by machine."""
     machine = platform.machine()
     if machine not in checksums:
@@ -20,6 +20,7 @@ def fetch(name: str, version: str, checksums: dict[str, str], cache: Path, other
     package = cache / f"{version}-{machine}.whl"
     if is_right(package, checksums[machine]):
         return package
+    print(f"setup: fetching {name} {version} with pip into {cache} (about {megabytes} MB)", file=sys.stderr)
     with tempfile.TemporaryDirectory(dir=cache) as folder:
         # The library is the same for every Python, so one package does for all.
         done = subprocess.run([sys.executable, "-m", "pip", "download", "--quiet", "--disable-pip-version-check", "--no-deps",
