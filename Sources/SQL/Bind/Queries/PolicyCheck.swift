@@ -52,7 +52,13 @@ package struct PolicyCheck {
         {
             return "uses column \"\(column.name)\" of \"\(old.name)\""
         }
-        guard hasSubqueries, let former = try? Self.binder(of: condition, on: old, before) else { return nil }
+        guard hasSubqueries else { return nil }
+        let bound: QueryBinder?
+        do throws(Failure) { bound = try Self.binder(of: condition, on: old, before) } catch {
+            // It refuses all readers already, and the change may mend it.
+            return nil
+        }
+        guard let former = bound else { return nil }
         for id in former.dependencies {
             if let input = before[id], let found = harm(through: input, condition.text, usesPlaces: former.usesPlaces) {
                 return found
