@@ -119,6 +119,14 @@ def cut(whole: Any, array: Array) -> list[Any]:
     return [whole[start:end] for start, end in pairwise(memoryview(array.buffers[1]).cast("i").tolist())]
 
 
+def as_bytes(value: Any) -> bytes:
+    """All bytes of a buffer, whatever its items and its shape are. A buffer of objects has only their addresses."""
+    view = memoryview(value)
+    if view.format == "O" or not view.ndim:
+        raise TypeError
+    return view.tobytes()
+
+
 class Blobs(Layout):
     blank: Any = b""
 
@@ -126,7 +134,8 @@ class Blobs(Layout):
         return cut(bytes(array.buffers[2]), array)
 
     def pack(self, values: Sequence[Any]) -> Array:
-        return Array(len(values), 0, [b"", write_offsets(values), b"".join(values)])
+        blobs = [value if isinstance(value, bytes) else as_bytes(value) for value in values]
+        return Array(len(blobs), 0, [b"", write_offsets(blobs), b"".join(blobs)])
 
 
 class Texts(Layout):
@@ -159,7 +168,11 @@ class Lists(Layout):
 def as_list(values: Any) -> Any:
     if isinstance(values, (str, bytes, dict)):
         raise TypeError
-    return values
+    # The length of some containers, such as a data frame, is not the number of items that they give.
+    items = list(values)
+    if len(items) != len(values):
+        raise TypeError
+    return items
 
 
 def load_interval(data: bytes) -> timedelta:
