@@ -1,5 +1,6 @@
 """Each script of `programs` is a tool's first quarter of an hour. It must print the same for Dataprism and for PostgreSQL."""
 
+import platform
 import re
 import subprocess
 from importlib import metadata
@@ -27,6 +28,8 @@ def test_a_tool_prints_the_same(bare: Bare, postgres: str, folder: Path, script:
     assert printed[1] == printed[0] and len(printed[0]) > 2
 
 
+@pytest.mark.long
+@pytest.mark.skipif(platform.freedesktop_os_release().get("VERSION_CODENAME") != "bookworm", reason="the manual names the versions of Debian 12")
 def test_the_manual_names_the_versions_that_are_tested() -> None:
     tested = dict(package.lower().split("==") for packages in tools.PACKAGES.values() for package in packages if "==" in package)
     tested |= {name: metadata.version(name) for name in ("psycopg", "asyncpg", "pandas")}
