@@ -20,7 +20,7 @@ function fill(element, properties, children) {
       handlers.set(element, [...(handlers.get(element) || []), name]);
     } else if (name === 'style') {
       // The content security policy refuses the attribute.
-      Reflect.get(element, 'style').cssText = value;
+      Reflect.get(/** @type {Element} */ (element), 'style').cssText = value;
     } else if (value != null && (value !== false || name.startsWith('aria-'))) {
       element.setAttribute(name, String(value));
     }
