@@ -7,6 +7,7 @@ import shutil
 import sqlite3
 import subprocess
 import threading
+import time
 from pathlib import Path
 
 import pytest
@@ -68,7 +69,9 @@ def test_kills_while_they_are_written_and_folded(node):
         with contextlib.closing(sqlite3.connect(f"file:{node.data}/log/log.sqlite?mode=ro", uri=True)) as log:
             raw = "SELECT count(*) FROM batches WHERE size > length(content)"
             [(before,)] = log.execute(raw)
-            until("the first fold", lambda log=log, raw=raw, before=before: log.execute(raw).fetchall()[0][0] < max(before, 1))
+            # The kill must follow the first fold closely, so this does not back off. It asks no node.
+            while log.execute(raw).fetchall()[0][0] >= max(before, 1):
+                time.sleep(0.02)
             node.kill()
         assert has(node.start(), number * COUNT, token)
     until("all to be folded", lambda: not files(node))
