@@ -62,7 +62,7 @@ class Subscriber(threading.Thread):
 
 
 class Site:
-    def __init__(self, folder: Path, nodes: int, is_shrinking: bool) -> None:
+    def __init__(self, folder: Path, nodes: int, is_shrinking: bool = False) -> None:
         self.folder: Path = folder
         self.is_shrinking = is_shrinking
         self.tokens: dict[str, str] = {ADMIN: secrets.token_hex(24)}
