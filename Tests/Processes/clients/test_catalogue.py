@@ -6,9 +6,11 @@ import subprocess
 import psycopg
 import pytest
 from postgres_client import address, connect
-from real_postgres import PROGRAMS
+from postgres_programs import PROGRAMS, VERSION
 from support import PATIENCE_SECONDS, until
 from users import User
+
+needs_version_15 = pytest.mark.skipif(VERSION != 15, reason=f"the catalogue is that of PostgreSQL 15, and this system has {VERSION}")
 
 SHOP = """
 CREATE SCHEMA shop;
@@ -71,7 +73,7 @@ def test_psql_describes_what_it_does_for_postgresql(both):
             r"\df", r"\df pg_catalog.md5", r"\dT", r"\dT+", r"\dd", r"\da", r"\dc", r"\dD+", r"\ddp", r"\dE", r"\des+", r"\det+", r"\deu+", r"\dew+",
             r"\dl", r"\do", r"\dO", r"\dP", r"\drds", r"\dRp", r"\dRs", r"\dX", r"\dy", r"\dAc nothing", r"\dF nothing", r"\dFd nothing"]
     others = {r"\d+": "customers|table|dataprism|permanent|heap|", r"\d+ counts": "GROUP BY mail;", r"\sv mails": "CREATE OR REPLACE VIEW public.mails AS\n SELECT",
-              r"\du+": "dataprism|Superuser, Create role|", r"\l+": "dataprism|dataprism|UTF8|C|", r"\dx": "(0 rows)", r"\dn": "shop|dataprism",
+              r"\du+": "dataprism|Superuser, Create role|", r"\l+": "dataprism|dataprism|UTF8|", r"\dx": "(0 rows)", r"\dn": "shop|dataprism",
               r"\df+ abs": "abs|bigint|bigint|func|immutable", r"\dT int4": "pg_catalog|integer", r"\dC date": "date|timestamp with time zone|",
               r"\dconfig TimeZone": "TimeZone|UTC", r"\dA": "btree|Index", r"\d pg_class": "relkind|\"char\"", r"\dv dataprism.*": "dataprism|relations|view",
               r"\dL": "(0 rows)", r"\db+": "pg_default|dataprism|", r"\di+": "by_name|index|dataprism|customers|permanent|btree|"}
@@ -80,6 +82,7 @@ def test_psql_describes_what_it_does_for_postgresql(both):
     assert {command: ours[command] for command, part in others.items() if part not in ours[command]} == {}
 
 
+@needs_version_15
 def test_relations_have_postgresql_s_rows_and_types(both):
     own = f"(SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE nspname IN {OURS} AND relkind IN ('r', 'v', 'm'))"
     assert not differences(both, [
@@ -121,6 +124,7 @@ def test_relations_have_postgresql_s_rows_and_types(both):
     assert len(found) > 70 and found == {name: wanted.get(name) for name in found}
 
 
+@needs_version_15
 def test_functions_and_casts_answer_as_postgresql_does(both):
     assert not differences(both, ["SELECT " + text for text in [
         "current_user, session_user, user, current_role, current_catalog, current_database(), current_schema, current_schemas(true), current_schemas(false)",
@@ -232,7 +236,7 @@ def test_the_queries_of_grafana_metabase_dbeaver_and_jdbc(both):
     in_path = f"""quote_ident(table_schema) IN (SELECT CASE WHEN trim(p[k]) = '"$user"' THEN user ELSE trim(p[k]) END
         FROM generate_series(array_lower({path}, 1), array_upper({path}, 1)) AS k, {path} p)"""
     grafana = [
-        "SELECT current_setting('server_version_num')::int / 10000", "SELECT extversion FROM pg_extension WHERE extname = 'timescaledb'",
+        "SELECT current_setting('server_version_num')::int / 10000 >= 15", "SELECT extversion FROM pg_extension WHERE extname = 'timescaledb'",
         f"""SELECT CASE WHEN {in_path} THEN quote_ident(table_name) ELSE quote_ident(table_schema) || '.' || quote_ident(table_name) END FROM information_schema.tables
             WHERE quote_ident(table_schema) IN {OURS} AND table_name <> 'counts' ORDER BY CASE WHEN {in_path} THEN 0 ELSE 1 END, 1""",
         *(f"""SELECT quote_ident(column_name), data_type FROM information_schema.columns WHERE CASE WHEN array_length(parse_ident('{name}'), 1) = 2

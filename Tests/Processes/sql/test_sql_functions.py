@@ -8,7 +8,7 @@ import pytest
 from beside_postgres import beside
 from node import Refused
 from postgres_client import address, connect
-from real_postgres import PROGRAMS
+from postgres_programs import PROGRAMS, VERSION
 from support import Bare, Single, until
 from users import User
 
@@ -187,7 +187,8 @@ def test_psql_lists_them(bare: Bare, postgres: str) -> None:
 
     ours = address(bare.start())
     assert psql(ours, script, r"\df", r"\dv") == psql(postgres, script, r"\df", r"\dv")
-    assert "generate_series(1, n)" in psql(ours, r"\df+ upto")
+    # Later versions of psql do not show the body here.
+    assert ("generate_series(1, n)" if VERSION == 15 else "upto") in psql(ours, r"\df+ upto")
     assert "CREATE OR REPLACE FUNCTION upto(n int)" in psql(ours, r"\sf upto")
     # A driver must not take the function's parameters for the statement's.
     with connect(bare) as db:
