@@ -134,9 +134,10 @@ def test_state_that_fills_the_disk_asks_for_more_nodes(bare: Bare) -> None:
 @pytest.mark.long
 def test_overload_asks_for_more_nodes_and_a_view_that_is_set_aside_is_explained(bare: Bare) -> None:
     bare.start().sql(f"CREATE TABLE t (id int) WITH (partitions = 16); CREATE MATERIALIZED VIEW v AS SELECT max({slow('id::text', 100_000)}) FROM t")
+    # Later, this statement would wait for a backlog that is the larger, the slower the machine is.
+    bare.sql("CREATE MATERIALIZED VIEW other AS SELECT count(*) FROM t")
     with Traffic(lambda number: bare.append("t", [{"id": 100_000 + number * 100 + id} for id in range(100)]), each_second=40):
         assert named(bare, "v", "operator")["helps"] == "nodes"
         until("a call for more nodes", lambda: metric(bare, "nodes_needed") > 1)
-        bare.sql("CREATE MATERIALIZED VIEW other AS SELECT count(*) FROM t")
         until("a view that is set aside", lambda: any(row["cause"] == "build" for row in bare.sql("EXPLAIN WHY v")))
         assert "md5" in named(bare, "v", "operator")["subject"]
