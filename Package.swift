@@ -34,25 +34,25 @@ let package = Package(
         .library(name: "DataprismKit", targets: ["DataprismKit"]),
     ],
     dependencies: [
-        .package(url: "https://github.com/apple/swift-argument-parser.git", from: "1.8.2"),
-        .package(url: "https://github.com/apple/swift-configuration.git", from: "1.4.0", traits: ["JSON", "YAML"]),
-        .package(url: "https://github.com/apple/swift-http-types.git", from: "1.8.0", traits: []),
-        .package(url: "https://github.com/apple/swift-log.git", from: "1.16.2"),
-        .package(url: "https://github.com/apple/swift-nio.git", from: "2.101.2"),
-        .package(url: "https://github.com/apple/swift-nio-ssl.git", from: "2.37.6"),
-        .package(url: "https://github.com/hummingbird-project/hummingbird.git", from: "2.28.1"),
-        .package(url: "https://github.com/jpsim/Yams", from: "6.2.2"),
-        .package(url: "https://github.com/swift-server/async-http-client.git", from: "1.37.0"),
-        .package(url: "https://github.com/swift-server/swift-service-lifecycle.git", from: "2.13.0"),
+        .package(url: "https://github.com/apple/swift-argument-parser.git", exact: "1.8.2"),
+        .package(url: "https://github.com/apple/swift-configuration.git", exact: "1.4.0", traits: ["JSON", "YAML"]),
+        .package(url: "https://github.com/apple/swift-http-types.git", exact: "1.8.0", traits: []),
+        .package(url: "https://github.com/apple/swift-log.git", exact: "1.16.2"),
+        .package(url: "https://github.com/apple/swift-nio.git", exact: "2.101.2"),
+        .package(url: "https://github.com/apple/swift-nio-ssl.git", exact: "2.37.6"),
+        .package(url: "https://github.com/hummingbird-project/hummingbird.git", exact: "2.28.1"),
+        .package(url: "https://github.com/jpsim/Yams", exact: "6.2.2"),
+        .package(url: "https://github.com/swift-server/async-http-client.git", exact: "1.37.0"),
+        .package(url: "https://github.com/swift-server/swift-service-lifecycle.git", exact: "2.13.0"),
     ],
     targets: [
         .systemLibrary(name: "CSQLite", pkgConfig: "sqlite3", providers: [.apt(["libsqlite3-dev"])]),
         .systemLibrary(name: "CZstd", pkgConfig: "libzstd", providers: [.apt(["libzstd-dev"])]),
         .systemLibrary(name: "CZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
         .systemLibrary(name: "CXXHash", pkgConfig: "libxxhash", providers: [.apt(["libxxhash-dev"])]),
-        .systemLibrary(name: "CRdkafka", pkgConfig: "rdkafka", providers: [.apt(["librdkafka-dev"])]),
+        .systemLibrary(name: "CRdkafka", providers: [.apt(["librdkafka-dev"])]),
         .systemLibrary(name: "CUTF8Proc", providers: [.apt(["libutf8proc-dev"])]),
-        .systemLibrary(name: "CPgQuery", providers: [.apt(["libpg-query-dev", "libprotobuf-c-dev"])]),
+        .systemLibrary(name: "CPgQuery", providers: [.apt(["libprotobuf-c-dev"])]),
         .systemLibrary(name: "CNghttp2", pkgConfig: "libnghttp2", providers: [.apt(["libnghttp2-dev"])]),
         .systemLibrary(name: "CPQ", providers: [.apt(["libpq-dev"])]),
         .systemLibrary(name: "CMariaDB", pkgConfig: "libmariadb", providers: [.apt(["libmariadb-dev"])]),
@@ -85,6 +85,7 @@ let package = Package(
             cxxSettings: [.unsafeFlags(["-O3", "-std=c++17"])],
             linkerSettings: [.linkedLibrary("re2"), .linkedLibrary("stdc++")]
         ),
+        .target(name: "Integers"),
         .target(
             name: "Log", dependencies: ["CFutex", "CMalloc", "CRdkafka", "CSQLite", "CZstd", "CXXHash"],
             swiftSettings: strict),
@@ -101,7 +102,9 @@ let package = Package(
         .target(
             name: "Lake", dependencies: ["Log", "Dataflow", "Reading", "CParquet", "CXXHash", "CZstd"],
             swiftSettings: strict + unchecked),
-        .target(name: "SQL", dependencies: ["Dataflow", "CPgQuery"], swiftSettings: strict),
+        .target(
+            name: "SQL", dependencies: ["Dataflow", "CPgQuery"], swiftSettings: strict,
+            linkerSettings: [.unsafeFlags(["-L", Context.packageDirectory + "/Sources/CPgQuery/.build"])]),
         .target(
             name: "Cluster",
             dependencies: [
@@ -267,6 +270,7 @@ let package = Package(
                 "Connectors", "Session", "SystemTables", "Coordination", "Dataflow", "Log", "Simulation",
                 .product(name: "Logging", package: "swift-log"),
             ], swiftSettings: strict + plain),
+        .target(name: "TestWidth", path: "Tests/TestWidth"),
         .target(name: "SQLiteTiming", dependencies: ["CSQLite"], path: "Tests/SQLiteTiming"),
         .testTarget(
             name: "LogTests", dependencies: ["Log", "CRdkafka", "CSQLite", "SQLiteTiming"], swiftSettings: strict),
@@ -295,6 +299,32 @@ let package = Package(
     ]
 )
 
+/// Our packages depend on these. They are pinned too, so that every clone builds the same code.
+let indirect: [(name: String, version: Version, product: String)] = [
+    ("swift-algorithms", "1.2.1", "Algorithms"),
+    ("swift-asn1", "1.7.4", "SwiftASN1"),
+    ("swift-async-algorithms", "1.1.4", "AsyncAlgorithms"),
+    ("swift-atomics", "1.3.0", "Atomics"),
+    ("swift-certificates", "1.21.1", "X509"),
+    ("swift-collections", "1.6.0", "DequeModule"),
+    ("swift-crypto", "4.5.2", "Crypto"),
+    ("swift-distributed-tracing", "1.7.3", "Tracing"),
+    ("swift-http-structured-headers", "1.7.0", "RawStructuredFieldValues"),
+    ("swift-metrics", "2.13.0", "Metrics"),
+    ("swift-nio-extras", "1.35.2", "NIOExtras"),
+    ("swift-nio-http2", "1.46.0", "NIOHTTP2"),
+    ("swift-nio-transport-services", "1.28.0", "NIOTransportServices"),
+    ("swift-numerics", "1.1.1", "RealModule"),
+    ("swift-service-context", "1.5.1", "ServiceContextModule"),
+    ("swift-system", "1.8.1", "SystemPackage"),
+]
+for pin in indirect {
+    package.dependencies.append(.package(url: "https://github.com/apple/\(pin.name).git", exact: pin.version))
+    // SwiftPM warns of a package that no target uses. This use never applies.
+    package.targets.first { $0.name == "Node" }?.dependencies
+        .append(.product(name: pin.product, package: pin.name, condition: .when(platforms: [.wasi])))
+}
+
 // A package that depends on this one sees only the kit, so it fetches and builds nothing else. SwiftPM reads the manifest
 // of a dependency at "/" while it resolves versions, and then in its folder of checkouts. The kit is also installed.
 let place = Context.packageDirectory.split(separator: "/")
@@ -307,24 +337,24 @@ if place.isEmpty || isFetched || place.suffix(3) == ["share", "dataprism", "kit"
     package.dependencies = []
 }
 
-// Importing Dataflow imports these four. SwiftPM compiles a module again only if one that it names has changed.
-for target in package.targets {
-    for case .byNameItem(name: "Dataflow", condition: _) in target.dependencies {
-        target.dependencies += ["Values", "Functions", "Plans", "Catalog"]
-    }
+// Every module but the kit imports Integers without saying so.
+for target in package.targets where target.swiftSettings != nil {
+    target.dependencies.append("Integers")
+    target.swiftSettings?.append(.unsafeFlags(["-Xfrontend", "-import-module", "-Xfrontend", "Integers"]))
 }
 
-// The types of Actors hold those of Lake.
-for target in package.targets {
-    for case .byNameItem(name: "Actors", condition: _) in target.dependencies { target.dependencies.append("Lake") }
+// SwiftPM compiles a module again only if one that it names has changed, but types hold those of modules further down.
+// So each module names all our Swift modules below it. The targets are listed from the bottom up.
+var modulesBelow: [String: Set<String>] = [:]
+for target in package.targets where target.swiftSettings != nil {
+    var named: Set<String> = []
+    for case .byNameItem(let name, _) in target.dependencies where modulesBelow[name] != nil { named.insert(name) }
+    let all = named.union(named.flatMap { modulesBelow[$0] ?? [] })
+    modulesBelow[target.name] = all
+    target.dependencies += all.subtracting(named).sorted().map { .byName(name: $0) }
 }
 
-// Those of Coordination hold those of Control and Jobs.
-for target in package.targets {
-    for case .byNameItem(name: "Coordination", condition: _) in target.dependencies {
-        target.dependencies += ["Control", "Jobs"]
-    }
-}
+for target in package.targets where target.isTest { target.dependencies.append("TestWidth") }
 
 // SwiftPM links all test targets into one program. scripts/quick names the only ones that it wants built.
 if let wanted = Context.environment["DATAPRISM_TESTS"]?.split(separator: ",") {

@@ -65,9 +65,11 @@ extension Delta {
     var longestText: Int {
         columns.reduce(0) { sum, column in
             guard column.type.storage == .bytes else { return sum }
-            return sum
-                + column.withText { ends, _ in Int((0..<column.count).reduce(0) { max($0, ends[$1 &+ 1] &- ends[$1]) })
-                }
+            var longest = 0
+            column.withText { ends, _ in
+                for row in 0..<column.count { longest = max(longest, Int(ends[row &+ 1] &- ends[row])) }
+            }
+            return sum + longest
         }
     }
 }

@@ -24,7 +24,8 @@ enum RangeOffset {
             order = result
         case (.time(let value), .time(let base), .interval(let distance)):
             // Days and months do not change a time of day.
-            let limit = Int128(base) + (subtracts ? -1 : 1) * Int128(distance.microseconds)
+            let step = Int128(distance.microseconds)
+            let limit = Int128(base) + (subtracts ? -step : step)
             order = Int128(value) < limit ? -1 : Int128(value) > limit ? 1 : 0
         case (.interval(let value), .interval(let base), .interval(let distance)):
             let limit = base.span + (subtracts ? -distance.span : distance.span)
