@@ -326,7 +326,7 @@ extension CatalogState: Codable {
 }
 
 /// One step of a change of the catalog. All steps of a change are accepted together, and take effect at one epoch.
-package enum CatalogOperation: Hashable, Sendable, Codable {
+package indirect enum CatalogOperation: Hashable, Sendable, Codable {
     /// It may read what earlier steps have created.
     case create(Deployment)
     /// Dependents first.

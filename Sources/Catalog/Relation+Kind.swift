@@ -1,6 +1,6 @@
 extension Relation {
     /// What it is. See `docs/decisions/0104-catalog-items.md`.
-    package enum Kind: Hashable, Sendable {
+    package indirect enum Kind: Hashable, Sendable {
         case table(TableSchema)
         case alert(Alert, states: TableSchema)
         case recordedFunction(RecordedFunction, answers: TableSchema)

@@ -1,6 +1,6 @@
 /// One compiled CREATE statement, as a control record carries it. Nodes execute it and never plan.
 package struct Deployment: Hashable, Sendable, Codable {
-    package var relation: Relation
+    @Indirect package var relation: Relation
     /// The new nodes; empty for an inlined view.
     package var graph: Graph
     /// Whether a table leaves out the records that its topic has already. nil for no.

@@ -51,7 +51,7 @@ package struct Release: Hashable, Sendable, Codable {
         package var statement: String
         package var owner: String?
         /// The relation as it was, while it waits to be built again after an amendment. nil at all other times.
-        package var outdated: Relation?
+        @Indirect package var outdated: Relation?
         /// A sink as it was when the release dropped it. With this it goes on where it stopped.
         package var stopped: Deployment?
         /// For a recorded function: ``Relation/questionDigests``. Its answers outlive the release.

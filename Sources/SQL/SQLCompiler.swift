@@ -44,7 +44,7 @@ package struct ParsedStatement: Sendable {
 }
 
 /// The meaning of a statement.
-package enum BoundStatement: Sendable {
+package indirect enum BoundStatement: Sendable {
     case create(Deployment, ifNotExists: Bool)
     /// There is nothing to do: a CREATE … IF NOT EXISTS for an existing name, or a DROP IF EXISTS for a missing one.
     case nothing(notice: String)

@@ -5,7 +5,7 @@ package import Log
 ///
 /// `author` is the life that appended the record. If that life has ended when the record is folded, the record is
 /// refused. So nothing counts that a removed node still appends.
-package enum ClusterRecord: Hashable, Sendable {
+package indirect enum ClusterRecord: Hashable, Sendable {
     case found(Found)
     case join(Join)
     case admit(Admit)

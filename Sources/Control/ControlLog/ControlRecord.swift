@@ -9,7 +9,7 @@ package import Log
 /// (``ControlState``) accepts it only if that is still true. So of two records with the same expectation, the first one
 /// wins on every node. The encoding is a stored format: kinds and keys are never renamed, and unknown kinds are skipped
 /// and reported.
-package enum ControlRecord: Hashable, Sendable {
+package indirect enum ControlRecord: Hashable, Sendable {
     case change(Change)
     case suspend(Suspend)
     case resume(Resume)

@@ -17,10 +17,10 @@ package struct ControlState: Sendable {
     /// A hash of the effects of all accepted records, in order.
     package private(set) var hash: UInt64 = 0
     /// Nodes, leadership and placement.
-    package private(set) var cluster = ClusterState()
+    @Indirect package private(set) var cluster = ClusterState()
     /// The offset of the next record to fold.
     package private(set) var nextOffset: Int64 = 0
-    package private(set) var catalog = CatalogState()
+    @Indirect package private(set) var catalog = CatalogState()
     package private(set) var access: Access = Access()
     /// All nodes deployed, in order of deployment, which is a topological one.
     package var nodes: [GraphNode] { catalog.nodes }

@@ -39,7 +39,7 @@ package struct GraphNode: Hashable, Sendable, Codable {
 }
 
 /// What a node does. Column numbers refer to its input; for a join, to the named side.
-package enum OperatorKind: Hashable, Sendable, Codable {
+package indirect enum OperatorKind: Hashable, Sendable, Codable {
     /// The accepted records of a table. The columns are ``TableSchema/sourceColumns``: the declared ones, then
     /// `_partition` (integer), `_offset` (bigint), `_append_time` (timestamp) and, for some tables, the place in the
     /// request (integer). A tombstone of an upsert table is a row of weight −1 with its key columns set. See

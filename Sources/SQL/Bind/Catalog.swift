@@ -3,7 +3,7 @@ package import Dataflow
 /// What one statement is bound against: the replicated state, what its client may see of that, and how it is compiled.
 @dynamicMemberLookup
 package struct Catalog: CatalogView, Equatable {
-    package var state: CatalogState
+    @Indirect package var state: CatalogState
     /// A node that lacks the operators and types of this release.
     package var olderNode: String?
     /// What is known of a relation's rows.
