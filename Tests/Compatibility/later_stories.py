@@ -407,6 +407,8 @@ def positions(story: Story, sides: list[str]) -> None:
             write(turn)
             if turn == 2:
                 story.do("snapshot")
+        for name in sides:
+            player.sides[name].settle()
         player.kill()
     story.keep()
 

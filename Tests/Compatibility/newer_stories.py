@@ -4,6 +4,7 @@ import base64
 import json
 from collections.abc import Callable
 
+from contents import need
 from later_stories import fold
 from sides import STORED_HOST, Lake, Service
 from steps import Mismatch, wait_for
@@ -147,8 +148,8 @@ CREATE TABLE sales ({SALES}) WITH (partitions = 2);
 CREATE MATERIALIZED VIEW sold AS SELECT * FROM sales;
 CREATE CONNECTION lake WITH (connector = 'iceberg', endpoint = 'http://{STORED_HOST}:{Lake.stored_port}', access_key_id = 'id',
     secret_access_key = 'env:DATAPRISM_SECRET_LAKE');
-CREATE SINK stock_out FROM stock WITH ({OFTEN}, path = 's3://b/stock', snapshots_kept = 100);
-CREATE SINK sales_out FROM sales WITH ({OFTEN}, path = 's3://b/sales', snapshots_kept = 100);
+CREATE SINK stock_out FROM stock WITH ({OFTEN}, path = 's3://b/stock', snapshots_kept = 100, partition_by = 'bucket(2, id)');
+CREATE SINK sales_out FROM sales WITH ({OFTEN}, path = 's3://b/sales', snapshots_kept = 100, partition_by = 'day');
 """)
         change(0)
         wait_for(lambda: " ".join(table for table in ("stock", "sales") if f"{table}/metadata/version-hint.text" not in lake.bucket.objects))
@@ -168,6 +169,8 @@ CREATE SINK sales_out FROM sales WITH ({OFTEN}, path = 's3://b/sales', snapshots
         arrived("stock_in")
         wait_for(lambda: "" if lake.refused else "the sink has begun no batch")
         story.freeze(lake.lock)
+        metadata = "".join(path.read_text() for path in story.kept.rglob("*.metadata.json"))
+        need("partitions and identifier fields", all(word in metadata for word in ("bucket[2]", "identity", "identifier-field-ids")))
 
         story.do("execute", "ALTER SOURCE stock_behind RESUME")
         arrived()
@@ -198,8 +201,9 @@ def recorded(story: Story) -> None:
         story.open(f"""
 CREATE TABLE orders (id integer PRIMARY KEY, n integer, unit text) WITH (partitions = 2);
 CREATE CONNECTION sizes WITH (connector = 'api', base_url = 'http://{STORED_HOST}:{Service.stored_port}');
-CREATE FUNCTION size(n integer, unit text) RETURNS jsonb RECORDED WITH (connection = 'sizes', url = '/{{n}}?unit={{unit}}', result = 'size');
+CREATE FUNCTION size(n integer, unit text) RETURNS jsonb RECORDED WITH (connection = 'sizes', url = '/{{n}}?unit={{unit}}', result = 'size', daily_calls = 1000);
 CREATE MATERIALIZED VIEW sized AS SELECT id, size(n, unit) FROM orders;
+CREATE MATERIALIZED VIEW not_large AS SELECT id FROM orders o WHERE NOT EXISTS (SELECT FROM sized s WHERE s.id = o.id AND (size->>'value')::integer > 260);
 """)
         story.do("write", "Service", list(range(16)))
         order(range(8))
@@ -209,11 +213,13 @@ CREATE MATERIALIZED VIEW sized AS SELECT id, size(n, unit) FROM orders;
         waiting(0)
         order(range(16, 18))
         waiting(2)
+        # The rows that wait are held back.
+        expect(story, [], "query", "SELECT id FROM not_large WHERE id >= 16")
         story.do("snapshot")
         story.queries = ["TABLE orders"]
         story.freeze(lambda: story.do("write", "Service", list(range(16, 20))))
 
-        story.queries += ["TABLE sized", "SELECT count(*) AS n FROM sized.dead", "SELECT n, unit, result, error IS NULL AS is_fine, version FROM size"]
+        story.queries += ["TABLE sized", "TABLE not_large", "SELECT count(*) AS n FROM sized.dead", "SELECT n, unit, result, error IS NULL AS is_fine, version FROM size"]
         waiting(0)
         story.ask()
         order(range(20, 34))

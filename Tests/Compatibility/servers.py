@@ -7,6 +7,7 @@ import tempfile
 from collections.abc import Iterator
 
 from sides import COLUMNS, STORED_HOST, Side, lines
+from steps import wait_for
 
 # isort: split
 import brokers
@@ -24,11 +25,12 @@ class Kafka(Side):
 
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:
-        broker = kafka.Broker(str(self.folder / "broker")).start()
+        is_new = not (self.folder / "broker").exists()
+        self.broker = broker = kafka.Broker(str(self.folder / "broker")).start()
         self.port, self.environment = broker.port, {"LD_LIBRARY_PATH": kafka.install()}
         self.settings: dict[str, object] = {"bootstrap.servers": broker.address, "logger": kafka.QUIET}
         try:
-            if not self.batches:
+            if is_new:
                 admin = AdminClient(self.settings)
                 admin.create_topics([NewTopic("clicks", 3, 1)])["clicks"].result()
             yield
@@ -132,32 +134,57 @@ class Tables(Side):
 
 
 class Postgres(Tables):
-    """Each server has the same identifier and the same slot. The stored position is in the second file of its write-ahead log."""
+    """A new server of any version passes for the one that the release has read.
+
+    It has the same identifier. Its objects are created in the same order, so they have the same ids. Its publication comes from a
+    transaction with the same number. Its slot stands between the last commit and the stored position, in the second file of its write-ahead log.
+    """
 
     stored_port = 5432
     statements = Tables.sources("postgres", "dataprism") + """CREATE SOURCE polled (id bigint PRIMARY KEY, note text)
         WITH (connection = 'shop', table = 'events', cursor = 'id', overlap = '0', interval = '100 milliseconds');"""
+    # No version of initdb uses so many transactions.
+    FIRST_TRANSACTION = 2000
 
     def next_file(self) -> None:
         self.db("SELECT pg_logical_emit_message(false, 'filler', '')", "SELECT pg_switch_wal()")
 
+    def skip_to(self, transaction: int) -> None:
+        self.db(f"DO $$ BEGIN WHILE txid_current() < {transaction - 1} LOOP COMMIT; END LOOP; END $$")
+
+    def settle(self) -> None:
+        """A source confirms only what it has stored. So its position then lies behind `end`."""
+        [(end,)] = self.db("SELECT pg_current_wal_lsn()::text")
+        self.db("SELECT pg_logical_emit_message(true, 'filler', '')")
+        query = f"SELECT slot_name, p.xmin::text FROM pg_replication_slots JOIN pg_publication p ON pubname = slot_name WHERE confirmed_flush_lsn > '{end}'"
+        wait_for(lambda: "" if self.db(query) else f"the source has not confirmed {end}")
+        (self.folder / "slot").write_text(" ".join([*self.db(query)[0], end]))
+
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:
-        slot = self.folder / "slot"
-        with database("postgres") as self.db:
+        # Autovacuum would take numbers of transactions.
+        with database("postgres", autovacuum="off") as self.db:
             self.port = self.db.port
             self.db("ALTER FUNCTION pg_control_system RENAME TO true_control_system",
                     "CREATE FUNCTION pg_control_system() RETURNS TABLE (system_identifier bigint) LANGUAGE sql AS 'SELECT 7000000000000000001'", self.TABLE)
             if self.batches:
-                name = slot.read_text()
-                self.db(f"CREATE PUBLICATION {name} FOR TABLE events WITH (publish_via_partition_root)",
-                        f"CREATE PUBLICATION {name}_inserts WITH (publish = 'insert, truncate', publish_via_partition_root)",
-                        f"SELECT pg_create_logical_replication_slot('{name}', 'pgoutput')")
-                self.insert_again()
+                self.imitate(*(self.folder / "slot").read_text().split())
+            else:
+                self.skip_to(self.FIRST_TRANSACTION)
                 self.next_file()
-            self.next_file()
             yield
-            slot.write_text(self.db("SELECT slot_name FROM pg_replication_slots")[0][0])
+
+    def imitate(self, name: str, transaction: str = "0", end: str | None = None) -> None:
+        """The archive of e899b76 has only the slot's name."""
+        self.skip_to(int(transaction))
+        self.db(f"CREATE PUBLICATION {name} WITH (publish_via_partition_root)",
+                f"CREATE PUBLICATION {name}_inserts WITH (publish = 'insert, truncate', publish_via_partition_root)",
+                f"ALTER PUBLICATION {name} ADD TABLE events", f"SELECT pg_create_logical_replication_slot('{name}', 'pgoutput')")
+        self.insert_again()
+        self.next_file()
+        self.next_file()
+        if end:
+            self.db(f"SELECT pg_replication_slot_advance('{name}', '{end}')")
 
 
 class MySQL(Tables):

@@ -49,6 +49,9 @@ class Side:
     def send(self, ids: list[int]) -> None:
         """Nothing, for a side that answers from `batches`."""
 
+    def settle(self) -> None:
+        """Its sources have all rows, and their node is about to be killed."""
+
     def keep(self) -> None:
         """Its folder is about to be copied into an archive."""
 

@@ -44,6 +44,7 @@ VIEWS = {
     "ranks": """SELECT id, rank() OVER w AS place, dense_rank() OVER w AS dense, percent_rank() OVER w AS share, cume_dist() OVER w AS up_to
         FROM items WINDOW w AS (PARTITION BY kind ORDER BY price)""",
     "bid_ranks": "SELECT id, rank() OVER (PARTITION BY bidder ORDER BY price DESC) AS place, ntile(3) OVER (PARTITION BY item ORDER BY id) AS third FROM bids",
+    "last_known": "SELECT id, lag(item) IGNORE NULLS OVER (PARTITION BY page ORDER BY id) AS item FROM clicks",
     "arrivals": "SELECT price, row_number() OVER (PARTITION BY bidder ORDER BY item) AS place FROM bids",
     "window_steps": """SELECT item, window_start, n - lag(n) OVER (PARTITION BY item ORDER BY window_start) AS more
         FROM (SELECT item, window_start, count(*) AS n FROM tumble(bids, at, INTERVAL '10 minutes') GROUP BY 1, 2) counts""",
@@ -70,6 +71,10 @@ VIEWS = {
     "keyed_ranges": "SELECT i.id, b.id AS band FROM items i JOIN bands b ON b.kind = i.kind AND i.price BETWEEN b.low AND b.high",
     "overlapping": "SELECT a.id, b.id AS other FROM bands a JOIN bands b ON int4range(a.low, a.high) && int4range(b.low, b.high) AND a.id < b.id",
     "any_pairs": "SELECT c.id, b.id AS band FROM clicks c JOIN bands b ON (c.id + b.low) % 17 = 0",
+    "either": "SELECT i.id, b.id AS band FROM items i JOIN bands b ON b.item = i.id OR b.low = i.price",
+    "elements": "SELECT c.id, b.id AS band FROM clicks c JOIN bands b ON c.item = ANY (ARRAY[b.item, b.low])",
+    "latest_asks": "SELECT b.id, a.id AS ask FROM bids b, LATERAL (SELECT id FROM asks WHERE item = b.item AND at <= b.at ORDER BY at DESC LIMIT 1) a",
+    "outbid": "SELECT id FROM asks a WHERE EXISTS (SELECT FROM bids b WHERE b.item = a.item AND b.price > a.price)",
     "nearest": "SELECT b.id, a.id AS ask FROM bids b ASOF JOIN asks a ON a.item = b.item AND b.at >= a.at",
     "nearest_next": "SELECT b.id, a.id AS ask FROM bids b ASOF LEFT JOIN asks a ON a.item = b.item AND b.at < a.at",
     "nearest_bands": "SELECT a.id, b.id AS band FROM asks a ASOF LEFT JOIN bands b ON b.item = a.item AND a.at >= b.since",
@@ -100,6 +105,7 @@ VIEWS = {
     "item_hops": """SELECT item, window_end, count(DISTINCT bidder) AS bidders, max(price) AS most
         FROM hop(bids, at, INTERVAL '10 minutes', INTERVAL '30 minutes') GROUP BY item, window_end""",
     "summed_hops": "SELECT window_start, sum(price) AS total, min(price) AS least FROM hop(asks, at, INTERVAL '4 minutes', INTERVAL '12 minutes') GROUP BY window_start",
+    "growing": "SELECT window_start, window_end, sum(price) AS total FROM cumulate(asks, at, INTERVAL '10 minutes', INTERVAL '1 hour') GROUP BY 1, 2",
     "band_hops": "SELECT window_start, count(DISTINCT kind) AS kinds FROM hop(bands, since, INTERVAL '20 minutes', INTERVAL '1 hour') GROUP BY window_start",
     "closed_hops": """SELECT window_start, count(DISTINCT item) AS items FROM hop(asks, at, INTERVAL '5 minutes', INTERVAL '15 minutes')
         GROUP BY window_start EMIT ON WINDOW CLOSE""",
@@ -125,6 +131,7 @@ VIEWS = {
     "open_bids": "SELECT id FROM bids WHERE due > now()",
     "due_items": "SELECT id, name FROM items WHERE due <= now()",
     "due_soon": "SELECT kind, count(*) AS n, max(price) AS most FROM items WHERE due BETWEEN now() - INTERVAL '1 day' AND now() + INTERVAL '2 days' GROUP BY kind",
+    "due_or_dear": "SELECT id, CASE WHEN due <= now() THEN 'due' ELSE 'open' END AS state FROM bids WHERE due > now() - INTERVAL '1 day' OR price > 80",
     "today": "SELECT max(due) AS day FROM bids WHERE due <= now()",
 }
 # These come later. They read the old views, or have operators in common with them.

@@ -7,6 +7,7 @@ If its sources read something, `sides` has that (`sides.py`). It may also have `
 import collections
 import contextlib
 import csv
+import hashlib
 import http.client
 import http.server
 import json
@@ -61,13 +62,30 @@ def library(path: pathlib.Path, source: str) -> str:
     return str(path)
 
 
+def detour() -> str:
+    """Returns the library of `DETOUR`. All runs share it."""
+    path = HERE.parent.parent / ".build-compatibility" / f"detour-{hashlib.sha256(DETOUR.encode()).hexdigest()[:16]}.so"
+    if not path.exists():
+        path.parent.mkdir(exist_ok=True)
+        os.replace(library(path.with_suffix(f".{os.getpid()}"), DETOUR), path)
+    return str(path)
+
+
+def attempts() -> Iterator[None]:
+    """Yields until `WAIT_SECONDS` are over. The pauses grow, because each attempt costs the node CPU."""
+    began = time.monotonic()
+    yield
+    while (waited := time.monotonic() - began) < WAIT_SECONDS:
+        time.sleep(min(0.05 + waited / 4, 2))
+        yield
+
+
 def wait_for(complaint) -> None:
     """Waits until the function has nothing to complain of."""
-    end = time.monotonic() + WAIT_SECONDS
-    while found := complaint():
-        if time.monotonic() > end:
-            raise Mismatch(f"after {WAIT_SECONDS} s: {found}")
-        time.sleep(0.1)
+    for _ in attempts():
+        if not (found := complaint()):
+            return
+    raise Mismatch(f"after {WAIT_SECONDS} s: {found}")
 
 
 def difference(expected: list[str], found: list[str]) -> str:
@@ -138,10 +156,11 @@ def fold(sink: str, changes: list[dict[str, str]], key: list[str]) -> list[str]:
 class Player(Node):
     """A node in the folder of an archive. Each kind of step is a method; what it returns is compared."""
 
-    def __init__(self, folder: pathlib.Path, server: Server, preload: str, workers: int, tokens: list[str]) -> None:
+    def __init__(self, folder: pathlib.Path, server: Server, workers: int, tokens: list[str]) -> None:
         # Snapshots come only where a step asks for one.
         super().__init__(str(folder / "data"), None, workers=workers, environment={
-            "DATAPRISM_SNAPSHOT_INTERVAL": "3600", "LD_PRELOAD": preload, "TEST_SERVER_PORT": str(server.server_port)})
+            "DATAPRISM_SNAPSHOT_INTERVAL": "3600", "LD_PRELOAD": detour(), "TEST_SERVER_PORT": str(server.server_port),
+            "DATAPRISM_POSTGRES": "off", "AWS_EC2_METADATA_DISABLED": "true"})
         self.folder, self.server, self.tokens = folder, server, list(tokens)
         self.binary = os.path.abspath(binary())
         self.sides: dict[str, Side] = {}
@@ -192,14 +211,13 @@ class Player(Node):
 
     def post(self, path: str, body: str, headers: dict[str, str] | None = None) -> str:
         """The answer, once it is more than "try again"."""
-        end = time.monotonic() + WAIT_SECONDS
-        while True:
+        for _ in attempts():
             status, _, answer = self.request("POST", path, body.encode(), headers, timeout=WAIT_SECONDS)
             if status == 200:
                 return answer.decode()
-            if status not in (503, 504) or time.monotonic() > end:
-                raise Mismatch(f"{body[:200]} is answered {status}: {answer.decode()}")
-            time.sleep(0.1)
+            if status not in (503, 504):
+                break
+        raise Mismatch(f"{body[:200]} is answered {status}: {answer.decode()}")
 
     def status(self) -> dict:
         return json.loads(self.request("GET", "/status")[2])
@@ -260,7 +278,7 @@ class Player(Node):
 
     def as_user(self, authorization: str, statement: str) -> list[str]:
         self.rows("SELECT 1")
-        status, _, answer = self.request("POST", "/sql", statement.encode(), {"Authorization": authorization})
+        status, _, answer = self.request("POST", "/sql", statement.encode(), {"Authorization": authorization}, timeout=WAIT_SECONDS)
         return [f"status: {status}", *(sorted(answer.decode().splitlines()) if status == 200 else [])]
 
     def resumes(self, view: str, token: str, rows: list[str]) -> None:
@@ -294,6 +312,17 @@ class Player(Node):
         ended = subprocess.run([self.binary, "release", "apply", "project", "--url", self.url, *flags], cwd=self.folder, capture_output=True,
                                timeout=WAIT_SECONDS, env=os.environ | ({"DATAPRISM_TOKEN": self.token} if self.token else {}))
         return [f"exit code: {ended.returncode}"]
+
+    def runs(self, command: str, text: str) -> list[str]:
+        """Runs a command of the CLI, which must print this text."""
+        ended = subprocess.run([self.binary, *command.split()], cwd=self.folder, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+                               timeout=WAIT_SECONDS, env=self.environment | {"DATAPRISM_URL": self.url, "DATAPRISM_TOKEN": self.token or ""})
+        if text not in ended.stdout:
+            raise Mismatch(f"dataprism {command} does not print '{text}', but: {ended.stdout}")
+        return [f"exit code: {ended.returncode}"]
+
+    def explains(self, query: str, text: str) -> None:
+        wait_for(lambda: "" if text in (plan := self.post("/sql", f"EXPLAIN {query}")) else f"the plan of {query} lacks '{text}': {plan}")
 
     def logged(self, topic: str, text: str) -> list[str]:
         """How many records of a topic with one partition have this text."""
@@ -354,7 +383,7 @@ def play(archive: pathlib.Path, workers: int, corrections: dict) -> int:
             path.rename(folder / "taken" / path.name)
         wrong = []
         with Server(story["requests"]) as server:
-            player = Player(folder, server, library(folder / "detour.so", DETOUR), workers, story["tokens"])
+            player = Player(folder, server, workers, story["tokens"])
             player.configure(story.get("settings", {}))
             if "plugin" in story:
                 player.load(story["plugin"])
@@ -375,7 +404,3 @@ def play(archive: pathlib.Path, workers: int, corrections: dict) -> int:
         if wrong:
             raise Mismatch("\n  ".join([f"{len(wrong)} answers differ", *wrong[:10]]))
         return sum(step["answer"] is not None for step in story["steps"])
-
-
-if __name__ == "__main__":
-    print(f"compatibility: {play(pathlib.Path(sys.argv[1]), 3, {})} answers compared")

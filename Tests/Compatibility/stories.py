@@ -17,8 +17,11 @@ import tarfile
 import tempfile
 import uuid
 
+from engine_stories import ENGINE_STORIES
 from later_stories import LATER_STORIES
+from log_stories import LOG_STORIES
 from newer_stories import NEWER_STORIES
+from rights_stories import RIGHTS_STORIES
 from state_stories import STATE_STORIES
 from steps import DETOUR, HERE, STORED_SERVER, Mismatch, Player, Server, library, wait_for
 from story import Story
@@ -410,7 +413,7 @@ def suspended(story: Story, is_trimmed: bool = False) -> None:
 
 
 STORIES = {"tables": tables, "sinks": sinks, "suspended": suspended, "suspended_trimmed": lambda story: suspended(story, True),
-           **LATER_STORIES, **NEWER_STORIES, **STATE_STORIES}
+           **LATER_STORIES, **NEWER_STORIES, **STATE_STORIES, **ENGINE_STORIES, **LOG_STORIES, **RIGHTS_STORIES}
 
 
 def neutral(member: tarfile.TarInfo) -> tarfile.TarInfo:
@@ -425,7 +428,7 @@ def main() -> None:
             folder = pathlib.Path(place)
             for inner in ("sinks", "kept"):
                 (folder / inner).mkdir()
-            story = Story(Player(folder, server, library(folder / "detour.so", DETOUR), 2, []), folder / "kept")
+            story = Story(Player(folder, server, 2, []), folder / "kept")
             with watched(story.player):
                 STORIES[name](story)
             (story.kept / "steps.json").write_text(json.dumps(story.stored, indent=1, ensure_ascii=False) + "\n")

@@ -8,7 +8,7 @@ import shutil
 import signal
 from collections.abc import Callable
 
-from steps import DETOUR, Mismatch, Player, library
+from steps import Mismatch, Player, detour
 
 # isort: split
 from snapshots import order, snapshots
@@ -97,7 +97,7 @@ class Story:
         self.keep()
         player.server.room.clear()
         _, *clock = player.environment["LD_PRELOAD"].split(":")
-        player.environment["LD_PRELOAD"] = ":".join([library(player.folder / "detour.so", DETOUR), *clock])
+        player.environment["LD_PRELOAD"] = ":".join([detour(), *clock])
         player.begin("dev", "pipeline.sql")
         for query, rows in before.items():
             if self.do("query", query) != rows:
