@@ -200,6 +200,7 @@ extension Setting {
                 "synchronous_commit", ["on", "off", "local", "remote_write", "remote_apply"],
                 "Has no effect: a commit is always durable."),
             choice("default_with_oids", ["off"], "Rows have no OIDs."),
+            choice("transaction_timeout", ["0"], "There is no such limit. pg_dump 17 turns it off."),
             choice("transform_null_equals", ["off"], "A comparison with NULL is never true."),
             choice("array_nulls", ["on"], "NULL in the text of an array is no value."),
             choice("password_encryption", ["scram-sha-256"], "How passwords are kept."),
