@@ -124,7 +124,8 @@ import Testing
             let replay = Task { try await node.verify("v") }
             await until { await node.lastVerifications()["v"]?.progress == Progress(done: 900, total: 2_000) }
             log.stall(TopicPartition("t", 0), at: nil)
-            #expect(try await replay.value.result == .equal)
+            let result = try await replay.value.result
+            #expect(result == .equal)
         }
     }
 }

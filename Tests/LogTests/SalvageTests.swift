@@ -91,7 +91,9 @@ import Testing
         let whole = try directory.bytes("log.sqlite")
         var (mended, refused) = (0, 0)
         // The heads of pages, and places within them.
-        let places = stride(from: 0, to: whole.count, by: 8192).flatMap { [$0 + 3, $0 + 9, $0 + 4_000, $0 + 8_000] }
+        let places = stride(from: 0, to: whole.count, by: 8192).flatMap { page in
+            [3, 9, 4_000, 8_000].map { page + $0 }
+        }
         for place in places {
             var damaged = whole
             damaged[place] ^= 0x55

@@ -13,7 +13,7 @@ import Testing
     private static let wide = (0..<10_000).map { #""c\#($0)":\#($0)"# }.joined(separator: ",")
 
     /// Lines with what they become: the row's JSON, or nil for a dead letter.
-    private static let cases: [(line: [UInt8], row: String?)] =
+    private static let texts: [(line: String, row: String?)] =
         [
             (
                 #"{"id":9223372036854775807}"#,
@@ -62,7 +62,10 @@ import Testing
             (#"{"at":"2026-01-01 24:00:01"}"#, nil),
             (#"{"id":1"#, nil), ("{}}", nil), ("nonsense", nil), ("[]", nil), ("null", nil),
             ("{}", #"{"id":null,"name":null,"at":null,"amount":null,"ratio":null}"#),
-        ].map { (Array($0.0.utf8), $0.1) } + [(Array(#"{"name":""#.utf8) + [0xC3, 0x28] + Array(#""}"#.utf8), nil)]
+        ]
+    private static let badUTF8: [UInt8] = Array(#"{"name":""#.utf8) + [0xC3, 0x28] + Array(#""}"#.utf8)
+    private static let cases: [(line: [UInt8], row: String?)] =
+        texts.map { (Array($0.line.utf8), $0.row) } + [(badUTF8, nil)]
 
     @Test func eachNastyRecordIsARowOrADeadLetterAndTheStreamGoesOn() async throws {
         try await TestNode.with { node in

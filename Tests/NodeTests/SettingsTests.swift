@@ -195,7 +195,7 @@ import Testing
         ("s.json", #"{"http": "0.0.0.0:7070"}"#, "is not a loopback address"),
         ("s.json", #"{"log": "kafka:broker:9092"}"#, "kafka://HOST:PORT"),
         ("s.json", #"{"log": "elsewhere"}"#, "is not embedded:DIRECTORY"),
-        ("s.json", "{\"data\": \"" + String(repeating: "x", count: 70_000) + "\"}", "the limit is 65536"),
+        ("s.json", #"{"data": "\#(String(repeating: "x", count: 70_000))"}"#, "the limit is 65536"),
     ]) func whatIsWrongInAFileIsNamed(name: String, file: String, expected: String) async {
         let refusal = await refusal(file: file, name: name)
         #expect(refusal.contains(expected), "\(refusal)")

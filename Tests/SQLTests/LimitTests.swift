@@ -35,6 +35,7 @@ import Testing
 
     /// Each level of the recursion holds those below it. Work that doubles with a level would not end.
     @Test(
+        .enabled(if: TestTier.isSecond, "it needs TEST_TIER=2"),
         arguments: [
             "edge.a = r.x", "edge.a = r.x OR edge.b = r.x + 1", "edge.at BETWEEN r.at - INTERVAL '1 minute' AND r.at",
         ])

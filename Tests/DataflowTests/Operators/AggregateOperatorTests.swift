@@ -44,7 +44,7 @@ import Testing
         #expect(cluster.errors.entries.isEmpty)
     }
 
-    @Test(arguments: Values.types, [1, 2, 4])
+    @Test(arguments: Values.types, TestTier.isSecond ? [1, 2, 4] : [2])
     func everyAggregateOfEveryType(_ type: DataType, _ workers: Int) throws {
         let types: [DataType] = [.bigint, type, .boolean]
         for seed in Self.seeds {

@@ -62,7 +62,7 @@ import Testing
         }
     }
 
-    @Test(arguments: cases.indices)
+    @Test(arguments: cases.indices.prefix(TestTier.size(1, cases.count)))
     func stateOfNoRowsIsSmall(_ index: Int) throws {
         let (name, kind, output) = Self.cases[index]
         let worker = Worker(index: 0, workerCount: 1)
