@@ -1,4 +1,4 @@
-# Dataprism. `make demo` and `make test` do all set-up themselves on Debian 12 with Swift 6.3.
+# Dataprism. `make demo` and `make test` do all set-up themselves on Debian 12 or 13 with Swift 6.3.
 SHELL := /bin/bash
 PORT ?= 7070
 # The targets use the working build, unless they name the optimised one.
@@ -12,8 +12,9 @@ $(OPTIMISED): DATAPRISM_BUILD = .build
 help: ## lists the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
 
-setup: ## installs the system packages that building and testing need
-	@scripts/setup build test
+setup: ## installs the system packages that building and testing need. Then plain swift build and swift test work, too
+	@scripts/setup build lint test
+	@folder=.build/$$(uname -m)-unknown-linux-gnu/debug && scripts/librdkafka $$folder && scripts/parquet $$folder
 
 working: ## builds .build-working/release/dataprism, in which only the engine is optimised: for the demo, tests and daily work
 	@scripts/setup build
@@ -53,7 +54,8 @@ demo-connectors: working ## starts PostgreSQL, RabbitMQ, Mosquitto, Redis and an
 	@scripts/setup servers
 	@exec scripts/demo-connectors
 
-check: setup ## lints Swift and scripts, and checks the import graph, without a build
+check: ## lints Swift and scripts, and checks the import graph, without a build
+	@scripts/setup lint
 	@scripts/lint
 	@Tests/Tidy/tidy
 	@swift format lint --strict --parallel --recursive Package.swift Sources Tests
@@ -61,43 +63,40 @@ check: setup ## lints Swift and scripts, and checks the import graph, without a 
 format: ## formats all Swift files
 	@swift format --in-place --parallel --recursive Package.swift Sources Tests
 
-quick: ## builds and runs only the Swift tests that FILTER names, without optimisation: make quick FILTER=RowStoreTests
+quick: ## builds and runs only the Swift tests that FILTER names: make quick FILTER=RowStoreTests
 	@scripts/quick "$$FILTER"
 
-test: ## runs the linters, the Swift tests, and each capability with real processes
+test: ## the first tier: the linters, short runs of the Swift tests, and each capability once with real processes
 	@scripts/test --lint
 
-test-all: ## as test, with the optimised build and the long runs. If it is cut off or fails, the next call runs only what has not passed
+test-all: ## the second tier: all tests, with the optimised build. If it is cut off or fails, the next call runs only what has not passed
+	@scripts/setup build test-all
+	@Tests/Compatibility/upgrade --build
 	@scripts/test --lint --all --resume
 
 SEEDS ?= 2000
-simulate: setup ## simulates SEEDS clusters from seeds 0 on, and prints what occurred
+simulate: ## simulates SEEDS clusters from seeds 0 on, and prints what occurred
+	@scripts/setup build
 	@scripts/build Simulate
 	@SWIFT_BACKTRACE=enable=no .build/release/Simulate $(SEEDS)
 
-mutants: setup ## plants each mistake of Mutant.swift in the simulated clusters, and prints which of SEEDS seeds catches it
+mutants: ## plants each mistake of Mutant.swift in the simulated clusters, and prints which of SEEDS seeds catches it
+	@scripts/setup build
 	@scripts/build Simulate
 	@SWIFT_BACKTRACE=enable=no .build/release/Simulate --mutants $(SEEDS)
 
-chaos: build ## kills, stops, loads, restarts and ages clusters of real processes for some hours, and prints what it took; with OPTIONS, runs only chaos/run
+MINUTES ?= 60
+chaos: build ## the third tier: searches for new faults from fresh seeds, for MINUTES (60); with OPTIONS, runs only chaos/run
 ifdef OPTIONS
 	@chaos/run $(OPTIONS)
 else
-	@chaos/figures.py
-	@chaos/run --duration 600
-	@chaos/run --duration 600 --log kafka
-	@chaos/sinks.py --kafka --rounds 30
-	@chaos/strangers.py
-	@chaos/rolling.py --mixed --nodes 3
-	@chaos/scaling.py
-	@chaos/move_series.py --rounds 60
-	@chaos/snapshots.py --rounds 40 --cluster-rounds 12
-	@chaos/age
-	@chaos/cost
-	@chaos/squeeze
+	@scripts/setup test test-all
+	@scripts/build Simulate LogStress
+	@chaos/all --minutes $(MINUTES)
 endif
 
-oracle: setup ## compares everything with PostgreSQL at length: 100 000 expressions, 5 000 queries, TPC-H at scale 0.1
+oracle: ## compares everything with PostgreSQL at length: 100 000 expressions, 5 000 queries, TPC-H at scale 0.1
+	@scripts/setup build test
 	@scripts/build dataprismPackageTests
 	@ORACLE=full SWIFT_BACKTRACE=enable=no .build/release/dataprismPackageTests.xctest --testing-library swift-testing --filter OracleTests
 
@@ -107,9 +106,9 @@ bench: build ## runs the benchmarks and prints them beside the peers' figures
 	@bench/run
 
 bench-peers: build ## runs the same jobs on Dataprism, Flink (needs Java 17), DuckDB and PostgreSQL, in turn
-	@scripts/setup test bench
+	@scripts/setup test test-all bench
 	@bench/run peers
 	@bench/run peers nexmark
 
 clean: ## removes what was built, and the demo's data
-	@rm -rf .build .build-working .build-quick data bench/data dist dataprism_*.deb dataprism_*.oci.tar
+	@rm -rf .build .build-working data bench/data dist dataprism_*.deb dataprism_*.oci.tar

@@ -22,7 +22,6 @@ def test_interface(release):
     succeed(FOLDER / "interface", release)
 
 
-@pytest.mark.alone
 @pytest.mark.seconds(600)
 def test_upgrade():
     """It first builds the last release, unless `Tests/Compatibility/upgrade --build` has done that."""

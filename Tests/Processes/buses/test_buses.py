@@ -148,7 +148,6 @@ def test_mqtt_on_three_nodes(cluster, folder):
     conformance.check_cluster(cluster, MqttSide(folder, 3))
 
 
-@pytest.mark.long
 def test_amqp_on_three_nodes(cluster, folder):
     side = RabbitSide(folder)
     side.may_repeat, side.options = True, lambda: {"queue": "events"}
@@ -225,7 +224,7 @@ def test_mqtt_loses_and_repeats_nothing(bare, folder, version):
 
 @pytest.mark.seconds(30)
 @pytest.mark.parametrize(("kind", "count"), [
-    (Mosquitto, 2000), (Nats, 2000), pytest.param(Rabbit, 2000, marks=pytest.mark.long)])
+    (Mosquitto, 2000), (Nats, 2000), (Rabbit, 2000)])
 def test_kills_in_the_middle_of_a_backlog(bare, folder, kind, count):
     broker = kind(folder).start()
     if kind is Rabbit:

@@ -355,7 +355,6 @@ def test_statements_and_definitions_are_shown_only_to_owners_and_operators(bare)
         assert admin.sql(statements) == [{"query": "<a statement that may hold a secret>"}]
 
 
-@pytest.mark.long
 def test_a_thousand_relations_are_listed(db, bare):
     db.execute("CREATE TABLE t (a int PRIMARY KEY, b text, c date);" + "".join(f"CREATE VIEW v{number} AS SELECT * FROM t;" for number in range(1000)))
     shown = psql(address(bare), r"\d", r"\d v999")

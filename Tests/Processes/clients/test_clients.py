@@ -29,7 +29,7 @@ REVENUE = "CREATE MATERIALIZED VIEW revenue AS SELECT customer, sum(amount) AS t
 ENDLESS = "SELECT pg_sleep(600)"
 
 
-@pytest.fixture(params=["dataprism", pytest.param("postgresql", marks=pytest.mark.long)])
+@pytest.fixture(params=["dataprism", "postgresql"])
 def url(request):
     if request.param == "postgresql":
         return request.getfixturevalue("postgres")
@@ -300,7 +300,6 @@ duck.execute(f"CREATE TABLE seen AS SELECT count(*) AS n, sum(amount) AS total, 
 """
 
 
-@pytest.mark.long
 def test_duckdb(url):
     python = tools.python("duckdb")
     psql(url, ORDERS, "INSERT INTO orders SELECT i, 'c' || i % 2, i FROM generate_series(1, 250) AS i", REVENUE)

@@ -10,7 +10,6 @@ from postgres_client import address, connect
 from support import ROOT, Bare
 
 TESTS = Path(ROOT, "adapters/dbt/tests")
-pytestmark = pytest.mark.long
 
 
 @pytest.mark.seconds(3000)

@@ -259,7 +259,6 @@ def test_subscription_resumes_from_a_kept_token_and_ends(client: Client, bare: B
         next(resumed)
 
 
-@pytest.mark.long
 @pytest.mark.seconds(60)
 def test_client_goes_on_while_nodes_are_killed_and_frozen(cluster: Cluster) -> None:
     members = cluster.start(3)
@@ -388,7 +387,6 @@ def test_wrong_plugins(dataprism_node): ...
     assert not (folder / "real").exists() and not list((folder / "temporary").iterdir())
 
 
-@pytest.mark.long
 @pytest.mark.seconds(30)
 def test_readme_runs_from_the_wheel_in_a_fresh_environment(bare: Bare, folder: Path) -> None:
     pip, python = [sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check"], folder / "fresh/bin/python"

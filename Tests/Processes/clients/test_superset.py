@@ -64,7 +64,6 @@ def draw(page: Page) -> list[dict]:
     return answer.value.json()["result"][0]["data"]
 
 
-@pytest.mark.long
 @pytest.mark.seconds(180)
 def test_superset(bare: Bare, postgres: str, folder: Path) -> None:
     seen = {}

@@ -15,7 +15,6 @@ from support import ROOT, Bare
 CLIENTS = Path(__file__).with_name("programs")
 
 
-@pytest.mark.long
 @pytest.mark.seconds(60)
 @pytest.mark.parametrize("script", sorted(path.stem for path in CLIENTS.glob("with_*.py")))
 def test_a_tool_prints_the_same(bare: Bare, postgres: str, folder: Path, script: str) -> None:
@@ -28,7 +27,6 @@ def test_a_tool_prints_the_same(bare: Bare, postgres: str, folder: Path, script:
     assert printed[1] == printed[0] and len(printed[0]) > 2
 
 
-@pytest.mark.long
 @pytest.mark.skipif(platform.freedesktop_os_release().get("VERSION_CODENAME") != "bookworm", reason="the manual names the versions of Debian 12")
 def test_the_manual_names_the_versions_that_are_tested() -> None:
     tested = dict(package.lower().split("==") for packages in tools.PACKAGES.values() for package in packages if "==" in package)

@@ -107,7 +107,6 @@ def test_the_deepest_view_that_is_accepted_runs_after_a_fold_and_a_start(nodes, 
     assert until("its rows", lambda: node.sql(f"SELECT v FROM deep{deepest}", after=token)) == [{"v": "a" * (deepest + 1)}]
 
 
-@pytest.mark.long
 @pytest.mark.seconds(120)
 def test_a_node_joins_although_all_plans_together_are_larger_than_a_call(cluster):
     (a,) = cluster.start(1)

@@ -50,12 +50,10 @@ def test_retention_posts_backups_and_budgets():
 
 
 @pytest.mark.seconds(40)
-@pytest.mark.long
 def test_releases_in_a_cluster():
     chaos("--hold=1", "--rate=15", "--parts=releases,retention", "--nemesis=kill,kill-coordinator,pause", "--faults=4")
 
 
-@pytest.mark.long
 @pytest.mark.seconds(80)
 def test_cluster_with_state_on_disk(monkeypatch):
     monkeypatch.setenv("DATAPRISM_STATE_MEMORY", "1kB")
@@ -63,6 +61,5 @@ def test_cluster_with_state_on_disk(monkeypatch):
 
 
 @pytest.mark.seconds(30)
-@pytest.mark.long
 def test_cluster_on_kafka():
     chaos("--log=kafka", "--nemesis=kill-coordinator,join", "--parts=none")

@@ -239,7 +239,6 @@ def test_files_that_were_read_and_deleted_leave_little(bare, folder):
     until("the next row", lambda: count(bare.start() if bare.process.poll() else bare, "f") == 601)
 
 
-@pytest.mark.long
 @pytest.mark.seconds(300)
 def test_old_amendments_are_merged(bare):
     bare.start().sql("CREATE TABLE t (a int); CREATE MATERIALIZED VIEW v AS SELECT count(*) AS n, sum(a) AS total FROM t")

@@ -305,7 +305,7 @@ def test_fields_without_a_column_outlast_updates_and_corrections(bare):
         (1, None, 'a "b"', '{"x": [1, 2]}'), (2, 2, "c", None), (3, 5, None, None)]
 
 
-@pytest.mark.parametrize("count", [3000, pytest.param(150_000, marks=pytest.mark.long)])
+@pytest.mark.parametrize("count", [3000, 150_000])
 def test_an_amendment_holds_only_its_rows_twice(bare, count):
     bare.environment = bare.environment | {"DATAPRISM_LOG_LEVEL": "info"}
     db = connect(bare.start())

@@ -80,7 +80,7 @@ def replay_slices(node):
     assert 0 < report["records_read"] <= report["records"] * 0.05
 
 
-@pytest.mark.parametrize("count", [2000, pytest.param(200_000, marks=pytest.mark.long)])
+@pytest.mark.parametrize("count", [2000, 200_000])
 def test_a_slice_is_built_alone(bare, count):
     sales = fill(bare.start(), count)
     replay_slices(bare)

@@ -91,7 +91,6 @@ def test_wider_columns_and_keys(bare: Bare, pg: Database) -> None:
     follows(bare, pg, "t")
 
 
-@pytest.mark.long
 def test_keys_that_came_before_their_column_was_widened_replay_alike(bare: Bare, pg: Database) -> None:
     pg("CREATE TABLE t (id int, code varchar(2), PRIMARY KEY (id, code))", "INSERT INTO t VALUES (-2147483648, 'éé')")
     capture(bare, "t", partitions="4")
@@ -103,7 +102,6 @@ def test_keys_that_came_before_their_column_was_widened_replay_alike(bare: Bare,
     assert [row["result"] for row in bare.sql("VERIFY t")] == ["equal"]
 
 
-@pytest.mark.long
 def test_a_key_and_a_name_that_change_and_change_back(bare: Bare, pg: Database) -> None:
     pg("CREATE TABLE t (id int PRIMARY KEY, n int NOT NULL)", "ALTER TABLE t REPLICA IDENTITY FULL", "INSERT INTO t SELECT generate_series(1, 400), 0")
     capture(bare, "t", chunk_rows="2")
@@ -199,7 +197,6 @@ def test_statements_of_mysql(bare: Bare, my: Database) -> None:
         bare.sql("CREATE SOURCE part (id int PRIMARY KEY, a int) WITH (connection = 'weak', table = 't')")
 
 
-@pytest.mark.long
 def test_a_server_that_becomes_a_replica_without_a_log(bare: Bare, my: Database) -> None:
     my("CREATE TABLE t (id int PRIMARY KEY)")
     capture(bare, "t")

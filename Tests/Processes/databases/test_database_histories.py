@@ -149,7 +149,6 @@ class Run:
                         raise
 
 
-@pytest.mark.long
 @pytest.mark.seconds(180)
 @pytest.mark.parametrize("connector", CHANGES)
 @pytest.mark.parametrize("first", range(int(FIRST), END, SIDE_BY_SIDE))

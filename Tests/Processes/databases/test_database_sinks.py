@@ -116,7 +116,6 @@ def test_a_table_with_rules_of_its_own(bare: Bare, target: Database) -> None:
     assert target("SELECT * FROM words") == [("may", 1)]
 
 
-@pytest.mark.long
 def test_a_null_key_keeps_rows_that_have_come_to_refer_to_it(bare: Bare, target: Database) -> None:
     target("CREATE TABLE counts (id serial PRIMARY KEY, kind int UNIQUE, n bigint)")
     target.name_in(bare.start())

@@ -12,7 +12,7 @@ from support import Bare, until
 from tally import Tally
 
 
-@pytest.fixture(params=["postgres", pytest.param("mysql", marks=pytest.mark.long)])
+@pytest.fixture(params=["postgres", "mysql"])
 def shop(request: pytest.FixtureRequest, bare: Bare) -> Iterator[Database]:
     """Its table `t` goes through the source `t` and the sink `back` into its table `u`."""
     with database(request.param) as db:
@@ -69,7 +69,6 @@ def test_a_dropped_column_and_the_json_value_null(bare: Bare) -> None:
         same(bare, db, query)
 
 
-@pytest.mark.long
 @pytest.mark.seconds(120)
 def test_writes_raise_no_alarm(bare: Bare, shop: Database) -> None:
     began, written = time.monotonic(), 0
@@ -87,7 +86,6 @@ def test_writes_raise_no_alarm(bare: Bare, shop: Database) -> None:
     print(f"{written / (time.monotonic() - began):.0f} writes a second")
 
 
-@pytest.mark.long
 @pytest.mark.seconds(300)
 def test_one_row_of_many_moves_few_bytes(bare: Bare) -> None:
     count = int(os.environ.get("TEST_ROWS", "500000"))
@@ -116,7 +114,6 @@ def test_one_row_of_many_moves_few_bytes(bare: Bare) -> None:
         assert db("SELECT n FROM u WHERE id IN (7, 9) ORDER BY id") == [(1,), (0,)]
 
 
-@pytest.mark.long
 @pytest.mark.seconds(70)
 def test_the_background_needs_no_setting(bare: Bare) -> None:
     with database("postgres") as db:
@@ -128,7 +125,6 @@ def test_the_background_needs_no_setting(bare: Bare) -> None:
         until("the metric", lambda: b'verify_differing_rows{view="t"} 2' in bare.request("GET", "/metrics")[2])
 
 
-@pytest.mark.long
 def test_other_inputs_and_the_background(bare: Bare, shop: Database) -> None:
     bare.sql("""CREATE VIEW few AS SELECT * FROM t WHERE id < 9; CREATE SINK few_out FROM few WITH (connection = 'shop', table = 'few');
                 CREATE MATERIALIZED VIEW sums AS SELECT note, sum(price) AS total, min(id) > 1 AS late, ARRAY[min(id)] AS ids, avg(id::float8) / 7 AS mean,

@@ -42,7 +42,7 @@ TYPES = [
 
 
 @pytest.mark.seconds(40)
-@pytest.mark.parametrize(("count", "kills"), [(4000, 2), pytest.param(50_000, 5, marks=[pytest.mark.long, pytest.mark.seconds(60)])])
+@pytest.mark.parametrize(("count", "kills"), [(4000, 2), pytest.param(50_000, 5, marks=[pytest.mark.seconds(60)])])
 def test_first_copy_of_every_type_under_writes_and_kills(bare: Bare, my: Database, count: int, kills: int) -> None:
     values = ", ".join(kind[1] for kind in TYPES)
     my("SET sql_mode = ''", "SET GLOBAL sql_mode = ''",
@@ -62,7 +62,7 @@ def test_first_copy_of_every_type_under_writes_and_kills(bare: Bare, my: Databas
     assert rows(bare, f"SELECT DISTINCT {', '.join(f'c{place}::text' for place in range(len(TYPES)))} FROM every") == [tuple(kind[2] for kind in TYPES)]
 
 
-@pytest.mark.parametrize("reads", [15, pytest.param(100, marks=pytest.mark.long)])
+@pytest.mark.parametrize("reads", [15, 100])
 def test_no_read_sees_half_a_transfer(bare: Bare, my: Database, reads: int) -> None:
     databases.check_transfers(bare, my, reads)
 

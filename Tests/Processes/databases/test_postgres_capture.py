@@ -41,7 +41,7 @@ TYPES = [
 
 
 @pytest.mark.seconds(40)
-@pytest.mark.parametrize(("count", "kills"), [(6000, 2), pytest.param(50_000, 5, marks=[pytest.mark.long, pytest.mark.seconds(60)])])
+@pytest.mark.parametrize(("count", "kills"), [(6000, 2), pytest.param(50_000, 5, marks=[pytest.mark.seconds(60)])])
 def test_first_copy_of_every_type_under_writes_and_kills(bare: Bare, pg: Database, count: int, kills: int) -> None:
     values, edges = (", ".join(f"({kind[place]})::{kind[0]}" for kind in TYPES) for place in (1, 2))
     pg("CREATE TYPE mood AS ENUM ('sad', 'so so')", "CREATE DOMAIN price AS numeric(6,2)",
@@ -64,7 +64,7 @@ def test_first_copy_of_every_type_under_writes_and_kills(bare: Bare, pg: Databas
     assert rows(bare, kinds) == [("numeric", "integer[]", "text[]", "numeric", "text")]
 
 
-@pytest.mark.parametrize("reads", [15, pytest.param(100, marks=pytest.mark.long)])
+@pytest.mark.parametrize("reads", [15, 100])
 def test_no_read_sees_half_a_transfer(bare: Bare, pg: Database, reads: int) -> None:
     databases.check_transfers(bare, pg, reads)
 

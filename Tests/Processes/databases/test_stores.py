@@ -8,7 +8,7 @@ from conformance import listed
 from databases import says, status
 from support import Bare, until
 
-pytestmark = [pytest.mark.long, pytest.mark.seconds(60)]
+pytestmark = [pytest.mark.seconds(60)]
 TABLES = r"""
     CREATE TABLE t (k text, id numeric, yes bool, small smallint, big bigint, price numeric(12,3), share real, part float8, raw bytea, u uuid,
                     day date, at timestamp, zoned timestamptz, span interval, doc jsonb, tags text[], PRIMARY KEY (k, id));

@@ -14,7 +14,7 @@ from support import Bare, Cluster, until
 from users import User
 
 
-@pytest.fixture(params=["postgres", pytest.param("mysql", marks=pytest.mark.long)])
+@pytest.fixture(params=["postgres", "mysql"])
 def shop(request: pytest.FixtureRequest, bare: Bare) -> Iterator[Database]:
     with database(request.param) as db:
         db.name_in(bare.start())
@@ -72,7 +72,6 @@ def test_new_tables_and_columns_reach_sources_and_sinks(bare: Bare, shop: Databa
     assert shop("INSERT INTO copies.a (id) VALUES (9)", "SELECT price FROM copies.a WHERE id = 9") == [(7,)]
 
 
-@pytest.mark.long
 @ONLY_POSTGRES
 def test_new_tables_need_their_owners_rights_and_no_sink_feeds_itself(bare: Bare, shop: Database) -> None:
     add(shop, "a")
@@ -91,7 +90,6 @@ def test_new_tables_need_their_owners_rights_and_no_sink_feeds_itself(bare: Bare
     assert sources(ada, "public") == set("abc")
 
 
-@pytest.mark.long
 def test_a_key_that_comes_after_its_source(bare: Bare, shop: Database) -> None:
     shop("CREATE TABLE t (id int NOT NULL, n int)", "INSERT INTO t VALUES (1, 1)")
     statement = "CREATE SOURCES FOR '*' WITH (connection = 'shop')"
@@ -105,7 +103,6 @@ def test_a_key_that_comes_after_its_source(bare: Bare, shop: Database) -> None:
     same(bare, shop, "SELECT * FROM t")
 
 
-@pytest.mark.long
 @pytest.mark.seconds(300)
 @ONLY_POSTGRES
 def test_200_tables_take_one_slot_and_few_sessions(bare: Bare, shop: Database) -> None:
@@ -154,7 +151,7 @@ def test_a_table_without_a_key_gets_its_updates(bare: Bare, shop: Database) -> N
         says(bare, "bag", "REPLICA IDENTITY FULL")
 
 
-@pytest.mark.parametrize("megabytes", [4, pytest.param(600, marks=[pytest.mark.long, pytest.mark.seconds(120)])])
+@pytest.mark.parametrize("megabytes", [4, pytest.param(600, marks=[pytest.mark.seconds(120)])])
 def test_a_large_transaction_goes_through_the_disk_and_stays_whole(bare: Bare, shop: Database, megabytes: int) -> None:
     def peak() -> int:
         return int(re.search(r"VmHWM:\s+(\d+)", Path(f"/proc/{bare.process.pid}/status").read_text())[1]) >> 10
@@ -214,7 +211,6 @@ def test_a_named_slot_and_what_it_holds(bare: Bare, shop: Database) -> None:
     until("the slot's end", lambda: shop(slots) == [("theirs",)])
 
 
-@pytest.mark.long
 @pytest.mark.seconds(40)
 @pytest.mark.parametrize(("connector", "victim"), [("postgres", None), ("postgres", "helper"), ("postgres", "stream"), ("mysql", None)])
 def test_all_nodes_read_a_first_copy(cluster: Cluster, connector: str, victim: str | None) -> None:

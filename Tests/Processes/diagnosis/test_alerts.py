@@ -133,7 +133,7 @@ def test_an_alert_has_the_rights_of_its_owner(bare):
     until("the failure", lambda: ada.sql("SELECT 1 FROM dataprism.alerts WHERE state = 'failed' AND error LIKE 'permission denied%'"))
 
 
-@pytest.mark.parametrize(("count", "nodes"), [(10_000, 1), (10_000, 3), pytest.param(200_000, 1, marks=pytest.mark.long)])
+@pytest.mark.parametrize(("count", "nodes"), [(10_000, 1), (10_000, 3), (200_000, 1)])
 def test_bad_records_are_counted_and_told_once_across_a_kill(cluster, folder, count, nodes):
     members = cluster.start(nodes)
     members[0].sql(f"""CREATE TABLE orders (id int, amount int, customer int); CREATE TABLE customers (id int PRIMARY KEY);

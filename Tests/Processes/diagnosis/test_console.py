@@ -98,7 +98,6 @@ def test_from_a_dropped_csv_to_a_live_chart_by_keyboard(bare, browser, folder):
     tab.check()
 
 
-@pytest.mark.long
 def test_a_source_from_a_connector_and_a_retry_of_late_records(bare, browser, folder):
     (folder / "people.json").write_text('{"name": "ada", "age": 36}\n')
     tab = tab_of(browser, bare.start()).open("new/connection")
@@ -125,7 +124,6 @@ def test_a_source_from_a_connector_and_a_retry_of_late_records(bare, browser, fo
     tab.check()
 
 
-@pytest.mark.long
 def test_the_editor_completes_marks_errors_and_repeats_only_queries(bare, browser):
     bare.start().sql("CREATE TABLE orders (id bigint PRIMARY KEY, quantity int); INSERT INTO orders VALUES (1, 5)")
     until("the row", lambda: bare.sql("TABLE orders"))
@@ -171,7 +169,6 @@ def test_the_editor_completes_marks_errors_and_repeats_only_queries(bare, browse
     tab.check(400, 400)
 
 
-@pytest.mark.long
 def test_lines_by_group_csv_saved_queries_and_a_trace_by_keyboard(bare: Bare, browser: Browser) -> None:
     bare.start().sql("""CREATE TABLE sales (day date, shop text, amount int);
         CREATE MATERIALIZED VIEW daily AS SELECT day, shop, sum(amount) AS total FROM sales WHERE amount > 0 GROUP BY 1, 2;
@@ -216,7 +213,6 @@ def test_lines_by_group_csv_saved_queries_and_a_trace_by_keyboard(bare: Bare, br
     tab.check()
 
 
-@pytest.mark.long
 def test_users_and_grants_by_keyboard(bare: Bare, browser: Browser) -> None:
     bare.start().sql('CREATE TABLE "My Orders" (id int, "Card" text)')
     tab = tab_of(browser, bare).open("access")
@@ -263,7 +259,6 @@ def test_users_and_grants_by_keyboard(bare: Bare, browser: Browser) -> None:
     tab.check(400)
 
 
-@pytest.mark.long
 def test_a_whole_release_by_keyboard_and_a_reader_cannot_switch(bare, browser):
     view = "CREATE MATERIALIZED VIEW revenue AS SELECT region, sum(amount){} AS total FROM orders GROUP BY region;"
     bare.start().sql("CREATE TABLE orders (region text, amount bigint); INSERT INTO orders VALUES ('north', 21);" + view.format(""))
@@ -352,7 +347,7 @@ def test_hostile_text_stays_text_and_all_pages_fit_a_phone(bare, browser):
     tab.check()
 
 
-@pytest.mark.parametrize("views", [60, pytest.param(500, marks=pytest.mark.long)])
+@pytest.mark.parametrize("views", [60, 500])
 def test_many_views_are_shown_one_part_at_a_time(node, browser, views):
     node.deploy("CREATE TABLE t (a bigint);" + "".join(
         f"CREATE MATERIALIZED VIEW v{n} AS SELECT a + {n} AS a FROM {f'v{n - 1}' if n % 3 else 't'};" for n in range(views)))
@@ -416,7 +411,6 @@ HOLDUPS = {
 }
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("cause", HOLDUPS)
 def test_it_names_what_holds_things_up(bare, browser, cause):
     statements, words = HOLDUPS[cause]
@@ -436,7 +430,6 @@ def test_it_names_what_holds_things_up(bare, browser, cause):
     tab.check()
 
 
-@pytest.mark.long
 def test_it_says_why_and_what_if_and_steers_a_cluster(cluster, browser, folder):
     a, b = cluster.start(2)
     a.sql(f"""CREATE TABLE orders (id bigint); CREATE TABLE other (id bigint); CREATE MATERIALIZED VIEW ids AS SELECT id FROM orders;

@@ -84,7 +84,6 @@ def test_every_node_knows_the_age_of_what_a_sink_or_view_lacks(cluster: Cluster,
     until("a sink that has caught up", lambda: measured(nodes[1], "freshness", "s")["broken"] is False)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("count", [1, 3])
 def test_probe_records_agree_within_100_ms(cluster: Cluster, count: int) -> None:
     nodes = cluster.start(count)
@@ -114,7 +113,6 @@ def test_probe_records_agree_within_100_ms(cluster: Cluster, count: int) -> None
         until("a probe that agrees", lambda node=node: agrees(node))
 
 
-@pytest.mark.long
 def test_rates_their_history_and_unusual_tables(bare: Bare, folder: Path) -> None:
     bare.start().sql(f"""CREATE TABLE t (id int, note text); CREATE TABLE quiet (id int); CREATE TABLE loaded (id int);
         CREATE MATERIALIZED VIEW half AS SELECT id FROM t WHERE id % 2 = 0;

@@ -164,7 +164,6 @@ def test_a_target_that_stops_freezes_only_its_sinks(bare: Bare, folder: Path) ->
     assert set(outcomes(bare, "NODE", "view").values()) == {"freezes"}
 
 
-@pytest.mark.long
 def test_catching_up_takes_as_long_as_foretold(bare: Bare, folder: Path) -> None:
     def write(number: int) -> None:
         with open(folder / "t.ndjson", "a") as file:

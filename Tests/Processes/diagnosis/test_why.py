@@ -131,7 +131,6 @@ def test_state_that_fills_the_disk_asks_for_more_nodes(bare: Bare) -> None:
     assert metric(bare, "nodes_needed") > 1
 
 
-@pytest.mark.long
 def test_overload_asks_for_more_nodes_and_a_view_that_is_set_aside_is_explained(bare: Bare) -> None:
     bare.start().sql(f"CREATE TABLE t (id int) WITH (partitions = 16); CREATE MATERIALIZED VIEW v AS SELECT max({slow('id::text', 100_000)}) FROM t")
     # Later, this statement would wait for a backlog that is the larger, the slower the machine is.

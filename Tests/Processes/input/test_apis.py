@@ -77,7 +77,7 @@ def test_an_api_on_three_nodes(cluster):
     conformance.check_cluster(cluster, ApiSide())
 
 
-@pytest.mark.parametrize("steps", [6, pytest.param(20, marks=pytest.mark.long)])
+@pytest.mark.parametrize("steps", [6, 20])
 def test_whole_seconds_late_records_429s_and_a_cursor_that_repeats(bare, steps):
     records, turns = [], itertools.count(1)
 

@@ -95,7 +95,6 @@ def test_one_node(bucket, bare):
     conformance.check_one_node(bare, bucket)
 
 
-@pytest.mark.long
 def test_three_nodes(bucket, cluster):
     conformance.check_cluster(cluster, bucket)
 

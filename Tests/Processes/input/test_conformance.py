@@ -181,7 +181,7 @@ def test_files_of_several_tasks_do_not_make_each_other_late_and_the_last_file_wi
     until("the last file's rows", lambda: bare.sql("SELECT count(*) AS n FROM keyed WHERE at < '2020-01-02'") == [{"n": 50}])
 
 
-@pytest.mark.parametrize("others", [2, pytest.param(48, marks=pytest.mark.long)])
+@pytest.mark.parametrize("others", [2, 48])
 def test_a_source_that_fails_in_a_loop_restarts_alone(others, bare, folder):
     side = Files(folder)
     bare.start()

@@ -7,6 +7,5 @@ from support import succeed
 
 
 @pytest.mark.seconds(30)
-@pytest.mark.long
 def test_five_systems(folder):
     assert "round 5: as Python computes it" in succeed(sys.executable, "scripts/demo-connectors", "--once")

@@ -21,7 +21,7 @@ from postgres_client import connect
 from support import Bare, until
 
 PLACE = os.environ.get("TEST_PUBLIC_FILES", "")
-pytestmark = [pytest.mark.long, pytest.mark.seconds(60), pytest.mark.skipif(not PLACE, reason="TEST_PUBLIC_FILES names no folder")]
+pytestmark = [pytest.mark.seconds(60), pytest.mark.skipif(not PLACE, reason="TEST_PUBLIC_FILES names no folder")]
 
 
 def agrees(own: Any, theirs: Any) -> bool:

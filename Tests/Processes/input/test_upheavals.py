@@ -31,7 +31,6 @@ def side(request: pytest.FixtureRequest, folder: Path, monkeypatch: pytest.Monke
         yield {"files": Files, "nats": NatsSide, "amqp": RabbitSide, "mqtt": lambda place: MqttSide(place, 1)}[request.param](folder)
 
 
-@pytest.mark.parametrize(("side", "act"), [pytest.param(name, act, marks=[pytest.mark.long] * ((name, act) != ("nats", "restore")))
-                                           for name, acts in ACTS.items() for act in acts], indirect=["side"])
+@pytest.mark.parametrize(("side", "act"), [(name, act) for name, acts in ACTS.items() for act in acts], indirect=["side"])
 def test_new_records_arrive_or_the_source_says_why(bare: Bare, side: conformance.Side, act: str) -> None:
     conformance.check_upheaval(bare, side, act)

@@ -122,7 +122,6 @@ def api_server(folder):
         yield kubectl
 
 
-@pytest.mark.long
 @pytest.mark.seconds(60)
 @pytest.mark.holds("kubernetes")
 def test_an_api_server_takes_the_manifests(folder):
@@ -133,7 +132,6 @@ def test_an_api_server_takes_the_manifests(folder):
         assert said.count(" created") == 4
 
 
-@pytest.mark.long
 @pytest.mark.built
 @pytest.mark.seconds(240)
 @pytest.mark.holds("packaging")

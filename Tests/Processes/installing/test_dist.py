@@ -13,7 +13,7 @@ from secure import Certificate, Site
 from side_by_side import SHARED
 from support import PATIENCE_SECONDS, run, succeed, until
 
-pytestmark = [pytest.mark.long, pytest.mark.holds("packaging"), pytest.mark.holds("cluster-up"), pytest.mark.seconds(300),
+pytestmark = [pytest.mark.holds("packaging"), pytest.mark.holds("cluster-up"), pytest.mark.seconds(300),
               pytest.mark.skipif(os.geteuid() != 0, reason="only root can enter a system's folder")]
 if "DIST" not in os.environ:
     pytestmark.append(pytest.mark.built)

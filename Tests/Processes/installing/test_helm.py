@@ -10,7 +10,7 @@ from node import binary, free_port
 from support import run, succeed, until
 from test_containers import DEPLOY, api_server, fetch, from_conda, running
 
-pytestmark = [pytest.mark.long, pytest.mark.holds("kubernetes")]
+pytestmark = [pytest.mark.holds("kubernetes")]
 CHART = DEPLOY / "helm"
 MONITORED = "--set=monitoring.enabled=true,monitoring.labels.team=a"
 CHANGED = ("--set=autoscaling.enabled=true,zones.whenUnsatisfiable=DoNotSchedule,args={--vnodes=512},storage.className=fast,"

@@ -12,7 +12,6 @@ from support import succeed
 
 @pytest.mark.built
 @pytest.mark.seconds(30)
-@pytest.mark.long
 @pytest.mark.holds("packaging")
 def test_installed_command_needs_no_swift(folder):
     succeed("packaging/link", folder / "linked")

@@ -9,7 +9,7 @@ from pathlib import Path
 import manual
 import pytest
 from node import binary
-from page_needs import NEEDS, QUICK
+from page_needs import NEEDS
 from page_runner import Reader
 
 PAGES = [page for page in manual.pages() if page.is_hand_written]
@@ -17,7 +17,7 @@ PAGES = [page for page in manual.pages() if page.is_hand_written]
 
 def marks(page: manual.Page) -> list[pytest.MarkDecorator]:
     starts_cluster = any("cluster up" in block.text for block in page.blocks)
-    return [pytest.mark.long] * bool(set(page.needs) - QUICK) + [pytest.mark.holds("cluster-up")] * starts_cluster
+    return [pytest.mark.holds("cluster-up")] * starts_cluster
 
 
 @pytest.mark.seconds(15)

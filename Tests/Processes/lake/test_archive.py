@@ -101,7 +101,7 @@ def lines(node: Node, query: str) -> list[bytes]:
     return sorted(answer.splitlines())
 
 
-@pytest.mark.parametrize("seed", [SEED, pytest.param(SEED + 1, marks=pytest.mark.long)])
+@pytest.mark.parametrize("seed", [SEED, SEED + 1])
 def test_a_replay_from_the_archive_equals_one_from_the_log(bare: Bare, folder: Path, seed: int) -> None:
     dice, is_keyed = random.Random(seed), seed % 3 == 1
     columns = f"id int{' PRIMARY KEY' * is_keyed}, at timestamptz, other timestamp, " + ", ".join(f'"{name}" {kind}' for name, (kind, _) in VALUES.items())
@@ -187,7 +187,6 @@ def test_options_that_cannot_work_are_refused(bare: Bare, folder: Path) -> None:
         bare.sql("CREATE TABLE people (id int) WITH (retention = '1 day')")
 
 
-@pytest.mark.long
 def test_a_damaged_or_missing_file_is_named(bare: Bare, folder: Path) -> None:
     start(bare, folder).sql(f"{PEOPLE}; CREATE MATERIALIZED VIEW total AS SELECT count(*) AS n FROM people")
     add(bare, range(1000))
@@ -208,7 +207,6 @@ def test_a_damaged_or_missing_file_is_named(bare: Bare, folder: Path) -> None:
     assert bag(clickhouse_rows(archive(bare)["location"], "id, name")) == bag(people(range(1001)))
 
 
-@pytest.mark.long
 def test_a_file_is_written_again_while_the_log_has_its_records(bare: Bare, folder: Path) -> None:
     start(bare, folder).sql("CREATE TABLE people (id int, name text) WITH (partitions = 1)")
     add(bare, range(1000))
@@ -221,7 +219,6 @@ def test_a_file_is_written_again_while_the_log_has_its_records(bare: Bare, folde
     assert bag(bare.sql("TABLE people")) == bag(people(range(1000)))
 
 
-@pytest.mark.long
 def test_files_are_merged_expire_and_go_with_their_topic(bare: Bare, folder: Path) -> None:
     start(bare, folder).sql(f"{PEOPLE}; CREATE MATERIALIZED VIEW total AS SELECT count(*) AS n FROM people")
     for number in range(9):
@@ -248,7 +245,6 @@ def test_files_are_merged_expire_and_go_with_their_topic(bare: Bare, folder: Pat
     until("only the new topic's folder", lambda: len(list(folder.glob("archive/*/*"))) == 1)
 
 
-@pytest.mark.long
 def test_only_the_files_that_differ_are_written_again(bare: Bare, folder: Path) -> None:
     start(bare, folder).sql(PEOPLE)
     for first in (0, 10):
@@ -267,7 +263,6 @@ def test_only_the_files_that_differ_are_written_again(bare: Bare, folder: Path) 
     assert bag(bare.sql("TABLE people")) == bag(people(range(13, 18)))
 
 
-@pytest.mark.long
 def test_no_release_or_rollback_deletes_the_archive(bare: Bare, folder: Path) -> None:
     def apply(columns: str, options: str) -> None:
         (folder / "shop.sql").write_text(f"CREATE TABLE people ({columns}) WITH ({options}retention = '1 day')")
@@ -283,7 +278,6 @@ def test_no_release_or_rollback_deletes_the_archive(bare: Bare, folder: Path) ->
     bare.sql("ROLLBACK RELEASE")
 
 
-@pytest.mark.long
 def test_a_moved_archive_and_one_that_is_no_longer_written(bare: Bare, folder: Path) -> None:
     start(bare, folder).sql(PEOPLE)
     add(bare, range(10))
@@ -303,7 +297,6 @@ def test_a_moved_archive_and_one_that_is_no_longer_written(bare: Bare, folder: P
     assert bag(bare.sql("TABLE people")) == bag(people(range(11)))
 
 
-@pytest.mark.long
 def test_a_restored_log_has_its_history_and_leaves_the_original_alone(bare: Bare, folder: Path) -> None:
     start(bare, folder).sql(PEOPLE)
     add(bare, range(100))
@@ -349,7 +342,6 @@ def bucket(monkeypatch: pytest.MonkeyPatch) -> Iterator[Bucket]:
     made.server.shutdown()
 
 
-@pytest.mark.long
 def test_the_log_keeps_the_records_while_the_bucket_is_away(bucket: Bucket, bare: Bare) -> None:
     bare.extra = ["--archive", "s3://history/shop"]
     bare.start().sql(f"{PEOPLE}; CREATE MATERIALIZED VIEW total AS SELECT count(*) AS n FROM people")
@@ -367,7 +359,6 @@ def test_the_log_keeps_the_records_while_the_bucket_is_away(bucket: Bucket, bare
     others_see(bare, people(range(200)), s3_settings(bucket.url))
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("log", ["embedded", "kafka"])
 def test_another_node_goes_on(log: str, cluster: Cluster, folder: Path, request: pytest.FixtureRequest) -> None:
     if log == "kafka":

@@ -63,7 +63,7 @@ class Oracle:
 
 
 @pytest.mark.seconds(20)
-@pytest.mark.parametrize("seed", [SEED, pytest.param(SEED + 5, marks=pytest.mark.long)])
+@pytest.mark.parametrize("seed", [SEED, SEED + 5])
 def test_rows_and_dead_letters_equal_the_oracles(bare: Bare, folder: Path, seed: int) -> None:
     dice = random.Random(seed)
     oracle = Oracle(dice)

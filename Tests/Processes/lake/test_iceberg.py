@@ -90,7 +90,6 @@ def test_values_arrive_exactly_or_stop_the_sink(bare: Bare, folder: Path) -> Non
         until("the row", lambda price=price: [[*row.values()] for row in pyiceberg_rows(opened(folder / "lake"))] == [[price, *values.values()]])
 
 
-@pytest.mark.long
 def test_a_sink_says_when_the_table_is_not_its_own(bare: Bare, folder: Path) -> None:
     dice, lake = random.Random(2), folder / "lake"
     bare.start().sql(f"{STOCK}; CREATE SINK lake FROM stock WITH ({options(lake)})")
@@ -121,7 +120,6 @@ def publish(table: Table) -> None:
     os.link(path, path.with_name(f"v{int(path.name[:5]) + 1}.metadata.json"))
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("version", ["1", "2"])
 def test_a_source_reads_what_another_engine_writes(bare: Bare, folder: Path, version: str) -> None:
     def rows(*ids: int, name: str = "name") -> list[dict]:
@@ -156,7 +154,6 @@ def test_a_source_reads_what_another_engine_writes(bare: Bare, folder: Path, ver
         bare.sql(f"CREATE SOURCE stranger WITH ({options(folder / 'stranger')})")
 
 
-@pytest.mark.long
 @pytest.mark.seconds(60)
 def test_a_rest_catalog_with_another_engine_that_compacts(bare: Bare, folder: Path) -> None:
     (url, s3), dice = seaweedfs(folder), random.Random(3)
@@ -189,7 +186,6 @@ def test_a_rest_catalog_with_another_engine_that_compacts(bare: Bare, folder: Pa
     arrives(bare, "shown", lambda: catalog.load_table("shop.stock"))
 
 
-@pytest.mark.long
 @pytest.mark.seconds(60)
 def test_a_sink_and_an_archive_in_a_real_bucket(bare: Bare, folder: Path) -> None:
     (_, s3), dice = seaweedfs(folder), random.Random(5)
@@ -215,7 +211,6 @@ def test_a_sink_and_an_archive_in_a_real_bucket(bare: Bare, folder: Path) -> Non
     until("all versions", lambda: bag(newest_versions()) == bag(rows))
 
 
-@pytest.mark.long
 def test_a_catalog_gets_a_token_and_a_new_one_when_that_expires(bare: Bare, folder: Path) -> None:
     lake, token = LakeWriter(folder / "lake"), "first"
 
@@ -243,7 +238,6 @@ def test_a_catalog_gets_a_token_and_a_new_one_when_that_expires(bare: Bare, fold
     server.shutdown()
 
 
-@pytest.mark.long
 @pytest.mark.seconds(100)
 def test_a_million_keys_through_many_commits_and_kills(bare: Bare, folder: Path) -> None:
     """$ICEBERG_COMMITS gives another number than 200. After every 40th push, the node is killed."""

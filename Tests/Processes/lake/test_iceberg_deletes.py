@@ -16,7 +16,7 @@ def follow(node: Bare, name: str, lake: Path, more: str = "") -> None:
     node.sql(f"CREATE SOURCE {name} (id bigint PRIMARY KEY, shop bigint, name text) WITH ({options(lake)}{more})")
 
 
-@pytest.mark.parametrize("seed", [SEED, pytest.param(SEED + 1, marks=pytest.mark.long)])
+@pytest.mark.parametrize("seed", [SEED, SEED + 1])
 def test_equality_deletes_take_older_rows_of_their_partition(bare: Bare, folder: Path, seed: int) -> None:
     dice, lake, rows, earlier = random.Random(seed), LakeWriter(folder / "lake"), [], []
 
@@ -50,7 +50,6 @@ def test_equality_deletes_take_older_rows_of_their_partition(bare: Bare, folder:
     until("the refusal", lambda: "deletes_max is 10" in error(bare, "small"))
 
 
-@pytest.mark.long
 def test_deletion_vectors_with_all_kinds_of_containers(bare: Bare, folder: Path) -> None:
     def has_rows_of_pyiceberg(name: str) -> None:
         ids = opened(lake.folder).scan().to_arrow()["id"].to_pylist()
@@ -75,7 +74,6 @@ def test_deletion_vectors_with_all_kinds_of_containers(bare: Bare, folder: Path)
     until("the refusal", lambda: path.name in error(bare, "damaged"))
 
 
-@pytest.mark.long
 def test_what_sail_deletes_and_merges_comes_back_through_a_sink(bare: Bare, folder: Path) -> None:
     lake = folder / "lake"
     with sail() as sql:

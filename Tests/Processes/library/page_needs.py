@@ -92,5 +92,3 @@ def swift(reader: Reader, stack: ExitStack) -> None:
 
 NEEDS: dict[str, Callable[[Reader, ExitStack], None]] = {
     "archive": archive, "postgres": postgres, "initdb": initdb, "s3": s3, "kafka": broker, "buses": buses, "api": api, "dbt": dbt, "swift": swift}
-# A page with any other need is a long test.
-QUICK = {"api", "archive", "initdb"}

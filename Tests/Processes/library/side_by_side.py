@@ -1,4 +1,4 @@
-"""A plugin of pytest that lets tests with real processes share a machine: tiers, order, limits, cleaning up, times."""
+"""A plugin of pytest that lets tests with real processes share a machine: order, limits, cleaning up, times."""
 
 import contextlib
 import fcntl
@@ -29,7 +29,8 @@ HAS_FAILED = pytest.StashKey[bool]()
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--all", action="store_true", help="also the second tier: long and repeated runs")
+    parser.addoption("--built", action="store_true", help="the Swift tests and their programs are built already")
+    parser.addoption("--budget", type=int, help="the minutes that a whole tier may take on two cores. A run that takes longer says so, and still passes")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -65,7 +66,7 @@ def interrupt(*_: object) -> NoReturn:
     raise KeyboardInterrupt
 
 
-# Which tests run, and when
+# When tests run
 
 
 def seconds(item: pytest.Item) -> float:
@@ -76,13 +77,7 @@ def seconds(item: pytest.Item) -> float:
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    def has(item: pytest.Item, name: str) -> bool:
-        return item.get_closest_marker(name) is not None
-
-    if not config.getoption("all"):
-        config.hook.pytest_deselected(items=[item for item in items if has(item, "long")])
-        items[:] = [item for item in items if not has(item, "long")]
-    items.sort(key=lambda item: (has(item, "alone"), has(item, "built"), -seconds(item)))
+    items.sort(key=lambda item: -seconds(item))
     # At first, xdist gives each worker two tests in a row. The longest must go to different workers.
     workers = getattr(config, "workerinput", {}).get("workercount", 1)
     if len(items) >= 2 * workers:
@@ -90,9 +85,9 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 
 @contextlib.contextmanager
-def locked(config: pytest.Config, name: str, how: int = fcntl.LOCK_EX) -> Iterator[None]:
+def locked(config: pytest.Config, name: str) -> Iterator[None]:
     with open(config.stash[SHARED] / f"{name}.lock", "w") as lock:
-        fcntl.flock(lock, how)
+        fcntl.flock(lock, fcntl.LOCK_EX)
         yield
 
 
@@ -117,8 +112,8 @@ def build(config: pytest.Config) -> None:
     with locked(config, "build"):
         if not outcome.exists():
             outcome.write_text("failed")
-            with locked(config, "machine", fcntl.LOCK_SH), time_limit("the build", BUILD_SECONDS_MAX):
-                subprocess.run(["scripts/build", *PRODUCTS], cwd=node.ROOT, env=BUILD_ENVIRONMENT, stdin=subprocess.DEVNULL, check=True)
+            with time_limit("the build", BUILD_SECONDS_MAX):
+                subprocess.run(["scripts/build", "--quick", *PRODUCTS], cwd=node.ROOT, env=BUILD_ENVIRONMENT, stdin=subprocess.DEVNULL, check=True)
             outcome.write_text("done")
         if outcome.read_text() != "done":
             pytest.fail("the build of the Swift tests has failed", pytrace=False)
@@ -146,12 +141,11 @@ def ports() -> Iterator[None]:
 def turn(request: pytest.FixtureRequest) -> Iterator[None]:
     """Waits until the test may run. That counts neither for its time nor for its limit."""
     item, config = request.node, request.config
-    if item.get_closest_marker("built"):
+    if item.get_closest_marker("built") and not config.getoption("built"):
         build(config)
     with contextlib.ExitStack() as locks:
         for name in sorted(mark.args[0] for mark in item.iter_markers("holds")):
             locks.enter_context(locked(config, name))
-        locks.enter_context(locked(config, "machine", fcntl.LOCK_EX if item.get_closest_marker("alone") else fcntl.LOCK_SH))
         yield
 
 
@@ -197,10 +191,11 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
 
 
 class Report:
-    """A line for each test that ends, and the slowest ones in the end."""
+    """A line for each test that ends, and the dearest ones in the end."""
 
     def __init__(self, config: pytest.Config) -> None:
         self.config = config
+        self.began = time.monotonic()
         self.outcomes: dict[str, str] = {}
         self.times: dict[str, tuple[float, float]] = {}
 
@@ -235,6 +230,9 @@ class Report:
             self.write(f"interrupted: {name}")
         if self.times:
             total = sum(processor for _, processor in self.times.values())
-            terminalreporter.section(f"the ten slowest; all took {total:.0f} s of CPU")
-            for name in sorted(self.times, key=self.times.get, reverse=True)[:10]:
+            terminalreporter.section(f"the ten dearest; all took {total:.0f} s of CPU")
+            for name in sorted(self.times, key=lambda name: -self.times[name][1])[:10]:
                 self.write(self.timed(name))
+        if budget := self.config.getoption("budget"):
+            minutes = (time.monotonic() - self.began) / 60
+            self.write(f"The tests took {minutes:.1f} minutes, {'MORE than' if minutes > budget else 'within'} their budget of {budget}.")

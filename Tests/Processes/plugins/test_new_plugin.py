@@ -14,7 +14,6 @@ from support import Bare, Single, until
 pytestmark = pytest.mark.seconds(90)
 
 
-@pytest.mark.long
 def test_from_nothing_to_a_running_processor(node: Single, folder: Path) -> None:
     url, package = plugins.repository(folder), folder / "my-alarms"
     assert "swift test" in plugins.call(binary(), "new", "plugin", package.name, "--kit", url, cwd=folder)

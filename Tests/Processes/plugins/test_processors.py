@@ -96,7 +96,7 @@ def load(node: Node, folder: Path, *names: str) -> Node:
     return node
 
 
-@pytest.mark.parametrize(("size", "is_cold"), [(300, False), (300, True), pytest.param(20_000, False, marks=pytest.mark.long)])
+@pytest.mark.parametrize(("size", "is_cold"), [(300, False), (300, True), (20_000, False)])
 def test_the_fraud_rule_with_any_workers_after_kills_and_replays(node: Single, folder: Path, size: int, is_cold: bool) -> None:
     node.environment |= {"DATAPRISM_STATE_MEMORY": "1kB"} if is_cold else {}
     shop = Shop(size)

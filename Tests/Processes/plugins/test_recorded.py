@@ -267,7 +267,7 @@ def test_rights_and_secrets_are_those_of_the_connection(bare: Bare, service: Ser
     assert "does not lead" in refusal(ada, "SELECT g('b')") and len(service.requests) == 1
 
 
-@pytest.mark.parametrize("kills", [2, pytest.param(6, marks=pytest.mark.long)])
+@pytest.mark.parametrize("kills", [2, 6])
 def test_kills_a_release_and_a_restore_repeat_only_calls_that_were_under_way(cluster: Cluster, service: Service, folder: Path, kills: int) -> None:
     nodes, dice, service.delay = cluster.start(2), random.Random(kills), 0.02
     nodes[0].sql(service.pipeline(", concurrency = 4"))
@@ -298,7 +298,6 @@ def test_kills_a_release_and_a_restore_repeat_only_calls_that_were_under_way(clu
     assert settled(copy) == rows and verified(copy) and service.asked.total() == calls
 
 
-@pytest.mark.long
 def test_the_example_with_a_real_model(node: Single, folder: Path) -> None:
     example = Path(ROOT, "examples/tickets")
     python = venvs.install(f"{ROOT}/.build-tickets", *(example / "requirements.txt").read_text().split())

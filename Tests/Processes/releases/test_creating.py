@@ -28,7 +28,6 @@ def growing() -> Iterator[int]:
     return (1 << power for power in range(4, 19))
 
 
-@pytest.mark.long
 def test_a_new_view_tells_how_far_it_is(bare: Bare, db: psycopg.Connection) -> None:
     db.execute("CREATE TABLE t (id int)")
     after = [bare.append("t", [{"id": key} for key in range(first, first + 100)])["token"] for first in range(0, RECORDS, 100)]

@@ -349,7 +349,7 @@ def test_a_table_that_is_backfilled_beside_a_new_one_counts_each_record_once(bar
     assert bare.sql("TABLE v", after=bare.append("t", [{"id": 3}])["token"]) == [{"id": 3}]
 
 
-@pytest.mark.parametrize("keys", [20_000, pytest.param(250_000, marks=[pytest.mark.long, pytest.mark.seconds(60)])])
+@pytest.mark.parametrize("keys", [20_000, pytest.param(250_000, marks=[pytest.mark.seconds(60)])])
 def test_staged_versions_share_what_they_have_in_common(db, keys):
     def memory():
         return column(db, "SELECT sum(memory)::bigint FROM dataprism.views")[0]
@@ -366,7 +366,6 @@ def test_staged_versions_share_what_they_have_in_common(db, keys):
     assert memory() <= 1.2 * before
 
 
-@pytest.mark.long
 def test_deleted_rows_stay_deleted_however_many_tables_are_dropped(bare):
     def for_all(pattern):
         bare.sql("; ".join(["BEGIN", *(pattern.format(f"t{number}") for number in range(258)), "COMMIT"]), timeout=400)

@@ -19,7 +19,7 @@ PIPELINE = """CREATE TABLE a (id int, k int, x int); CREATE TABLE b (k int, y in
 
 
 @pytest.mark.seconds(15)
-@pytest.mark.parametrize("kill_at", [1, *(pytest.param(step, marks=pytest.mark.long) for step in (None, 4))])
+@pytest.mark.parametrize("kill_at", [1, None, 4])
 def test_under_pushes_a_subscriber_a_sink_and_a_kill(bare, folder, kill_at):
     def advice():
         return [row["advice"] for row in bare.sql("EXPLAIN WHY v") if row["cause"] == "plan"]

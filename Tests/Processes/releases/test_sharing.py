@@ -136,7 +136,7 @@ def test_a_new_version_has_its_own_row_errors(bare):
     assert db.execute('SELECT count(*) FROM "v.dead"').fetchall() == [(1,)]
 
 
-@pytest.mark.parametrize("groups", [5_000, pytest.param(500_000, marks=pytest.mark.long)])
+@pytest.mark.parametrize("groups", [5_000, 500_000])
 def test_much_state_needs_no_record(bare, groups):
     view = "CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT k, sum(n) AS s, max(n) AS m FROM e GROUP BY k HAVING sum(n) + max(n) > "
     db = connect(bare.start())

@@ -34,7 +34,7 @@ def follow(events, expected):
         assert set(events.rows.values()) <= {1}
 
 
-@pytest.mark.parametrize("rounds", [1, pytest.param(4, marks=pytest.mark.long)])
+@pytest.mark.parametrize("rounds", [1, 4])
 def test_switch_and_rollback_under_reads(rounds, cluster, broker, folder):
     server, nodes, ending = Server(lambda _: (200, "")), [cluster.add() for _ in range(2)], threading.Event()
     create_topic(broker, "sums")
@@ -153,7 +153,7 @@ def test_sinks_on_tables(bare, folder):
     until("the plain rows", lambda: in_files(folder, "plain_out") == [{"k": 1}, {"k": 2, "v": "x"}])
 
 
-@pytest.mark.parametrize("kills", [4, pytest.param(12, marks=pytest.mark.long)])
+@pytest.mark.parametrize("kills", [4, 12])
 def test_kills_around_switches_over_a_trimmed_log(kills, bare, folder):
     """Only snapshots have the first rows. The table, a view and the columns of both sinks change with each release."""
     server, chance = Server(lambda _: (200, "")), random.Random(kills)

@@ -66,7 +66,6 @@ def test_a_setting_beside_an_amendment_of_another_table_stays_through_a_rollback
     assert "positive" in str(db.execute("SHOW CREATE t").fetchall())
 
 
-@pytest.mark.long
 @pytest.mark.seconds(30)
 def test_a_slow_view_with_a_sink_holds_up_no_other(bare, folder):
     # A row has 160 KB to hash. No processor does that in the 0.1 ms that a view gets.

@@ -84,7 +84,6 @@ def test_tables_views_sinks_and_columns_of_any_name(bare, folder):
 
 
 @pytest.mark.seconds(60)
-@pytest.mark.long
 def test_tables_views_sinks_and_columns_of_any_name_on_kafka(broker, bare, folder):
     bare.extra = ["--snapshots", str(folder / "snapshots")]
     any_name_works(bare.start(), folder, 12)

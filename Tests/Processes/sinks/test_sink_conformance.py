@@ -81,7 +81,7 @@ def target(request: pytest.FixtureRequest, folder: Path) -> Iterator[Target]:
             yield store
 
 
-@pytest.mark.parametrize("target", ["hash", *(pytest.param(name, marks=[pytest.mark.long, pytest.mark.seconds(90)])
+@pytest.mark.parametrize("target", ["hash", *(pytest.param(name, marks=[pytest.mark.seconds(90)])
                                               for name in ("string", "postgres", "mysql", "clickhouse", "opensearch"))], indirect=True)
 def test_a_target_is_true_or_the_sink_says_why(bare: Bare, target: Target) -> None:
     bare.environment |= stores.SECRETS

@@ -43,7 +43,7 @@ def test_files_as_sources(bare: Bare, folder: Path) -> None:
     assert differing(bare, "log") == ["id = 2", "id = 4"]
 
 
-@pytest.mark.parametrize("form", ["json", *(pytest.param(form, marks=pytest.mark.long) for form in ("csv", "avro", "parquet"))])
+@pytest.mark.parametrize("form", ["json", "csv", "avro", "parquet"])
 def test_files_of_a_sink(bare: Bare, folder: Path, form: str) -> None:
     fill(bare.start(), f"connector = 'file', path = '{folder}', format = '{form}'")
     max(folder.glob("out-*")).unlink()
@@ -62,7 +62,6 @@ def test_repairs_of_one_epoch_follow_its_file(bare: Bare, folder: Path) -> None:
     assert sorted(folder.glob("out-*"))[-3] == last
 
 
-@pytest.mark.long
 def test_objects(bare: Bare, bucket: Bucket) -> None:  # noqa: F811
     bare.environment |= bucket.environment()
     options = f"connector = 's3', {listed(bucket.connection())}, path = 's3://{bucket.name}/out'"
@@ -73,7 +72,6 @@ def test_objects(bare: Bare, bucket: Bucket) -> None:  # noqa: F811
     assert differing(bare, "back") == differing(bare, "out") == ["id = 1", "id = 2"]
 
 
-@pytest.mark.long
 @pytest.mark.seconds(40)
 def test_a_compacted_topic(bare: Bare, broker: kafka.Broker, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("TEST_LOG")

@@ -39,7 +39,7 @@ def joins(dice):
 
 
 @pytest.mark.seconds(20)
-@pytest.mark.parametrize("seed", [SEED, pytest.param(SEED + 1, marks=pytest.mark.long)])
+@pytest.mark.parametrize("seed", [SEED, SEED + 1])
 def test_views_through_changes_kills_and_new_plans(bare, postgres, seed):
     dice = random.Random(seed)
     bare.extra = ["--state-memory", "1kB"] * (seed % 2)

@@ -52,7 +52,6 @@ def peak_megabytes(node):
     return int(Path(f"/proc/{node.process.pid}/status").read_text().split("VmHWM:")[1].split()[0]) >> 10
 
 
-@pytest.mark.long
 def test_deep_nesting_is_answered_like_postgres(bare, db, postgres):
     with psycopg.connect(postgres, autocommit=True) as oracle:
         for side in (db, oracle):
@@ -86,7 +85,6 @@ def test_an_error_counts_only_where_its_value_is_needed(db):
     assert "WITH shared #0" in "".join(line for line, in db.execute(f"EXPLAIN SELECT {failing} FROM t"))
 
 
-@pytest.mark.long
 def test_nesting_to_the_limit_is_answered_or_refused(bare, db):
     db.execute(TABLE)
     db.execute(FUNCTIONS)
@@ -97,7 +95,6 @@ def test_nesting_to_the_limit_is_answered_or_refused(bare, db):
     assert peak_megabytes(bare) < 600
 
 
-@pytest.mark.long
 def test_planning_counts_against_the_budget(bare):
     bare.extra = ["--memory", "128MB"]
     with connect(bare.start()) as db:

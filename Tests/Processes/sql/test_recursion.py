@@ -26,7 +26,7 @@ VIEWS = ["WITH RECURSIVE " + text for text in (
 
 
 @pytest.mark.seconds(15)
-@pytest.mark.parametrize("seed", [SEED, pytest.param(SEED + 1, marks=pytest.mark.long)])
+@pytest.mark.parametrize("seed", [SEED, SEED + 1])
 def test_a_graph_that_changes(bare, postgres, seed):
     dice = random.Random(seed)
     bare.extra = ["--state-memory", "1kB"] * (seed % 2)

@@ -5,7 +5,6 @@ import re
 from pathlib import Path
 
 import psycopg
-import pytest
 from beside_postgres import beside
 from psycopg.sql import quote
 from support import ROOT
@@ -58,7 +57,6 @@ def test_random_queries_match_and_rank_alike(db: psycopg.Connection, postgres: s
                      f"(SELECT setweight(to_tsvector('{words()}'), 'A') || to_tsvector('{words()}') AS d) AS t")
 
 
-@pytest.mark.long
 def test_the_words_of_the_manual_have_the_same_stems(db: psycopg.Connection, postgres: str) -> None:
     words = {word for page in Path(ROOT, "docs").rglob("*.md") for word in re.findall("[a-z]+", page.read_text())}
     forms = [word + ending for word in words for ending in ("", "s", "ing", "ly", "ation")]

@@ -110,13 +110,11 @@ def test_transfers_keep_the_sum(cluster, folder):
     keeps_the_sum(cluster, folder, nodes=2, kills=2, transfers=15)
 
 
-@pytest.mark.long
 @pytest.mark.seconds(120)
 def test_many_transfers_keep_the_sum(cluster, folder):
     keeps_the_sum(cluster, folder, nodes=3, kills=3, transfers=30)
 
 
-@pytest.mark.long
 @pytest.mark.seconds(120)
 def test_transfers_keep_the_sum_on_kafka(cluster, broker, folder):
     keeps_the_sum(cluster, folder, nodes=2, kills=2, transfers=15)

@@ -46,7 +46,6 @@ def test_the_nearest_rows_in_queries_and_views(db, bare):
             db.execute(f"INSERT INTO items VALUES (-1, {wrong})")
 
 
-@pytest.mark.long
 def test_beside_pgvector(db):
     with real_postgres(programs=pgvector_programs()) as url, psycopg.connect(url, autocommit=True) as peer:
         for own in (db, peer):

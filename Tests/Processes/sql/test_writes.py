@@ -321,7 +321,7 @@ def copy(db, table, numbers):
         rows.write("".join(f"{number}\tthe name of row {number:040}\n" for number in numbers))
 
 
-@pytest.mark.parametrize("log", ["embedded", pytest.param("kafka", marks=pytest.mark.long)])
+@pytest.mark.parametrize("log", ["embedded", "kafka"])
 def test_a_large_copy_is_whole_or_nothing_on_any_node(request, cluster, log):
     if log == "kafka":
         request.getfixturevalue("broker")
