@@ -221,7 +221,9 @@ def with_tls(seed):
         for authority in ("ca", "strange"):
             openssl(f"req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout {authority}.key -out {authority}.pem -days 2 -subj /CN={authority}")
         issue("good")
-        issue("expired", days=-1)
+        issue("expired", days=0)
+        # It is still valid within its own second.
+        time.sleep(1.1)
         issue("foreign", "strange")
         with Live("strangers-tls", 2, seed, each=lambda _: flags("good")) as live:
             live.push()

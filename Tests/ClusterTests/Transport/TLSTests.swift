@@ -38,7 +38,7 @@ private final class Certificates {
         )
     }
 
-    /// A certificate; `days` of −1 has expired.
+    /// A certificate; with 0 `days`, it has expired.
     func issue(_ file: String, uri: String?, by authority: String = "ca", days: Int = 2) throws {
         try run(
             "req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout \(file).key -out \(file).csr -subj /CN=\(file)"
@@ -49,6 +49,8 @@ private final class Certificates {
         try run(
             "x509 -req -in \(file).csr -CA \(authority).pem -CAkey \(authority).key -CAcreateserial -days \(days) "
                 + "-extfile \(file).ext -out \(file).pem")
+        // It is still valid within its own second.
+        if days == 0 { Thread.sleep(forTimeInterval: 1.1) }
     }
 
     func paths(_ file: String, authority: String = "ca") -> TLSPaths {
@@ -86,7 +88,7 @@ struct TLSTests {
         try certificates.issue("server", uri: Self.uri("server"))
         try certificates.issue("client", uri: Self.uri("client"))
         try certificates.issue("foreign", uri: Self.uri("client"), by: "strange")
-        try certificates.issue("expired", uri: Self.uri("client"), days: -1)
+        try certificates.issue("expired", uri: Self.uri("client"), days: 0)
         try certificates.issue("nameless", uri: nil)
         try certificates.issue("cluster", uri: "dataprism://other/node/client")
         try await TransportFixture.with { fixture in
@@ -179,7 +181,7 @@ struct TLSTests {
         let certificates = try Certificates()
         try certificates.issue("server", uri: Self.uri("server"))
         try certificates.issue("client", uri: Self.uri("client"))
-        try certificates.issue("expired", uri: Self.uri("server"), days: -1)
+        try certificates.issue("expired", uri: Self.uri("server"), days: 0)
         try certificates.issue("next", uri: Self.uri("server"))
         try await TransportFixture.with { fixture in
             try await fixture.withPair(
