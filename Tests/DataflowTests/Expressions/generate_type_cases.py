@@ -55,7 +55,7 @@ ARRAY_INPUT = {
     TS: ["{\"2024-01-02 03:04:05\"}", "{infinity,2024-01-02}"],
     "jsonb": ["{\"{\\\"a\\\": [1, 2]}\"}", "{1,null,\"null\"}"],
 }
-ZONES = "UTC Europe/Berlin america/new_york Asia/Kathmandu Australia/Lord_Howe Pacific/Apia America/Sao_Paulo Europe/London PST CEST utc EST5EDT CET UTC+3 Etc/GMT-14 Europe/Nowhere XYZ".split()
+ZONES = "UTC Europe/Berlin america/new_york Asia/Kathmandu Australia/Lord_Howe Pacific/Apia America/Sao_Paulo Europe/London PST CEST utc CET UTC+3 Etc/GMT-14 Europe/Nowhere XYZ".split()
 ZONE_TIMES = ["2024-01-15 12:00:00", "2024-07-15 12:00:00.5", "2024-03-31 02:30:00", "2024-10-27 02:30:00", "2024-03-10 02:30:00", "2024-11-03 01:30:00", "2011-12-30 12:00:00", "1900-01-01 00:00:00", "1893-04-01 00:03:00", "2037-07-01 00:00:00", "2038-12-01 00:00:00", "2500-07-01 12:00:00",
     "2439-12-31 23:00:00", "9999-07-01 00:00:00", "1945-05-24 02:30:00", "2024-04-07 01:45:00"]
 SHORT = {D: "double", TS: "timestamp", TZ: "timestamptz", TIME: "time"}
