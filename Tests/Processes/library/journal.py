@@ -30,7 +30,8 @@ def place(folder: Path) -> Path:
     root = Path(git(folder, "rev-parse", "--show-toplevel").decode().strip())
     digest = hashlib.sha256(git(root, "diff", "--binary", "HEAD") + os.environ.get("DATAPRISM", "").encode())
     for name in git(root, "ls-files", "-z", "--others", "--exclude-standard").split(b"\0")[:-1]:
-        digest.update(name + (root / os.fsdecode(name)).read_bytes())
+        path = root / os.fsdecode(name)
+        digest.update(name + (path.read_bytes() if path.is_file() else b""))
     commit = git(root, "rev-parse", "--short", "HEAD").decode().strip()
     return root / ".build" / "test-runs" / f"{commit}-{digest.hexdigest()[:8]}.ndjson"
 
