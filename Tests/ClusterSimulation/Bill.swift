@@ -77,7 +77,7 @@ package struct Bill: Sendable {
         }
         for node in 0..<nodes { tallies[node].open(plan.lane) }
         for stage in 1...2 {
-            let edge = BarrierTally.Edge(lane: plan.lane, step: plan.step, exchange: OperatorID(stage))
+            let edge = BarrierTally.Edge(lane: plan.lane, step: plan.step, number: stage)
             if stage + 1 < nodes {
                 let row = Delta(columns: [Column(nulls: 1, of: .bigint)], count: 1)
                 let rows = NodeFrame.Rows(

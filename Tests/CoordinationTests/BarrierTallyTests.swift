@@ -3,7 +3,7 @@ import Dataflow
 import Testing
 
 @Suite struct BarrierTallyTests {
-    private static let edge = BarrierTally.Edge(lane: .main, step: 1, exchange: OperatorID(3))
+    private static let edge = BarrierTally.Edge(lane: .main, step: 1, number: 3)
 
     /// Workers finish and frames arrive in any order. Between two nodes, the order is kept.
     @Test(arguments: 1...6) func aNodeFinishesOnceAndOnlyWithAllItsRows(nodes: Int) throws {
@@ -20,6 +20,7 @@ import Testing
             // By sender and receiver. nil stands for rows.
             var streams: [[BarrierTally.Note?]] = Array(repeating: [], count: nodes * nodes)
             var (complete, pairs, notes): ([Int], Set<Int>, Int) = ([], [], 0)
+            var least = ExchangeMessage.lastStage
             while true {
                 let ready: [Int] = streams.indices.filter { !streams[$0].isEmpty }
                 guard ready.count + working.count > 0 else { break }
@@ -37,14 +38,17 @@ import Testing
                         pairs.insert(node * nodes + receiver)
                         tallies[node].sentRows(Self.edge, to: receiver)
                     }
-                    tallies[node].finished(Self.edge, into: &effects)
+                    let next = below(3) == 0 ? below(9) : ExchangeMessage.lastStage
+                    least = min(least, next)
+                    tallies[node].finished(Self.edge, next: next, into: &effects)
                 }
                 for (receiver, sent) in effects.notes.sorted(by: { $0.key < $1.key }) {
                     let frame: NodeFrame = try NodeFrame.decode(NodeFrame(notes: sent).encoded()[0])
                     streams[node * nodes + receiver] += frame.notes.map(Optional.some)
                     notes += sent.count
                 }
-                for _ in effects.complete {
+                for (_, next) in effects.complete {
+                    try #require(next == least)
                     complete.append(node)
                     try #require(working.isEmpty && !(0..<nodes).contains { streams[$0 * nodes + node].contains(nil) })
                 }

@@ -234,19 +234,18 @@ final class PipelineHarness {
         let changed = Set(pushes.joined().map(\.source))
         for (worker, outlets) in zip(workers, outlets) {
             outlets.epoch = epoch
-            worker.beginEpoch(watermarks: watermarks, clock: clock, changed: changed)
+            worker.beginEpoch(watermarks: watermarks, clock: clock, changed: changed, hasStages: epoch % 4 != 3)
         }
-        // Messages in flight, in order per sender and receiver.
-        var queues = [[ExchangeMessage]](repeating: [], count: workerCount * workerCount)
+        var mail = WorkerMail(workers: workerCount)
         var finished = [Bool](repeating: false, count: workerCount)
         while !workers.allSatisfy(\.isEpochComplete) {
             let index = rng.below(workerCount)
             let worker = workers[index]
             if let snapshots = moves?.running, rng.chance(20) { _ = snapshots[index].advance() }
             if spills, rng.chance(5) { spillSoon(on: worker) }
-            let senders = (0..<workerCount).filter { !queues[$0 * workerCount + index].isEmpty }
+            let senders = mail.senders(to: index)
             if let sender = senders.isEmpty || (rng.chance(50) && !finished[index]) ? nil : rng.pick(senders) {
-                worker.receive(queues[sender * workerCount + index].removeFirst(), from: sender)
+                mail.deliver(from: sender, to: worker)
             } else if let push = pending[index].first {
                 pending[index].removeFirst()
                 worker.push(push.rows, source: push.source) { push.whole ?? push.rows }
@@ -256,12 +255,9 @@ final class PipelineHarness {
             } else {
                 continue
             }
-            for outbound in worker.takeOutbox() {
-                precondition(outbound.target != index, "a worker sent a message to itself")
-                queues[index * workerCount + outbound.target].append(outbound.message)
-            }
+            mail.collect(from: worker)
         }
-        precondition(queues.allSatisfy(\.isEmpty), "the epoch ended with messages in flight")
+        precondition(mail.isEmpty, "the epoch ended with messages in flight")
         for index in (checks ?? []).indices { checks?[index].endEpoch(watermarks: watermarks) }
     }
 

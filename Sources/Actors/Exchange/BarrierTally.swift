@@ -1,38 +1,38 @@
 package import Dataflow
 
-/// Finds out when a node has all rows of an exchange in a step. It is a value without I/O, and each node has one.
+/// Finds out when a node has all rows that were sent before a barrier. It is a value without I/O, and each node has one.
 ///
-/// When all workers of a node have sent their rows for an edge, the node sends a barrier to the nodes that got any, and
+/// When all workers of a node have reached a barrier, the node sends it to the nodes that got rows, and
 /// names these nodes to the *collector*. Once the collector has heard from all other nodes, it tells a node how many
-/// barriers to wait for. So an edge costs two notes for each node, and one for each pair of nodes with rows.
+/// barriers to wait for, and the next stage. So a barrier costs two notes for each node, and one for each pair of nodes with rows.
 ///
 /// Nodes are numbered as the members of the ``Placement``. A barrier must not overtake the rows that were sent before it.
 package struct BarrierTally: Sendable {
-    /// An exchange in one step.
+    /// A barrier of one step.
     package struct Edge: Hashable, Sendable {
         package var lane: LaneID
         package var step: Int64
-        package var exchange: OperatorID
+        package var number: Int
 
-        package init(lane: LaneID, step: Int64, exchange: OperatorID) {
+        package init(lane: LaneID, step: Int64, number: Int) {
             self.lane = lane
             self.step = step
-            self.exchange = exchange
+            self.number = number
         }
     }
 
-    /// What nodes tell each other about an edge.
+    /// What nodes tell each other about a barrier.
     package enum Note: Hashable, Sendable {
         /// The sender has sent rows to this node, and no more will come.
         case barrier(Edge)
         /// To the collector: the sender has sent all its rows, to these nodes.
-        case sent(Edge, to: [Int])
+        case sent(Edge, to: [Int], next: Int = ExchangeMessage.lastStage)
         /// From the collector: so many nodes have sent rows to this one.
-        case expect(Edge, barriers: Int)
+        case expect(Edge, barriers: Int, next: Int = ExchangeMessage.lastStage)
 
         package var edge: Edge {
             switch self {
-            case .barrier(let edge), .sent(let edge, _), .expect(let edge, _): edge
+            case .barrier(let edge), .sent(let edge, _, _), .expect(let edge, _, _): edge
             }
         }
     }
@@ -40,8 +40,8 @@ package struct BarrierTally: Sendable {
     package struct Effects: Sendable {
         /// By the node that gets them.
         package var notes: [Int: [Note]] = [:]
-        /// All rows of these edges have reached this node's workers.
-        package var complete: [Edge] = []
+        /// All rows before these barriers have reached this node's workers. Each has the least next stage of all workers.
+        package var complete: [(edge: Edge, next: Int)] = []
 
         package init() {}
     }
@@ -51,6 +51,7 @@ package struct BarrierTally: Sendable {
         var finishedWorkers: Int = 0
         var barriers: Int = 0
         var expected: Int?
+        var next: Int = ExchangeMessage.lastStage
     }
 
     private struct Collected {
@@ -58,6 +59,7 @@ package struct BarrierTally: Sendable {
         var missing: Int
         var missingSum: Int
         var barriers: [Int: Int] = [:]
+        var next: Int = ExchangeMessage.lastStage
     }
 
     private let node: Int
@@ -95,16 +97,19 @@ package struct BarrierTally: Sendable {
     }
 
     /// A worker of this node has sent all its rows.
-    package mutating func finished(_ edge: Edge, into effects: inout Effects) {
+    package mutating func finished(_ edge: Edge, next: Int = ExchangeMessage.lastStage, into effects: inout Effects) {
         guard lanes.contains(edge.lane) else { return }
-        progress[edge, default: Progress()].finishedWorkers += 1
-        guard let own: Progress = progress[edge], own.finishedWorkers == workers else { return }
+        var own: Progress = progress[edge] ?? Progress()
+        own.finishedWorkers += 1
+        own.next = min(own.next, next)
+        progress[edge] = own
+        guard own.finishedWorkers == workers else { return }
         let receivers: [Int] = own.receivers.sorted()
         for receiver in receivers { tell(receiver, .barrier(edge), &effects) }
         if nodes == 1 {
             progress[edge]?.expected = 0
         } else {
-            tell(collector, .sent(edge, to: receivers), &effects)
+            tell(collector, .sent(edge, to: receivers, next: own.next), &effects)
         }
         completeIfReady(edge, &effects)
     }
@@ -113,25 +118,34 @@ package struct BarrierTally: Sendable {
         guard lanes.contains(note.edge.lane) else { return }
         switch note {
         case .barrier(let edge): progress[edge, default: Progress()].barriers += 1
-        case .expect(let edge, let barriers): progress[edge, default: Progress()].expected = barriers
-        case .sent(let edge, let receivers): collect(edge, receivers, from: sender, &effects)
+        case .expect(let edge, let barriers, let next):
+            var own: Progress = progress[edge] ?? Progress()
+            own.expected = barriers
+            own.next = min(own.next, next)
+            progress[edge] = own
+        case .sent(let edge, let receivers, let next): collect(edge, receivers, next: next, from: sender, &effects)
         }
         completeIfReady(note.edge, &effects)
     }
 
-    private mutating func collect(_ edge: Edge, _ receivers: [Int], from sender: Int, _ effects: inout Effects) {
+    private mutating func collect(
+        _ edge: Edge, _ receivers: [Int], next: Int, from sender: Int, _ effects: inout Effects
+    ) {
         var known: Collected =
             collected.removeValue(forKey: edge) ?? Collected(missing: nodes, missingSum: nodes * (nodes - 1) / 2)
         known.missing -= 1
+        known.next = min(known.next, next)
         known.missingSum -= sender
         for receiver in receivers { known.barriers[receiver, default: 0] += 1 }
         if known.missing > 0 { collected[edge] = known }
         // The last node need not wait for an answer to its own report.
         if known.missing == 1 {
-            tell(known.missingSum, .expect(edge, barriers: known.barriers[known.missingSum] ?? 0), &effects)
+            tell(
+                known.missingSum, .expect(edge, barriers: known.barriers[known.missingSum] ?? 0, next: known.next),
+                &effects)
         } else if known.missing == 0 {
             for other in 0..<nodes where other != sender {
-                tell(other, .expect(edge, barriers: known.barriers[other] ?? 0), &effects)
+                tell(other, .expect(edge, barriers: known.barriers[other] ?? 0, next: known.next), &effects)
             }
         }
     }
@@ -149,6 +163,6 @@ package struct BarrierTally: Sendable {
             return
         }
         progress[edge] = nil
-        effects.complete.append(edge)
+        effects.complete.append((edge, own.next))
     }
 }

@@ -6,9 +6,8 @@ internal import Synchronization
 /// What one node sends to another arrives in order and once. If that fails, the link is broken, and with it the
 /// generation. Sending never waits. The link tells the fabric which bytes it holds: see ``ExchangeFabric/queued(_:from:to:)``.
 package protocol ExchangeLink: AnyObject, Sendable {
-    /// The member that collects barriers (``BarrierTally``). nil if each worker sends its own to all others, as wire
-    /// version 9 needs.
-    var collector: Int? { get }
+    /// The member that collects barriers: see ``BarrierTally``.
+    var collector: Int { get }
     /// Sends a worker's messages to workers of one other member.
     func send(_ messages: [OutboundMessage], lane: LaneID, step: Int64, from sender: Int, toMember member: Int)
     func send(_ notes: [BarrierTally.Note], toMember member: Int)
@@ -60,16 +59,12 @@ package final class ExchangeFabric: Sendable {
     /// Sets the link to other nodes' workers. Call it before a lane is opened.
     package func attach(_ link: any ExchangeLink) {
         self.link.withLock { $0 = link }
-        guard let collector: Int = link.collector else { return }
         tally.withLock {
             $0 = BarrierTally(
-                node: members[local.lowerBound], of: placement.members.count, collector: collector,
+                node: members[local.lowerBound], of: placement.members.count, collector: link.collector,
                 workers: local.count)
         }
     }
-
-    /// See ``Worker/gathersBarriers``.
-    var gathersBarriers: Bool { link.withLock { $0 == nil || $0?.collector != nil } }
 
     func open(_ lane: LaneID) { tally.withLock { $0.open(lane) } }
 
@@ -87,10 +82,10 @@ package final class ExchangeFabric: Sendable {
     func send(_ outbox: [OutboundMessage], lane: LaneID, step: Int64, from sender: Int) {
         var near: [[WorkerMessage]] = Array(repeating: [], count: local.count)
         var far: [Int: [OutboundMessage]] = [:]
-        var finished: [OperatorID] = []
+        var finished: [(number: Int, next: Int)] = []
         for entry in outbox {
-            if entry.target == OutboundMessage.everyone {
-                finished.append(entry.message.edge)
+            if case .barrier(let number, let next) = entry.message {
+                finished.append((number, next))
             } else if local.contains(entry.target) {
                 var bytes: Int = 0
                 if case .rows(_, let delta) = entry.message { bytes = delta.byteCount }
@@ -105,16 +100,16 @@ package final class ExchangeFabric: Sendable {
         for (member, messages) in far {
             attached.send(messages, lane: lane, step: step, from: sender, toMember: member)
         }
-        guard !finished.isEmpty || !far.isEmpty && gathersBarriers else { return }
+        guard !finished.isEmpty || !far.isEmpty else { return }
         // The rows are on their way before the tally hears of them, so no barrier can overtake them.
         update { tally, effects in
             for (member, messages) in far {
                 for entry in messages {
-                    tally.sentRows(BarrierTally.Edge(lane: lane, step: step, exchange: entry.message.edge), to: member)
+                    tally.sentRows(BarrierTally.Edge(lane: lane, step: step, number: entry.barrier), to: member)
                 }
             }
-            for edge in finished {
-                tally.finished(BarrierTally.Edge(lane: lane, step: step, exchange: edge), into: &effects)
+            for (number, next) in finished {
+                tally.finished(BarrierTally.Edge(lane: lane, step: step, number: number), next: next, into: &effects)
             }
         }
     }
@@ -133,7 +128,9 @@ package final class ExchangeFabric: Sendable {
         guard !effects.complete.isEmpty else { return }
         for worker in local {
             let barriers: [WorkerMessage] = effects.complete.map {
-                .exchange(from: worker, lane: $0.lane, step: $0.step, message: .barrier(edge: $0.exchange), bytes: 0)
+                .exchange(
+                    from: worker, lane: $0.edge.lane, step: $0.edge.step,
+                    message: .barrier($0.edge.number, next: $0.next), bytes: 0)
             }
             mailbox(of: worker).post(barriers)
         }

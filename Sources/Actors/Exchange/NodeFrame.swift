@@ -4,14 +4,16 @@ package import Dataflow
 ///
 /// The transport checks the frame's bytes. Numbers are little-endian:
 /// ```
-/// version: u8 = 2 | messages, each: kind: u8 | lane: i64 | step: i64 | edge: i64 | and by kind:
+/// version: u8 = 2 | messages, each: kind: u8 | lane: i64 | step: i64 | exchange or barrier: i64 | and by kind:
 ///     1 rows:    sending worker: u32 | receiving worker: u32 | a delta's bytes (``DeltaCodec``)
 ///     2 barrier: nothing
 ///     3 sent:    count: u32 | nodes: u32 each
 ///     4 expect:  barriers: u32
+///     5, 6:      next stage: u32 | as 3, 4, in which the last stage is next
 /// ```
 package struct NodeFrame: Sendable {
     package struct Rows: Sendable {
+        /// Its number is the exchange's id.
         package var edge: BarrierTally.Edge
         package var sender: Int
         package var receiver: Int
@@ -33,7 +35,7 @@ package struct NodeFrame: Sendable {
 
     private enum Kind: UInt8 {
         case rows = 1
-        case barrier, sent, expect
+        case barrier, sent, expect, sentBeforeStage, expectBeforeStage
     }
 
     private static let version: UInt8 = 2
@@ -63,7 +65,7 @@ package struct NodeFrame: Sendable {
             bytes.append(kind.rawValue)
             Self.append(Int64(edge.lane.rawValue), to: &bytes)
             Self.append(edge.step, to: &bytes)
-            Self.append(Int64(edge.exchange.rawValue), to: &bytes)
+            Self.append(Int64(edge.number), to: &bytes)
             for number in numbers { Self.append(UInt32(number), to: &bytes) }
         }
         for batch in rows {
@@ -75,8 +77,10 @@ package struct NodeFrame: Sendable {
         for note in notes {
             switch note {
             case .barrier(let edge): begin(.barrier, edge, [])
-            case .sent(let edge, let nodes): begin(.sent, edge, [nodes.count] + nodes)
-            case .expect(let edge, let barriers): begin(.expect, edge, [barriers])
+            case .sent(let edge, let nodes, ExchangeMessage.lastStage): begin(.sent, edge, [nodes.count] + nodes)
+            case .sent(let edge, let nodes, let next): begin(.sentBeforeStage, edge, [next, nodes.count] + nodes)
+            case .expect(let edge, let barriers, ExchangeMessage.lastStage): begin(.expect, edge, [barriers])
+            case .expect(let edge, let barriers, let next): begin(.expectBeforeStage, edge, [next, barriers])
             }
         }
         frames.append(bytes)
@@ -114,7 +118,8 @@ package struct NodeFrame: Sendable {
             let kind = UInt8(try number(UInt8.self))
             let edge = BarrierTally.Edge(
                 lane: LaneID(try number(Int64.self)), step: Int64(try number(Int64.self)),
-                exchange: OperatorID(try number(Int64.self)))
+                number: try number(Int64.self))
+            let next = kind >= Kind.sentBeforeStage.rawValue ? try number(UInt32.self) : ExchangeMessage.lastStage
             switch Kind(rawValue: kind) {
             case .rows:
                 var rows = Rows(
@@ -123,11 +128,12 @@ package struct NodeFrame: Sendable {
                 rows.bytes = position - start
                 frame.rows.append(rows)
             case .barrier: frame.notes.append(.barrier(edge))
-            case .sent:
+            case .sent, .sentBeforeStage:
                 var nodes: [Int] = []
                 for _ in 0..<(try number(UInt32.self)) { nodes.append(try number(UInt32.self)) }
-                frame.notes.append(.sent(edge, to: nodes))
-            case .expect: frame.notes.append(.expect(edge, barriers: try number(UInt32.self)))
+                frame.notes.append(.sent(edge, to: nodes, next: next))
+            case .expect, .expectBeforeStage:
+                frame.notes.append(.expect(edge, barriers: try number(UInt32.self), next: next))
             case nil: throw DeltaCodecError("the frame has a message of the unknown kind \(kind)")
             }
         }

@@ -96,14 +96,13 @@ final class Lane {
     }
 
     init(id: LaneID, index: Int, fabric: ExchangeFabric, sign: WorkSign) {
-        watched = WatchedLane(sign, fabric.placement)
         self.id = id
         self.index = index
         self.fabric = fabric
         worker = Worker(
             index: index, workerCount: fabric.workerCount, owners: fabric.placement.owners)
+        watched = WatchedLane(sign, worker.readers, fabric.placement)
         worker.clock = { MonotonicClock.nanoseconds }
-        worker.gathersBarriers = fabric.gathersBarriers
         worker.sign = sign
         worker.refuse = { [weak self] in self?.suspendViewsAtWork($0) }
     }
@@ -170,7 +169,9 @@ final class Lane {
             planned = plan.watermarks
         }
         spill(before: plan)
-        worker.beginEpoch(watermarks: planned, clock: plan.clock, changed: changed)
+        worker.beginEpoch(
+            watermarks: planned, clock: plan.clock, changed: changed,
+            hasStages: plan.hasStages == true || fabric.placement.members.count == 1)
         for seed in plan.seeds { apply(seed) }
         correct()
         var unfinished: [any SourceFeed] = []
@@ -221,7 +222,7 @@ final class Lane {
             return
         }
         precondition(step == self.step, "a message of step \(step) reached lane \(id.rawValue) at step \(self.step)")
-        worker.receive(message, from: sender)
+        worker.receive(message)
         fabric.processed(bytes, from: sender, to: index)
     }
 

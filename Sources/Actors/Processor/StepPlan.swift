@@ -49,8 +49,7 @@ package struct StepPlan: Hashable, Sendable, Codable {
     package var dismissed: [RelationID: OffsetSet]?
     /// What the workers keep at the end of the step goes to a snapshot; nil for no.
     package var snapshot: SnapshotOrder?
-    /// The source nodes that have new records. Operators that nothing reaches take no part in the step, and send no
-    /// barriers. nil: all take part.
+    /// The source nodes that have new records. nil if any may have.
     package var changed: Set<OperatorID>?
     /// The bytes that single views may keep on a node. nil if none has a limit of its own.
     package var memoryLimits: [RelationID: Int]?
@@ -71,6 +70,8 @@ package struct StepPlan: Hashable, Sendable, Codable {
     /// Set if ``bounds`` and ``watermarks`` have only what has changed, with `Int64.min` for a watermark that is gone. The
     /// reports then name only the partitions of ``bounds``, unless there is a ``snapshot``.
     package var isBrief: Bool?
+    /// Set if all nodes know barriers between stages. Otherwise each exchange has its own.
+    package var hasStages: Bool?
 
     /// Relations that are no longer kept up to date. Their operators are removed, and their rows stay unchanged.
     package struct SetAside: Hashable, Sendable, Codable {

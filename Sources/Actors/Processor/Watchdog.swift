@@ -16,15 +16,17 @@ final class WatchedLane: Sendable {
 
     fileprivate static let all = Mutex<[Known]>([])
     fileprivate let sign: WorkSign
+    fileprivate let readers: OperatorReaders
     fileprivate let step = Mutex<Step?>(nil)
     private let working = Atomic<Bool>(false)
 
     /// nil on a node that is alone.
     private let generation: Generation?
 
-    init(_ sign: WorkSign, _ placement: Placement) {
+    init(_ sign: WorkSign, _ readers: OperatorReaders, _ placement: Placement) {
         generation = placement.members.count > 1 ? placement.generation : nil
         self.sign = sign
+        self.readers = readers
         Self.all.withLock { $0 = $0.filter { $0.lane != nil } + [Known(lane: self)] }
     }
 
@@ -86,7 +88,7 @@ package struct Watchdog {
         let growth: Int = exchange(&bytesLeft, with: ProcessMemory.bytesLeft) - bytesLeft
         var suspects: [(lane: WatchedLane, relations: Set<RelationID>, time: Int, bytes: Int)] = []
         for lane in WatchedLane.all.withLock({ $0.compactMap(\.lane) }) {
-            let relations: Set<RelationID> = lane.isAtWork ? lane.sign.relations : []
+            let relations: Set<RelationID> = lane.isAtWork ? lane.sign.relations(among: lane.readers) : []
             lane.step.withLock { step in
                 // Lanes below the main one work for queries, which no start repeats.
                 guard step?.plan.lane ?? .main >= .main else { return }

@@ -12,7 +12,7 @@ package struct WireVersions: Hashable, Sendable, Codable, CustomStringConvertibl
     }
 
     /// The versions that this build speaks with other nodes: its own, and that of the release before. It reads what all have stored.
-    package static let current = WireVersions(lowest: 10, highest: 11)
+    package static let current = WireVersions(lowest: 11, highest: 12)
 
     /// The version that a node must speak to read new relations in full. Earlier builds skip what they do not know.
     package static let relations = 2
@@ -52,6 +52,9 @@ package struct WireVersions: Hashable, Sendable, Codable, CustomStringConvertibl
 
     /// Snapshots have only the changed rows of a large key.
     package static let rowChanges: Int = 11
+
+    /// Workers meet at one barrier between two stages, instead of one for each exchange.
+    package static let stages: Int = 12
 
     /// The versions that this process writes and reads. Only tests of upgrades change them, to imitate a build of the
     /// next version.

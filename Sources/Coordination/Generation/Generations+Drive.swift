@@ -63,8 +63,12 @@ extension Generations {
                 lane = target
                 try await suspend(record)
                 return .suspended(lane)
-            case .command(let command, let target):
+            case .command(var command, let target):
                 lane = target
+                if case .run(var plan) = command, knowStages(part.remotes) {
+                    plan.hasStages = true
+                    command = .run(plan)
+                }
                 return .done(lane, try await carryOut(command, lane, part.group))
             case .save(let manifest, let content):
                 return await snapshots.save(manifest, content, part)
@@ -77,6 +81,14 @@ extension Generations {
             }
         } catch {
             return .failed(lane, error)
+        }
+    }
+
+    private func knowStages(_ members: [RemoteMember]) -> Bool {
+        members.allSatisfy { member in
+            state.cluster.lives.contains {
+                $0.node == member.node && $0.description.wire.highest >= WireVersions.stages
+            }
         }
     }
 

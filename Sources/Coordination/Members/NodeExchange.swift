@@ -78,7 +78,7 @@ package final class NodeExchange: ExchangeLink {
         }
     }
 
-    package let collector: Int?
+    package let collector: Int
     private let fabric: ExchangeFabric
     /// By member. This node's own is not used.
     private let peers: [Peer]
@@ -169,7 +169,8 @@ package final class NodeExchange: ExchangeLink {
                 preconditionFailure("barriers go to other nodes as notes")
             }
             return NodeFrame.Rows(
-                edge: BarrierTally.Edge(lane: lane, step: step, exchange: edge), sender: sender, receiver: entry.target,
+                edge: BarrierTally.Edge(lane: lane, step: step, number: edge.rawValue), sender: sender,
+                receiver: entry.target,
                 delta: delta)
         }
         put(NodeFrame(rows: rows), from: sender, toMember: member)
@@ -316,7 +317,7 @@ package final class NodeExchange: ExchangeLink {
             let messages: [WorkerMessage] = batches.map {
                 .exchange(
                     from: $0.sender, lane: $0.edge.lane, step: $0.edge.step,
-                    message: .rows(edge: $0.edge.exchange, $0.delta), bytes: $0.bytes)
+                    message: .rows(edge: OperatorID($0.edge.number), $0.delta), bytes: $0.bytes)
             }
             fabric.mailbox(of: receiver).post(messages)
         }

@@ -368,24 +368,17 @@ final class AggregateOperator: Operator {
         }
         var isSame = [Bool](repeating: run.existed[range].contains(true), count: range.count)
         for (old, new) in zip(run.columns, now) { new.compareEncodings(with: old, from: range.lowerBound, &isSame) }
-        var retracted: [Int32] = []
-        var inserted: [Int32] = []
+        // Old rows have negative numbers.
+        var changes: [Int32] = []
+        changes.reserveCapacity(2 * range.count)
         for row in 0..<range.count {
             let hadRow = run.existed[row + range.lowerBound] && !failedBefore[row]
             let hasRow = (rowCount(slots[row]) != 0 || keepsGlobalRow) && !failedNow[row]
             if hadRow, hasRow, isSame[row] { continue }
-            if hadRow { retracted.append(Int32(row + range.lowerBound)) }
-            if hasRow { inserted.append(Int32(row)) }
+            if hadRow { changes.append(~Int32(row + range.lowerBound)) }
+            if hasRow { changes.append(Int32(row)) }
         }
-        if !retracted.isEmpty {
-            let columns = retracted.withUnsafeBufferPointer { rows in run.columns.map { $0.gather(rows) } }
-            emit(Delta(columns: columns, count: retracted.count).negated())
-        }
-        if !inserted.isEmpty {
-            let whole = inserted.count == slots.count
-            let columns = whole ? now : inserted.withUnsafeBufferPointer { rows in now.map { $0.gather(rows) } }
-            emit(Delta(columns: columns, count: inserted.count))
-        }
+        Delta(columns: now, count: range.count).emit(changes, old: Delta(columns: run.columns, count: run.count), emit)
         reportGroups(run, range, now, failures.filter { rowCount(slots[$0.row]) != 0 || keepsGlobalRow })
     }
 
@@ -601,7 +594,7 @@ final class AggregateOperator: Operator {
 
 extension Column {
     /// Clears `isSame[row]` if the row prints differently from row `start + row` of `other`, which has the same type.
-    fileprivate func compareEncodings(with other: Column, from start: Int, _ isSame: inout [Bool]) {
+    func compareEncodings(with other: Column, from start: Int, _ isSame: inout [Bool]) {
         switch type.storage {
         case .uint8: compare(UInt8.self, other, start, &isSame) { $0 == $1 }
         case .int16: compare(Int16.self, other, start, &isSame) { $0 == $1 }

@@ -11,6 +11,8 @@ final class BroadcastOperator: Operator {
         self.send = send
     }
 
+    override var needsFlush: Bool { false }
+
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
         for target in 0..<workerCount where target != index { send(target, delta) }
         emit(delta)

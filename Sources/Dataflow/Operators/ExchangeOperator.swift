@@ -26,6 +26,8 @@ final class ExchangeOperator: Operator {
         combiner = combine.map { Combiner($0, types: types) }
     }
 
+    override var needsFlush: Bool { false }
+
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
         var delta: Delta = delta
         if let vnodes, !UpsertOperator.isTruncation(delta) {

@@ -34,6 +34,8 @@ final class ExpandOperator: Operator {
         self.calls = calls
     }
 
+    override var needsFlush: Bool { false }
+
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
         guard let panes = spec.panes, let combiner else { return expandAll(delta, emit) }
         guard skipped == 0 else {

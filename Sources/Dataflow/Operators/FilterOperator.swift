@@ -7,6 +7,8 @@ final class FilterOperator: Operator {
         condition = try CompiledExpression(expression)
     }
 
+    override var needsFlush: Bool { false }
+
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
         var failures: [RowError] = []
         let isTrue = condition.evaluate(delta.columns, count: delta.count, errors: &failures)

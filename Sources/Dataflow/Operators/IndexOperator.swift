@@ -29,7 +29,7 @@ final class IndexOperator: Operator {
 
     // MARK: Changes
 
-    override func beginEpoch(watermarks: [RelationID: Int64]) { wasEmpty = lookup?.isEmpty ?? (stateEntries == 0) }
+    override func beginEpoch(watermarks: [RelationID: Int64]) { wasEmpty = lookup?.wasEmpty ?? (stateEntries == 0) }
 
     /// Nothing finds the rows with a NULL key. They are kept for new versions of a view: see ``Supply``.
     override func process(_ rows: Delta, port: Int, emit: (Delta) -> Void) {
@@ -45,6 +45,8 @@ final class IndexOperator: Operator {
             changes.append(rows)
         }
     }
+
+    override var needsFlush: Bool { lookup == nil }
 
     /// Most updates change no column of an index.
     override func flush(_ emit: (Delta) -> Void) { if lookup == nil { changes.consolidate(types: stored.types) } }

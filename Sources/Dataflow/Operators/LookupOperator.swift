@@ -14,10 +14,15 @@ final class LookupOperator: Operator {
         partnerTypes = right
     }
 
+    override var needsFlush: Bool { !waiting.all.isEmpty }
+
+    /// An index over a table has all changes once the table has flushed.
+    private var isIndexDone: Bool { (index?.operation.lookup?.node ?? index)?.isDone == true }
+
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
         let findsNothing: Bool = !spec.seesChanges && (index?.operation as? IndexOperator)?.wasEmpty == true
         let mayCancel: Bool = spec.consolidates && (delta.weights != nil || !waiting.all.isEmpty)
-        if findsNothing || index?.isDone == true && !mayCancel { take(delta, emit) } else { waiting.append(delta) }
+        if findsNothing || isIndexDone && !mayCancel { take(delta, emit) } else { waiting.append(delta) }
     }
 
     override func flush(_ emit: (Delta) -> Void) {

@@ -9,7 +9,10 @@ package class Operator {
     /// While this is set, errors are only counted here.
     final var heldErrors: Int?
     /// What is read of the rows that it emits.
-    final var outputNeeds: [Need]?
+    final var outputNeeds: [Need]? {
+        didSet { isReadWhole = outputNeeds?.allSatisfy { $0 == .whole } ?? true }
+    }
+    private(set) final var isReadWhole: Bool = true
     /// What its next rows must have; nil for all. Only while errors are held back can nobody see the rest.
     final var presentNeeds: [Need]? { heldErrors == nil ? visibleNeeds : outputNeeds }
     /// What is read of them or shown in an error; nil for all.
@@ -30,6 +33,12 @@ package class Operator {
     /// All inputs have reached the barrier.
     func flush(_ emit: (Delta) -> Void) {}
 
+    /// Whether ``flush(_:)`` may have anything to do.
+    var needsFlush: Bool { true }
+
+    /// Before it flushes in parts: if it will emit only updates, the columns that they change.
+    var changedColumns: ColumnSet { .all }
+
     /// Whether it has ``flushParts(_:)``.
     var flushesParts: Bool { false }
 
@@ -38,7 +47,7 @@ package class Operator {
         preconditionFailure("\(Self.self) flushes whole rows")
     }
 
-    /// A new epoch begins. `watermarks` are those of the tables after the last one.
+    /// An epoch has reached it. `watermarks` are those of the tables after the last one.
     func beginEpoch(watermarks: [RelationID: Int64]) {}
 
     /// Tells the operator the clock at the frontier of the epoch that begins, if there is one. Called before

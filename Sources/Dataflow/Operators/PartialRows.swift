@@ -1,13 +1,22 @@
 /// Makes batches in which the columns that nobody reads are only NULLs. See `Worker+Needs.swift`.
 struct PartialRows {
-    private var unread: [Int: UnreadColumn] = [:]
+    private var unread: [UnreadColumn] = []
 
     /// `make` is called for the columns that are needed. Without `needs`, all are.
     mutating func columns(_ types: [DataType], count: Int, _ needs: [Need]?, _ make: (Int) -> Column) -> [Column] {
-        types.indices.map { index in
-            guard case .nothing? = needs?[index] else { return make(index) }
-            return unread[index, default: UnreadColumn(types[index])].column(count: count)
+        guard let needs else { return types.indices.map(make) }
+        if unread.isEmpty { unread = types.map(UnreadColumn.init) }
+        return types.indices.map { index in
+            guard case .nothing = needs[index] else { return make(index) }
+            return unread[index].column(count: count)
         }
+    }
+
+    mutating func gather(_ numbers: ArraySlice<Int32>, of store: RowStore, _ needs: [Need]?) -> Delta {
+        let made: [Column] = columns(store.types, count: numbers.count, needs) { index in
+            numbers.withUnsafeBufferPointer { store.gather(column: index, $0) }
+        }
+        return Delta(columns: made, count: numbers.count)
     }
 
     mutating func gather(_ rows: UnsafeBufferPointer<Int32>, of delta: Delta, _ needs: [Need]?) -> Delta {

@@ -1,5 +1,7 @@
 /// Sources, scans and unions: passes rows on unchanged.
 final class PassOperator: Operator {
+    override var needsFlush: Bool { false }
+
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) { emit(delta) }
 }
 
@@ -29,6 +31,8 @@ final class OutletOperator: Operator {
     private let outlet: any Outlet
 
     init(_ outlet: any Outlet) { self.outlet = outlet }
+
+    override var needsFlush: Bool { false }
 
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
         outlet.consume(delta)

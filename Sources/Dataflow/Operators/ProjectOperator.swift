@@ -4,6 +4,10 @@ final class ProjectOperator: Operator {
     private let expressions: [CompiledExpression]
     /// For each expression, whether it is more than a column or a constant.
     private let computes: [Bool]
+    /// The columns that it passes on unchanged.
+    private let chosen: [Int]
+    /// Whether the two rows of an update may become the same here.
+    private var mayEmptyUpdates: Bool = false
     private var clock: (() -> Int64)?
     /// The nanoseconds that each expression has taken. nil unless they are measured.
     private(set) var times: [Int64]?
@@ -13,7 +17,11 @@ final class ProjectOperator: Operator {
         for expression in expressions { compiled.append(try CompiledExpression(expression)) }
         self.expressions = compiled
         computes = expressions.map { !$0.children.isEmpty }
+        chosen = compiled.compactMap(\.columnIndex)
     }
+
+    /// Says whether its input has updates, and how many columns.
+    func takesUpdates(_ hasUpdates: Bool, width: Int) { mayEmptyUpdates = hasUpdates && Set(chosen).count < width }
 
     /// From now on it measures its expressions, if several of them compute something.
     func time(by clock: (() -> Int64)?) {
@@ -22,6 +30,7 @@ final class ProjectOperator: Operator {
     }
 
     private func evaluate(_ delta: Delta, _ failures: inout [RowError]) -> [Column] {
+        if chosen.count == expressions.count { return chosen.map { delta.columns[$0] } }
         var before: Int64 = clock?() ?? 0
         return expressions.indices.map { place in
             let column: Column = expressions[place].evaluate(delta.columns, count: delta.count, errors: &failures)
@@ -33,11 +42,18 @@ final class ProjectOperator: Operator {
         }
     }
 
+    override var needsFlush: Bool { false }
+
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
         var failures: [RowError] = []
         let columns = evaluate(delta, &failures)
         let result = Delta(columns: columns, weights: delta.weights, count: delta.count)
-        if failures.isEmpty { return emit(result) }
+        if failures.isEmpty {
+            // Partial rows may differ in a column that a later error shows.
+            guard mayEmptyUpdates, heldErrors == nil || isReadWhole else { return emit(result) }
+            if let changes = result.withoutEmptyUpdates() { emit(changes) }
+            return
+        }
         var first: [Int: RowError] = [:]
         for failure in failures where first[failure.row] == nil { first[failure.row] = failure }
         report(first.values.sorted { $0.row < $1.row }, of: delta)

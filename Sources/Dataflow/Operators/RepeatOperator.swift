@@ -4,6 +4,8 @@ final class RepeatOperator: Operator {
 
     init(count: Int) { self.count = count }
 
+    override var needsFlush: Bool { false }
+
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
         let counts = delta.columns[count]
         var columns = delta.columns

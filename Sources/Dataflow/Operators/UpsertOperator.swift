@@ -157,21 +157,44 @@ final class UpsertOperator: Operator {
 
     override var flushesParts: Bool { true }
 
-    override func flushParts(_ body: ((_ needs: [Need]?) -> Delta) -> Void) {
-        var retracted: [Int32] = []
-        var inserted: [Int32] = []
-        for slot in touched {
-            let (before, now) = (before[Int(slot)], current[Int(slot)])
-            if before >= 0, now >= 0, rows.compareWhole(before, now) == 0 { continue }
-            if before >= 0 { retracted.append(before) }
-            if now >= 0 { inserted.append(now) }
+    /// With more keys, looking for unchanged columns costs more than entering the views.
+    private static var comparedKeysMax: Int { 256 }
+
+    override var changedColumns: ColumnSet {
+        guard touched.count <= Self.comparedKeysMax,
+            touched.allSatisfy({ before[Int($0)] >= 0 && current[Int($0)] >= 0 })
+        else { return .all }
+        var changed = ColumnSet.empty
+        for column in rows.types.indices
+        where touched.contains(where: { !rows.isSame(column: column, before[Int($0)], current[Int($0)]) }) {
+            changed.insert(column)
         }
-        for (numbers, isRetracted) in [(retracted, true), (inserted, false)] {
-            rows.forEachPiece(of: numbers) { piece in
-                body { needs in
-                    let batch: Delta = gather(numbers[piece], needs)
-                    return isRetracted ? batch.negated() : batch
-                }
+        return changed
+    }
+
+    override func flushParts(_ body: ((_ needs: [Need]?) -> Delta) -> Void) {
+        // New keys come last, so that batches with nothing else need no weights.
+        var numbers: [Int32] = []
+        var weights: [Int64] = []
+        numbers.reserveCapacity(2 * touched.count)
+        for slot in touched where before[Int(slot)] >= 0 {
+            let (before, now) = (before[Int(slot)], current[Int(slot)])
+            if now >= 0, rows.types.indices.reversed().allSatisfy({ rows.isSame(column: $0, before, now) }) { continue }
+            numbers.append(before)
+            weights.append(-1)
+            guard now >= 0 else { continue }
+            numbers.append(now)
+            weights.append(1)
+        }
+        for slot in touched where before[Int(slot)] < 0 && current[Int(slot)] >= 0 {
+            numbers.append(current[Int(slot)])
+        }
+        rows.forEachPiece(of: numbers) { piece in
+            body { needs in
+                var batch: Delta = partial.gather(numbers[piece], of: rows, needs)
+                guard piece.lowerBound < weights.count else { return batch }
+                batch.weights = Column.bigints(piece.map { $0 < weights.count ? weights[$0] : 1 })
+                return batch
             }
         }
         var (added, removed, hashes): ([Int32], [Int32], [UInt64]) = ([], [], [])
@@ -187,13 +210,6 @@ final class UpsertOperator: Operator {
         touched.removeAll(keepingCapacity: true)
         guard let reader else { return rows.remove(all: removed) }
         if !added.isEmpty || !removed.isEmpty { reader.note(added: added, removed: removed, hashes: hashes) }
-    }
-
-    private func gather(_ numbers: ArraySlice<Int32>, _ needs: [Need]?) -> Delta {
-        let columns: [Column] = partial.columns(rows.types, count: numbers.count, needs) { index in
-            numbers.withUnsafeBufferPointer { rows.gather(column: index, $0) }
-        }
-        return Delta(columns: columns, count: numbers.count)
     }
 
     /// Between two epochs: the next one emits all rows as new ones.

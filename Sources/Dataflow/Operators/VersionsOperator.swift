@@ -5,7 +5,7 @@ final class RecordsOperator: Operator {
 
 extension Worker {
     package func readsRecords(of source: OperatorID) -> Bool {
-        consumers[source]?.contains { $0.node.operation is RecordsOperator } == true
+        nodes[source]?.consumers.contains { $0.node.operation is RecordsOperator } == true
     }
 
     /// Takes whole rows of a source, with the last column of ``OperatorKind/records(table:)``.
@@ -13,7 +13,8 @@ extension Worker {
         var rows: Delta = records
         rows.columns.removeLast()
         push(rows, source: source)
-        for (node, _) in consumers[source] ?? [] where node.operation is RecordsOperator && !node.stop.endsWork() {
+        for node in nodes[source]?.consumers.map(\.node) ?? []
+        where node.operation is RecordsOperator && !node.stop.endsWork() {
             records.forEachBatch { emit($0, from: node) }
         }
     }

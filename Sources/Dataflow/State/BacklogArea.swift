@@ -81,6 +81,12 @@ struct HeldRows {
     /// Leaves out the changes that undo each other.
     mutating func consolidate(types: [DataType]) {
         guard all.contains(where: { $0.weights != nil }) else { return }
+        // One row, or one update, needs no table.
+        if all.count == 1, all[0].count == 1 { return }
+        if all.count == 1, all[0].count == 2, all[0].weight(at: 0) == -1, all[0].weight(at: 1) == 1 {
+            if all[0].withoutEmptyUpdates() == nil { all = [] }
+            return
+        }
         let net: [Delta] = Consolidation.consolidate(all, types: types)
         self = HeldRows()
         for rows in net { append(rows) }

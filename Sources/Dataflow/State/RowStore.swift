@@ -631,6 +631,16 @@ package final class RowStore {
         return ValueBytes.compareEncodings(storage.type, raw(storage, a), raw(storage, b))
     }
 
+    /// Whether two rows have the same value in a column, in the same encoding.
+    func isSame(column index: Int, _ a: Int32, _ b: Int32) -> Bool {
+        guard columns[index].type.storage == .bytes, !columns[index].isNull(a), !columns[index].isNull(b) else {
+            return compare(column: index, a, b) == 0 && compareEncoding(column: index, a, b) == 0
+        }
+        let (x, y) = (columns[index].place(a), columns[index].place(b))
+        return x.length == y.length
+            && memcmp(columns[index].heap + x.offset, columns[index].heap + y.offset, x.length) == 0
+    }
+
     /// Compares two rows by the sort keys alone.
     func compare(by keys: [SortKey], _ a: Int32, _ b: Int32) -> Int {
         for key in keys {

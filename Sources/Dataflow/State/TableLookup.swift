@@ -54,17 +54,25 @@ struct TableLookup {
 
     private func side(of rows: Delta) -> Delta { Delta(columns: columns.map { rows.columns[$0] }, count: rows.count) }
 
-    /// Between two epochs: whether the table has given no rows that are still there.
-    var isEmpty: Bool { node.operation.stateEntries == 0 || (node.operation as? UpsertOperator)?.isAnnouncing == true }
+    /// Whether the table had given no rows when the epoch began.
+    var wasEmpty: Bool { node.place == nil ? node.isEmptyTable : node.wasEmpty }
 
     /// Between two epochs.
     func showAll(_ emit: (Delta) -> Void) { node.operation.tables.first?.showAll { emit(side(of: $0)) } }
 }
 
+extension Worker.Node {
+    /// Before an epoch reaches an upsert: whether it has given no rows that are still there.
+    var isEmptyTable: Bool { operation.stateEntries == 0 || (operation as? UpsertOperator)?.isAnnouncing == true }
+}
+
 extension Worker {
     /// Lets a join look up one side, if that is a table with the join's key and only a choice of columns lies between.
     func bindLookup(of node: Node) {
-        if case .lookup = node.spec.kind { (node.operation as? LookupOperator)?.index = nodes[node.spec.inputs[1]] }
+        if case .lookup = node.spec.kind {
+            node.index = nodes[node.spec.inputs[1]]
+            (node.operation as? LookupOperator)?.index = node.index
+        }
         if case .index(let key) = node.spec.kind, let table: TableLookup = lookup(0, by: key, of: node) {
             node.operation.lookup = table
         }

@@ -2,26 +2,23 @@
 package enum ExchangeMessage: Sendable {
     /// Rows for the receiver's vnodes. `edge` is the id of the exchange node.
     case rows(edge: OperatorID, Delta)
-    /// The sender has sent all rows of the current epoch for this edge.
-    case barrier(edge: OperatorID)
+    /// From a worker: it has flushed a stage, and knows of no work before the stage `next`.
+    ///
+    /// To a worker: all have sent the barrier with this number, and it has the rows that they sent before. `next` is the
+    /// least of theirs.
+    case barrier(Int, next: Int)
 
-    package var edge: OperatorID {
-        switch self {
-        case .rows(let edge, _), .barrier(let edge): edge
-        }
-    }
+    /// The stage of the operators with no exchange behind them. No barrier follows it.
+    package static var lastStage: Int { 1 << 20 }
 }
 
 /// A message with the worker that it is for.
 package struct OutboundMessage: Sendable {
-    /// The target of a barrier that stands for one to each worker: see ``Worker/gathersBarriers``.
-    package static let everyone: Int = -1
+    /// The target of a barrier.
+    package static var everyone: Int { -1 }
 
     package var target: Int
     package var message: ExchangeMessage
-
-    package init(target: Int, message: ExchangeMessage) {
-        self.target = target
-        self.message = message
-    }
+    /// The number of the barrier that must not overtake it.
+    package var barrier: Int
 }

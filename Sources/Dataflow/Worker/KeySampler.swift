@@ -27,6 +27,8 @@ final class KeySampler {
     /// Since the period began: how many rows were looked at, and how many have passed.
     private var (samples, rows): (Int, Int) = (0, 0)
     private var (began, looked): (Int64?, Int64) = (nil, 0)
+    /// The rows since the last look.
+    private var unseen: Int = 0
     private var random: UInt64 = 0x9E37_79B9_7F4A_7C15
     /// Of the last whole period.
     private var last: HotKey?
@@ -34,6 +36,8 @@ final class KeySampler {
     private static let (pause, period): (Int64, Int64) = (200_000_000, 3_000_000_000)
     /// How many rows one look takes at most, and how many a period needs.
     private static let (rowsMax, samplesMin): (Int, Int) = (32, 32)
+    /// A look costs as much as exchanging a few small batches.
+    private static var unseenMin: Int { 16 }
     private static let textBytesMax: Int = 200
 
     init(key: [Int], types: [DataType]) {
@@ -44,11 +48,13 @@ final class KeySampler {
     @inline(__always)
     func note(_ delta: Delta, at now: Int64) {
         rows &+= delta.count
-        if now &- looked >= Self.pause { look(at: delta, now) }
+        unseen &+= delta.count
+        if unseen >= Self.unseenMin, now &- looked >= Self.pause { look(at: delta, now) }
     }
 
     private func look(at delta: Delta, _ now: Int64) {
         guard delta.count > 0 else { return }
+        unseen = 0
         let start: Int64 = began ?? now
         (began, looked) = (start, now)
         // One row by chance from each stretch, so that no pattern of the input misleads.

@@ -19,7 +19,7 @@ extension Worker.Node {
 extension Worker {
     /// Takes the records that a source has refused, as rows of ``TableSchema/deadLetterColumns``.
     package func push(deadLetters: Delta, source: OperatorID) {
-        for (node, _) in consumers[source] ?? [] where !node.stop.isSet {
+        for node in nodes[source]?.consumers.map(\.node) ?? [] where !node.stop.isSet {
             node.outlet(for: .ofTable)?.consume(deadLetters)
         }
     }

@@ -69,12 +69,20 @@ extension Worker {
     }
 }
 
+/// Shows other threads which relations need each of a worker's operators.
+package final class OperatorReaders: Sendable {
+    fileprivate let all = Mutex<[OperatorID: Set<RelationID>]>([:])
+
+    func set(_ readers: Set<RelationID>, of id: OperatorID) { all.withLock { $0[id] = readers } }
+
+    func remove(_ ids: Set<OperatorID>) { all.withLock { for id in ids { $0[id] = nil } } }
+}
+
 /// Shows other threads which operator a worker's thread is in. One batch may keep it there for minutes.
 package final class WorkSign: Sendable {
     /// -1 for none.
     private let id: Atomic<Int> = Atomic(-1)
     private let since: Atomic<Int64> = Atomic(0)
-    private let readers = Mutex<Set<RelationID>>([])
 
     package init() {}
 
@@ -82,13 +90,13 @@ package final class WorkSign: Sendable {
     func show(_ working: (node: Worker.Node, since: Int64)?) {
         since.store(working?.since ?? 0, ordering: .relaxed)
         id.store(working?.node.spec.id.rawValue ?? -1, ordering: .relaxed)
-        let own: Set<RelationID> = working?.node.readers ?? []
-        readers.withLock { $0 = own }
         ProcessMemory.charge(to: working?.node.spec.id)
     }
 
     /// See ``Worker/relationsAtWork``.
-    package var relations: Set<RelationID> { readers.withLock { $0 } }
+    package func relations(among readers: OperatorReaders) -> Set<RelationID> {
+        readers.all.withLock { $0[OperatorID(id.load(ordering: .relaxed))] ?? [] }
+    }
 
     /// The time that the operator at work has taken and not counted yet. nil if none is.
     package func uncounted(at now: Int64) -> OperatorStatistics? {

@@ -11,31 +11,56 @@ extension Worker {
         fileprivate var readers: [Node] = []
         /// So many batches are made whole, because errors tend to come again.
         fileprivate var wholeBatches: Int = 0
+        /// For a function with several rows: see ``Operator/visibleNeeds``.
+        fileprivate(set) var visibleNeeds: [Need]?
     }
 
     private static let wholeBatchesAfterError: Int = 64
 
     /// What is read of the next batch of a node's rows; nil for all.
-    package func needs(of id: OperatorID) -> [Need]? {
-        guard let node: Node = nodes[id] else { return nil }
-        let demand: Demand = demand(of: node)
+    package func needs(of id: OperatorID) -> [Need]? { nodes[id].flatMap { nextNeeds(demand(of: $0)) } }
+
+    private func nextNeeds(_ demand: Demand) -> [Need]? {
         guard demand.wholeBatches > 0 else { return demand.needs }
         demand.wholeBatches -= 1
         return nil
     }
 
-    private func demand(of node: Node) -> Demand {
-        if let known: Demand = demands[node.spec.id] { return known }
+    /// Call this after a change of the graph, its taps or its sieves.
+    func forgetDemands() { for node in exchange(&demanded, with: []) { node.demand = nil } }
+
+    func demand(of node: Node) -> Demand {
+        if let known: Demand = node.demand { return known }
         let demand: Demand = Demand()
+        node.demand = demand
+        demanded.append(node)
+        guard node.role != .expand else {
+            demand.visibleNeeds = visibleNeeds(of: node)
+            return demand
+        }
         let needs: [Need] = findNeeds(of: node, &demand.readers)
         if needs.contains(where: { $0 != .whole }) { demand.needs = needs }
-        demands[node.spec.id] = demand
+        if node.role == .upsert { _ = findReads(of: node) }
         return demand
+    }
+
+    /// Tells a node's edges which columns are read behind them, and returns all these.
+    ///
+    /// An operator that may fail reads its whole input, because its errors show that.
+    private func findReads(of node: Node) -> ColumnSet {
+        var all: ColumnSet = node.taps.isEmpty ? .empty : .all
+        for (place, edge) in node.consumers.enumerated() {
+            let reads: ColumnSet =
+                edge.node.takesPartialRows ? edge.node.spec.kind.reads(for: findReads(of: edge.node)) : .all
+            node.consumers[place].reads = reads
+            all.formUnion(reads)
+        }
+        return all
     }
 
     private func findNeeds(of node: Node, _ readers: inout [Node]) -> [Need] {
         var needs: [Need] = node.spec.types.map { _ in node.taps.isEmpty ? .nothing : .whole }
-        for (consumer, _) in consumers[node.spec.id] ?? [] where consumer.outlet(for: .ofTable) == nil {
+        for consumer in node.consumers.lazy.map(\.node) where consumer.outlet(for: .ofTable) == nil {
             guard consumer.takesPartialRows else {
                 needs = needs.map { _ in .whole }
                 continue
@@ -49,10 +74,10 @@ extension Worker {
     }
 
     /// See ``Operator/visibleNeeds``. With them, `unnest` does not copy its array for each element.
-    func visibleNeeds(of node: Node) -> [Need]? {
+    private func visibleNeeds(of node: Node) -> [Need]? {
         guard node.taps.isEmpty else { return nil }
         var needs: [Need] = node.spec.types.map { _ in .nothing }
-        for (consumer, _) in consumers[node.spec.id] ?? [] {
+        for consumer in node.consumers.lazy.map(\.node) {
             guard consumer.sieves.isEmpty, case .project(let expressions) = consumer.spec.kind,
                 consumer.operation is ProjectOperator, !showsFailedRows || expressions.allSatisfy(\.children.isEmpty)
             else { return nil }
@@ -85,7 +110,7 @@ extension Worker {
     }
 
     private func reportErrors(_ rows: Delta, behind node: Node) {
-        for (reader, _) in consumers[node.spec.id] ?? [] where reader.takesPartialRows && !reader.stop.endsWork() {
+        for reader in node.consumers.lazy.map(\.node) where reader.takesPartialRows && !reader.stop.endsWork() {
             reader.operation.visibleNeeds = nil
             run(reader) { reader.operation.process(rows, port: 0) { reportErrors($0, behind: reader) } }
         }
@@ -94,9 +119,12 @@ extension Worker {
     /// Has an operator emit its changes.
     func flush(_ node: Node) {
         guard node.operation.flushesParts else { return node.operation.flush { emit($0, from: node) } }
+        let changed: ColumnSet = node.operation.changedColumns
         node.operation.flushParts { rows in
-            guard let needs: [Need] = needs(of: node.spec.id) else { return emit(rows(nil), from: node) }
-            passPartialRows(of: node, { emit(rows(needs), from: node) }, whole: { rows(nil) })
+            guard let needs: [Need] = nextNeeds(demand(of: node)) else {
+                return emit(rows(nil), from: node, changed: changed)
+            }
+            passPartialRows(of: node, { emit(rows(needs), from: node, changed: changed) }, whole: { rows(nil) })
         }
     }
 }
@@ -104,4 +132,36 @@ extension Worker {
 extension Worker.Node {
     /// A sieve may read any column.
     fileprivate var takesPartialRows: Bool { spec.kind.isRowByRow && sieves.isEmpty }
+}
+
+extension OperatorKind {
+    /// The input columns that an operator reads which works row by row, if `output` is read of its rows.
+    fileprivate func reads(for output: ColumnSet) -> ColumnSet {
+        guard expressions.allSatisfy(\.cannotFail) else { return .all }
+        var reads = output
+        var used: [Expression] = expressions
+        switch self {
+        case .project(let values):
+            reads = .empty
+            used = values.indices.filter(output.contains).map { values[$0] }
+        case .expand(let expand):
+            used = expand.functions.flatMap(\.arguments)
+            guard expand.functions.allSatisfy({ $0.key.functionName == "unnest" }), used.allSatisfy(\.cannotFail) else {
+                return .all
+            }
+        default: break
+        }
+        for column in used.flatMap(\.columns) { reads.insert(column) }
+        return reads
+    }
+}
+
+extension Expression {
+    /// It may say false of others that never fail.
+    fileprivate var cannotFail: Bool {
+        guard case .call(let key, let arguments, _) = self else { return children.allSatisfy(\.cannotFail) }
+        let takesPart = ["->", "->>"].contains(key.functionName) && arguments.first?.type == .jsonb
+        return (takesPart || ["=", "<>", "<", "<=", ">", ">="].contains(key.functionName))
+            && arguments.allSatisfy(\.cannotFail)
+    }
 }

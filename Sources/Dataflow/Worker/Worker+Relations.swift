@@ -14,7 +14,7 @@ extension Worker {
         }
         for node in unrouted { node.readers = [] }
         for node in unrouted.sorted(by: { $0.rank > $1.rank }) {
-            for (consumer, _) in consumers[node.spec.id] ?? [] where !answersAlone(node) {
+            for consumer in node.consumers.lazy.map(\.node) where !answersAlone(node) {
                 node.readers.formUnion(consumer.readers)
             }
             if node.readers.isEmpty { node.readers = [node.spec.owner] }
@@ -23,6 +23,7 @@ extension Worker {
         }
         unrouted = []
         for node in touched.values {
+            readers.set(node.readers, of: node.spec.id)
             let outlets = node.readers.sorted().compactMap { sinkOfErrors($0) ?? outlet($0) }
             node.operation.errors = outlets.count == 1 ? outlets[0] : ManyOutlet(outlets)
         }
@@ -73,7 +74,7 @@ extension Worker {
 
     private func timeByRelation(_ counts: (_ readers: Set<RelationID>) -> Bool) -> [RelationID: Int64] {
         var times: [RelationID: Int64] = [:]
-        for node in nodes.values
+        for node in schedule.active
         where node.nanoseconds > node.nanosecondsBefore && !node.stop.isSet && counts(node.readers) {
             // That time is the disk's.
             let reader: Operator = (node.operation as? LookupOperator)?.index?.operation ?? node.operation
@@ -92,7 +93,7 @@ extension Worker {
         while let name: RelationID = open.popLast() {
             for node in owned[name] ?? [] {
                 guard case .view = node.spec.kind else { continue }
-                for (consumer, _) in consumers[node.spec.id] ?? [] {
+                for consumer in node.consumers.lazy.map(\.node) {
                     open += consumer.readers.filter { found.insert($0).inserted }
                 }
             }

@@ -3,7 +3,7 @@
 extension Worker {
     /// From now on, these nodes take only some rows.
     package func narrow(_ sieves: [OperatorID: [RowSlice]]) throws(GraphError) {
-        demands = [:]
+        forgetDemands()
         for (id, slices) in sieves {
             nodes[id]?.sieves = try slices.map { slice throws(GraphError) in try SliceSieve(slice) }
             if let node: Node = nodes[id] { bindLookup(of: node) }
@@ -16,7 +16,7 @@ extension Worker {
             node.sieves = []
             bindLookup(of: node)
         }
-        demands = [:]
+        forgetDemands()
     }
 
     /// nil if the node is no view.

@@ -48,13 +48,13 @@ extension Worker {
         }
         (rows ?? held.all).forEach(tapped.add)
         nodes[tap.port.map { node.spec.inputs[$0] } ?? tap.node]?.taps.append(tapped)
-        demands = [:]
+        forgetDemands()
         return tapped
     }
 
     package func close(_ tapped: [TappedRows]) {
         for node in nodes.values { node.taps.removeAll { own in tapped.contains { $0 === own } } }
-        demands = [:]
+        forgetDemands()
     }
 }
 

@@ -17,7 +17,9 @@ final class Cluster {
     /// How many batches each worker's views had before the last epoch.
     private var marks: [[String: Int]] = []
 
-    /// The edges that had a barrier in the last epoch.
+    /// false for the barriers of wire version 11.
+    var hasStages = true
+    /// The barriers of the last epoch.
     private(set) var barriers: Set<Int> = []
 
     /// What one worker put out.
@@ -94,25 +96,26 @@ final class Cluster {
         }
         marks = outlets.map { $0.views.mapValues(\.count) }
         let changed = Set(pending.joined().map(\.0))
-        for worker in workers { worker.beginEpoch(watermarks: watermarks, clock: clock, changed: changed) }
+        for worker in workers {
+            worker.beginEpoch(watermarks: watermarks, clock: clock, changed: changed, hasStages: hasStages)
+        }
         for (index, worker) in workers.enumerated() { seeding(index, worker) }
         exchange(&pending)
     }
 
     private func exchange(_ pending: inout [[(OperatorID, Delta)]]) {
         let count = workers.count
-        barriers = []
-        var queues = [[ExchangeMessage]](repeating: [], count: count * count)
+        var mail = WorkerMail(workers: count)
+        defer { barriers = mail.barriers }
         var finished = [Bool](repeating: false, count: count)
         while !workers.allSatisfy(\.isEpochComplete) {
             if moves?.stepsLeft == 0 { return }
             moves?.stepsLeft? -= 1
             let index = rng.below(count)
             if let snapshots = moves?.running, rng.chance(20) { _ = snapshots[index].advance() }
-            let senders = (0..<count).filter { !queues[$0 * count + index].isEmpty }
+            let senders = mail.senders(to: index)
             if !senders.isEmpty, rng.chance(50) || finished[index] {
-                let sender = rng.pick(senders)
-                workers[index].receive(queues[sender * count + index].removeFirst(), from: sender)
+                mail.deliver(from: rng.pick(senders), to: workers[index])
             } else if let (source, delta) = pending[index].first {
                 pending[index].removeFirst()
                 workers[index].push(delta, source: source)
@@ -122,13 +125,9 @@ final class Cluster {
             } else {
                 continue
             }
-            for outbound in workers[index].takeOutbox() {
-                precondition(outbound.target != index, "a message of a worker to itself")
-                queues[index * count + outbound.target].append(outbound.message)
-                if case .barrier(let edge) = outbound.message { barriers.insert(edge.rawValue) }
-            }
+            mail.collect(from: workers[index])
         }
-        precondition(queues.allSatisfy(\.isEmpty), "the epoch ended with messages in flight")
+        precondition(mail.isEmpty, "the epoch ended with messages in flight")
     }
 
     /// What a view has got on one worker so far.

@@ -229,8 +229,9 @@ import Testing
         #expect(cluster.workers[0].needs(of: OperatorID(1)) == nil)
     }
 
-    @Test func onlyWhatAnEpochReachesSendsBarriers() throws {
+    @Test func theLastReleaseGetsABarrierForEachExchangeThatCouldHaveRows() throws {
         let cluster = Cluster(workers: 2, seed: 1)
+        cluster.hasStages = false
         try cluster.install([
             Self.source, Self.node(2, .source(table: "u"), [], Self.types, "u"),
             Self.node(3, .exchange(key: [0]), [1], Self.types), Self.node(4, .exchange(key: [0]), [2], Self.types),

@@ -1,0 +1,57 @@
+/// Some columns of a row. Columns beyond 128 share the bits of earlier ones, so it may name too many.
+struct ColumnSet: Equatable {
+    private var bits: UInt128
+
+    static var empty: ColumnSet { ColumnSet(bits: 0) }
+    /// As a change, it also stands for rows that come or go.
+    static var all: ColumnSet { ColumnSet(bits: .max) }
+
+    func contains(_ column: Int) -> Bool { bits & 1 &<< UInt128(column) != 0 }
+
+    mutating func insert(_ column: Int) { bits |= 1 &<< UInt128(column) }
+
+    mutating func formUnion(_ other: ColumnSet) { bits |= other.bits }
+
+    /// Whether a change of these columns makes a difference to a reader of the others.
+    func concerns(_ read: ColumnSet) -> Bool { bits == .max || bits & read.bits != 0 }
+}
+
+extension Delta {
+    /// An *update* is a retraction that its replacement follows at once. Tables and aggregates emit their changes so, and
+    /// most operators keep the order. This leaves out the updates whose two rows are the same. nil if no row is left.
+    func withoutEmptyUpdates() -> Delta? {
+        guard count > 1, let weights else { return self }
+        var isSame: [Bool] = weights.withValues(as: Int64.self) { weights in
+            (0..<count - 1).map { weights[$0] < 0 && weights[$0] == -weights[$0 + 1] }
+        }
+        for column in columns {
+            guard isSame.contains(true) else { return self }
+            column.prefix(count - 1).compareEncodings(with: column, from: 1, &isSame)
+        }
+        let pairs = isSame.count { $0 }
+        if pairs == 0 { return self }
+        if 2 * pairs == count { return nil }
+        return kept { !($0 < count - 1 && isSame[$0] || $0 > 0 && isSame[$0 - 1]) }
+    }
+
+    /// Emits the rows with these numbers. For `~n` it takes row n of `old` back.
+    ///
+    /// A few changes keep their order in one batch. That needs one more copy, so many come in two batches.
+    func emit(_ changes: [Int32], old: Delta, _ emit: (Delta) -> Void) {
+        let retractions = changes.count { $0 < 0 }
+        if retractions > 0, retractions < changes.count, old.count <= 256, old.byteCount + byteCount <= 1 << 16 {
+            var both = Delta(
+                columns: zip(old.columns, columns).map { .concatenating([$0, $1]) }, count: old.count + count)
+            if both.count > 2 {
+                both = changes.map { $0 < 0 ? ~$0 : $0 + Int32(old.count) }.withUnsafeBufferPointer(both.gather)
+            }
+            both.weights = Column.bigints(changes.map { $0 < 0 ? -1 : 1 })
+            return emit(both)
+        }
+        if retractions > 0 {
+            emit(changes.compactMap { $0 < 0 ? ~$0 : nil }.withUnsafeBufferPointer(old.gather).negated())
+        }
+        guard retractions < changes.count else { return }
+        emit(changes.count - retractions == count ? self : changes.filter { $0 >= 0 }.withUnsafeBufferPointer(gather))
+    }
+}

@@ -1,0 +1,62 @@
+/// The order in which a worker's operators flush, and how far the epoch has got in it.
+///
+/// Rows pass on as they come. An operator that holds some back flushes in its *stage*, which is the number of exchanges
+/// before it. Operators with no exchange behind them share the last stage. Between two stages, all workers meet at one
+/// barrier. There each names the first stage that it has work for or has sent rows to, and all go on with the least.
+/// So an epoch costs nothing for operators and stages without rows.
+final class Schedule {
+    /// The nodes that have begun the epoch.
+    private(set) var active: [Worker.Node] = []
+    /// The ``Worker/Node/origins`` at which the epoch's rows can start.
+    var origins: UInt64 = 0
+    /// All nodes before this ``Worker/Node/position`` have flushed.
+    private(set) var position: Int64 = 0
+    /// Places in ``active`` of the nodes that have still to flush, by position.
+    private var waiting = TimeHeap()
+    /// The first stage that rows were sent to since the last barrier.
+    private var sentStage: Int = ExchangeMessage.lastStage
+
+    private static var rankBits: Int64 { 40 }
+
+    static func position(stage: Int, rank: Int) -> Int64 { Int64(stage) << rankBits | Int64(rank) }
+
+    /// Forgets the last epoch.
+    func reset() {
+        for node in active { node.place = nil }
+        active.removeAll(keepingCapacity: true)
+        origins = 0
+        position = 0
+        sentStage = ExchangeMessage.lastStage
+    }
+
+    func activate(_ node: Worker.Node) {
+        node.place = Int32(active.count)
+        active.append(node)
+    }
+
+    /// An active node flushes in its turn, if its operator needs that.
+    func enqueue(_ node: Worker.Node) {
+        guard !node.isWaiting, node.operation.needsFlush, let place = node.place else { return }
+        precondition(node.position > position, "operator \(node.spec.id.rawValue) has got rows after its turn")
+        node.isWaiting = true
+        waiting.push(place, at: node.position)
+    }
+
+    /// The next node to flush. nil when the stage is done.
+    func next(through stage: Int) -> Worker.Node? {
+        let end = Self.position(stage: stage + 1, rank: 0)
+        let item: TimeHeap.Item? = waiting.pop(through: end)
+        position = item?.time ?? end
+        let node: Worker.Node? = item.map { active[Int($0.number)] }
+        node?.isWaiting = false
+        return node
+    }
+
+    func noteRows(into exchange: Worker.Node) { sentStage = min(sentStage, exchange.stage) }
+
+    /// The stage that this worker names at a barrier.
+    func takeNextStage() -> Int {
+        let own: Int = waiting.items.first.map { Int($0.time >> Self.rankBits) } ?? .max
+        return min(own, exchange(&sentStage, with: ExchangeMessage.lastStage))
+    }
+}

@@ -1,0 +1,184 @@
+/// Runs epochs: see ``Schedule``.
+extension Worker {
+    /// Whether every operator has flushed and every barrier has come.
+    package var isEpochComplete: Bool { if case .complete = phase { true } else { false } }
+
+    private var isReading: Bool { if case .reading = phase { true } else { false } }
+
+    /// Begins an epoch. All workers must be given the same.
+    ///
+    /// - Parameters:
+    ///   - watermarks: those of the tables at the end of the last epoch, in microseconds. A table without one is left out.
+    ///   - clock: the last tick below this epoch's frontier, if there is any.
+    ///   - changed: only these nodes get rows by a push or a seed. nil for any.
+    ///   - hasStages: false if some worker needs a barrier for each exchange, as those of wire version 11 do.
+    package func beginEpoch(
+        watermarks: [RelationID: Int64], clock: Int64? = nil, changed: Set<OperatorID>? = nil, hasStages: Bool = true
+    ) {
+        precondition(isEpochComplete, "an epoch begins after the last one is complete")
+        schedule.reset()
+        let moved: [RelationID] = watermarks.compactMap { lastWatermarks[$0.key] == $0.value ? nil : $0.key }
+        lastWatermarks = watermarks
+        lastClock = clock
+        let fed: [Node] = changed?.compactMap { nodes[$0] } ?? []
+        var meets = changed == nil || !triggers.due.isEmpty
+        var started: [Node] = triggers.take(clock: clock)
+        if hasStages {
+            outbox.begin(nil)
+        } else {
+            let tables: [Node] = moved.compactMap { sources[$0].flatMap { nodes[$0] } }
+            let first: [Node] = changed == nil ? Array(nodes.values) : fed + tables + started + triggers.watchers
+            outbox.begin(ExchangeBarriers(behind: workerCount > 1 ? first : []))
+        }
+        for table in moved { started += triggers.expiring[table] ?? [] }
+        schedule.origins = changed == nil || !hasStages ? .max : [fed, started].joined().reduce(0) { $0 | $1.origins }
+        started += triggers.watchers(reachedFrom: schedule.origins) { sources[$0].flatMap { nodes[$0] } }
+        for node in [fed, started].joined() {
+            schedule.origins |= node.origins
+            if node.feedsExchange || node.role == .exchange { meets = true }
+        }
+        phase = .reading(meets: workerCount > 1 && (meets || !hasStages))
+        for node in started {
+            begin(node)
+            schedule.enqueue(node)
+        }
+    }
+
+    /// Tells an operator of the epoch, when that first reaches it.
+    private func begin(_ node: Node) {
+        guard node.place == nil else { return }
+        if node.role == .upsert { node.wasEmpty = node.isEmptyTable }
+        schedule.activate(node)
+        node.nanosecondsBefore = node.nanoseconds
+        node.hasRetractions = false
+        if let lastClock, node.clock != lastClock {
+            node.operation.advance(clock: lastClock)
+            node.clock = lastClock
+        }
+        node.operation.beginEpoch(watermarks: lastWatermarks)
+        if let index = node.index, !index.isDone { begin(index) }
+    }
+
+    /// These nodes take part in the next epoch, whatever it brings.
+    package func wake(_ ids: [OperatorID]) { triggers.due += ids.compactMap { nodes[$0] } }
+
+    /// Takes rows of a source or scan node.
+    package func push(_ delta: Delta, source: OperatorID) {
+        guard let node = nodes[source] else { return }
+        precondition(isReading && !node.isDone, "rows of source \(source.rawValue) outside its epoch")
+        delta.forEachBatch { deliver($0, to: node, port: 0) }
+    }
+
+    /// Gives newly installed consumers the rows of an output as if it had just emitted them. Call it within an epoch,
+    /// before the sources are finished.
+    package func seed(_ rows: [Delta], output: OperatorID, into ids: Set<OperatorID>) {
+        precondition(isReading, "seeding belongs before finishSources")
+        let edges: [Edge] = ids.compactMap { nodes[$0] }.sorted { $0.rank < $1.rank }.flatMap { node in
+            node.spec.inputs.indices.filter { node.spec.inputs[$0] == output }.map { Edge(node: node, port: $0) }
+        }
+        for delta in rows {
+            delta.forEachBatch { batch in for edge in edges { deliver(batch, to: edge.node, port: edge.port) } }
+        }
+    }
+
+    /// All rows of the epoch's sources have been pushed.
+    ///
+    /// - Parameter watermarks: gives, for each table that this worker reads, the least watermark of its partitions here.
+    ///   That is `Int64.min` if one has none. It is only asked if a node needs it.
+    package func finishSources(watermarks: () -> [RelationID: Int64] = { [:] }) {
+        guard case .reading(let meets) = phase else { preconditionFailure("finishSources is called once an epoch") }
+        phase = .flushing
+        let watchers: [Node] = triggers.watchers.filter(\.isWaiting)
+        let reached: [RelationID: Int64] = watchers.isEmpty ? [:] : watermarks()
+        for node in watchers { (node.operation as? WatermarkOperator)?.reached = reached }
+        flush(through: meets ? outbox.firstStage : ExchangeMessage.lastStage)
+    }
+
+    /// Takes rows of another worker, or a barrier that all workers have reached.
+    package func receive(_ message: ExchangeMessage) {
+        switch message {
+        case .rows(let edge, let delta):
+            guard let node = nodes[edge] else {
+                preconditionFailure("rows for edge \(edge.rawValue), which is not installed")
+            }
+            guard !node.stop.isSet else { return }
+            node.rowsIn += Int64(delta.count)
+            emit(delta, from: node)
+        case .barrier(_, let next): if let stage = outbox.pass(next: next) { flush(through: stage) }
+        }
+    }
+
+    /// Whether rows of this edge can be received within a ``pause``. They must reach no operator that is at work.
+    package func takesInPause(_ edge: OperatorID) -> Bool {
+        guard let node: Node = working?.node, node.isEmitting else { return false }
+        return nodes[edge]?.rank ?? 0 > node.rank
+    }
+
+    /// Returns the messages for other workers, in order, and empties the outbox.
+    package func takeOutbox() -> [OutboundMessage] { outbox.take() }
+
+    /// Flushes the operators up to the end of a stage. Then it sends a barrier, or ends the epoch.
+    private func flush(through stage: Int) {
+        while let node = schedule.next(through: stage) {
+            guard !node.stop.isSet else { continue }
+            run(node) {
+                flush(node)
+                if node.operation.stateEntries == 0, node.operation.stateBytes > Self.emptyStateBytesMax { renew(node) }
+            }
+        }
+        guard stage == ExchangeMessage.lastStage else { return outbox.sendBarrier(next: schedule.takeNextStage()) }
+        // No lookup needs the rows of the last epoch any more.
+        for node in schedule.active where node.role == .index && !node.stop.isSet {
+            run(node) { (node.operation as? IndexOperator)?.endEpoch() }
+        }
+        phase = .complete
+    }
+
+    func deliver(_ delta: Delta, to node: Node, port: Int) {
+        if node.stop.endsWork() { return }
+        let delta: Delta = node.sieves.isEmpty ? delta : node.sieves[port].rows(of: delta)
+        if delta.count == 0, !node.sieves.isEmpty { return }
+        begin(node)
+        node.rowsIn += Int64(delta.count)
+        WorkCount.add(delta.count)
+        if node.spill != nil, !node.hasRetractions || node.operation is UpsertOperator { node.spill.take()?() }
+        if node.role == .expand { node.operation.visibleNeeds = demand(of: node).visibleNeeds }
+        if node.role == .exchange { schedule.noteRows(into: node) }
+        if !node.hasRetractions, let weights: Column = delta.weights {
+            node.hasRetractions = weights.withValues(as: Int64.self) { $0.reduce(0, |) < 0 }
+        }
+        run(node) {
+            node.meter?.note(delta, at: working?.since ?? 0)
+            node.operation.process(delta, port: port) { emit($0, from: node) }
+        }
+        schedule.enqueue(node)
+    }
+
+    /// Has a node work: what its functions may take long over is asked about at its flag.
+    @inline(__always)
+    func run(_ node: Node, _ work: () -> Void) {
+        DecimalScratch.scoped { timed(node) { LongWork.asking(node.stop, work) } }
+    }
+
+    @inline(__always)
+    private func timed(_ node: Node, _ work: () -> Void) {
+        guard let clock else { return work() }
+        let start = clock()
+        let outer = working
+        if let outer { outer.node.nanoseconds += start - outer.since }
+        working = (node, start)
+        work()
+        let end = clock()
+        if let working { node.nanoseconds += end - working.since }
+        working = outer.map { ($0.node, end) }
+    }
+
+    /// If the rows are only updates, `changed` may name the columns in which they differ.
+    func emit(_ delta: Delta, from node: Node, changed: ColumnSet = .all) {
+        node.rowsOut += Int64(delta.count)
+        for tap in node.taps { tap.add(delta) }
+        node.isEmitting = true
+        defer { node.isEmitting = false }
+        for edge in node.consumers where changed.concerns(edge.reads) { deliver(delta, to: edge.node, port: edge.port) }
+    }
+}

@@ -1,0 +1,93 @@
+extension Worker {
+    /// The way from a node to one of its consumers.
+    struct Edge {
+        let node: Node
+        let port: Int
+        /// The columns that are read behind it. Only nodes with a ``Demand`` know fewer than all.
+        var reads: ColumnSet = .all
+    }
+
+    /// An installed node: its operator, and its progress in the current epoch.
+    final class Node {
+        var spec: GraphNode
+        var operation: Operator
+        /// The last clock time that the operator was told.
+        var clock: Int64?
+        var consumers: [Edge] = []
+        /// The most exchanges on a way to its output.
+        var depth: Int = 0
+        /// Whether its rows can reach another worker.
+        var feedsExchange: Bool = false
+        /// One bit for each source before it. Sources share bits if there are many.
+        var origins: UInt64 = 0
+        /// Whether its rows may come as updates: see ``Delta/withoutEmptyUpdates()``.
+        var hasUpdates: Bool = false
+        /// Where it is in ``Schedule/active``. nil while the epoch has not reached it.
+        var place: Int32?
+        /// Whether it has still to flush.
+        var isWaiting: Bool = false
+        /// For an active upsert: whether it had given no rows before the epoch.
+        var wasEmpty: Bool = false
+        /// The index that a lookup reads.
+        var index: Node?
+        /// What is read of its rows, as it was last found.
+        var demand: Demand?
+        /// Whether rows were taken back from it in this epoch.
+        var hasRetractions: Bool = false
+        /// It goes to disk before its next batch, if it can.
+        var spill: (() -> Void)?
+        /// Whether the operators behind it are at work on its rows.
+        var isEmitting: Bool = false
+        /// Greater than that of its inputs.
+        var rank: Int = 0
+        var rowsIn: Int64 = 0
+        var rowsOut: Int64 = 0
+        /// Spent in the operator itself, without what it passed rows to; and what that was when the epoch began.
+        var nanoseconds: Int64 = 0
+        var nanosecondsBefore: Int64 = 0
+        /// nil if the worker has no clock.
+        var meter: Meter?
+
+        /// The types of the operator's inputs.
+        let inputs: [[DataType]]
+        /// Set when the node's relations have been given up.
+        let stop: StopFlag
+        /// While it builds only a slice: what it takes on each input. Otherwise it is empty.
+        var sieves: [SliceSieve] = []
+        /// The relations that need its rows, as ``Worker/route(errors:)`` last found them.
+        var readers: Set<RelationID> = []
+        /// These get its rows for operators of other lanes.
+        var taps: [TappedRows] = []
+        let role: Role
+        private let schedule: Schedule
+
+        /// The kinds of operators that an epoch treats apart. It is cheaper to read than the kind itself.
+        enum Role {
+            case exchange, expand, index, upsert, other
+        }
+
+        init(_ spec: GraphNode, _ operation: Operator, inputs: [[DataType]], in worker: Worker) {
+            role =
+                switch spec.kind {
+                case .exchange, .broadcast: .exchange
+                case .expand: .expand
+                case .index: .index
+                case .upsert: .upsert
+                default: .other
+                }
+            schedule = worker.schedule
+            self.spec = spec
+            self.operation = operation
+            self.inputs = inputs
+            stop = StopFlag(common: worker.stop)
+            operation.stop = stop
+        }
+
+        /// See ``Schedule``.
+        var stage: Int { feedsExchange ? depth : ExchangeMessage.lastStage }
+        var position: Int64 { Schedule.position(stage: stage, rank: rank) }
+
+        /// Whether it gets and gives no more rows in this epoch.
+        var isDone: Bool { origins & schedule.origins == 0 || position < schedule.position }
+    }
+}
