@@ -9,6 +9,7 @@ package final class WorkerPool: Sendable {
     /// The workers of this node.
     package let local: Range<Int>
     private let executors: [WorkerExecutor]
+    private let shared: SharedThread
     private let processors: [Processor]
     private let samplers: [WorkerSampler]
     package let fabric: ExchangeFabric
@@ -30,9 +31,12 @@ package final class WorkerPool: Sendable {
             placement: placement, local: local, executors: executors, edgeBytesMax: edgeBytesMax)
         let collector = StepCollector(workerCount: local.count)
         let service = ReadService(log: log)
+        let shared = SharedThread(executors)
+        self.shared = shared
         processors = zip(local, executors).map { index, executor in
             Processor(
-                index: index, executor: executor, fabric: fabric, collector: collector, service: service,
+                index: index, executor: executor, shared: shared, fabric: fabric, collector: collector,
+                service: service,
                 memory: memory,
                 former: former.map { FormerWorkers.Place(all: $0, number: index - local.lowerBound, answers: answers) })
         }
@@ -57,6 +61,7 @@ package final class WorkerPool: Sendable {
     /// Runs one step of a lane on this node's workers.
     package func run(_ plan: StepPlan) async throws(StepFailure) -> [StepReport] {
         try await collector.collect(plan.lane) {
+            if plan.isSmall == true { shared.takeWorkers() } else { shared.releaseWorkers() }
             for worker in local { fabric.mailbox(of: worker).post(.begin(plan)) }
         }
     }
@@ -161,6 +166,7 @@ package final class WorkerPool: Sendable {
 
     /// Ends all work for good. Waiting steps fail, and the workers release their state. The shards can still answer.
     package func close(_ reason: String) async {
+        shared.releaseWorkers()
         collector.close(reason)
         for processor in processors { processor.isEnding.store(true, ordering: .relaxed) }
         let deadline = ContinuousClock.now + Self.haltLimit

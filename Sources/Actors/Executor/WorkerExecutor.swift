@@ -22,6 +22,10 @@ package final class WorkerExecutor: SerialExecutor, @unchecked Sendable {
     private var isWoken = false
     /// Whether the thread waits for work. It cannot go on without the mutex.
     private var isAsleep: Bool = false
+    /// The thread that runs the stepper while this one sleeps: see ``SharedThread``.
+    private var host: WorkerExecutor?
+    /// Whether it is doing that now.
+    private var isOnHost: Bool = false
     private var isStopping = false
     private var isStopped = false
     private var stepper: (@Sendable () -> Bool)?
@@ -93,11 +97,48 @@ package final class WorkerExecutor: SerialExecutor, @unchecked Sendable {
     /// Makes the thread call the stepper soon. It may be called from any thread and never waits.
     package func wake() {
         pthread_mutex_lock(mutex)
-        if !isWoken {
-            isWoken = true
-            pthread_cond_signal(condition)
-        }
+        let isNew = !exchange(&isWoken, with: true)
+        let other: WorkerExecutor? = isAsleep ? host : nil
+        if isNew, other == nil { pthread_cond_signal(condition) }
         pthread_mutex_unlock(mutex)
+        if isNew { other?.wake() }
+    }
+
+    func setHost(_ next: WorkerExecutor?) {
+        pthread_mutex_lock(mutex)
+        if host != nil, next == nil, isWoken { pthread_cond_signal(condition) }
+        host = next
+        pthread_mutex_unlock(mutex)
+    }
+
+    /// The host calls this. It runs a slice if one is due and the own thread sleeps. Returns whether another is due.
+    func stepOnHost() -> Bool {
+        pthread_mutex_lock(mutex)
+        defer { pthread_mutex_unlock(mutex) }
+        guard host != nil, isAsleep, isWoken, let step = stepper else { return false }
+        isWoken = false
+        isOnHost = true
+        let own: UInt = threadID.exchange(UInt(pthread_self()), ordering: .relaxed)
+        pthread_mutex_unlock(mutex)
+        var hasMore = false
+        timed { hasMore = step() }
+        pthread_mutex_lock(mutex)
+        threadID.store(own, ordering: .relaxed)
+        isOnHost = false
+        if hasMore { isWoken = true }
+        if isStopping || !jobs.isEmpty || isWoken && host == nil { pthread_cond_signal(condition) }
+        return isWoken
+    }
+
+    /// Counts the work in ``busyNanoseconds``, and returns how many it took.
+    @discardableResult
+    private func timed(_ work: () -> Void) -> Int64 {
+        let start = MonotonicClock.nanoseconds
+        busy.add(1 - 2 * start, ordering: .relaxed)
+        work()
+        let end = MonotonicClock.nanoseconds
+        busy.add(2 * end - 1, ordering: .relaxed)
+        return end - start
     }
 
     /// Runs a short `body` in the executor's isolation but on the caller's thread, which spares waking the worker's.
@@ -105,7 +146,7 @@ package final class WorkerExecutor: SerialExecutor, @unchecked Sendable {
     func whileAsleep<Value>(_ body: () -> Value) -> Value? {
         pthread_mutex_lock(mutex)
         defer { pthread_mutex_unlock(mutex) }
-        guard isAsleep else { return nil }
+        guard isAsleep, !isOnHost else { return nil }
         let own: UInt = threadID.exchange(UInt(pthread_self()), ordering: .relaxed)
         defer { threadID.store(own, ordering: .relaxed) }
         return body()
@@ -191,7 +232,7 @@ package final class WorkerExecutor: SerialExecutor, @unchecked Sendable {
         var workSinceTrim: Int64 = 0
         while true {
             pthread_mutex_lock(mutex)
-            while jobs.isEmpty && !isWoken && !hasMore && !isStopping { pause(&workSinceTrim) }
+            while isOnHost || jobs.isEmpty && !isWoken && !hasMore && !isStopping { pause(&workSinceTrim) }
             let batch = jobs
             jobs.removeAll(keepingCapacity: false)
             isWoken = false
@@ -204,13 +245,10 @@ package final class WorkerExecutor: SerialExecutor, @unchecked Sendable {
             }
             let step = stepper
             pthread_mutex_unlock(mutex)
-            let start = MonotonicClock.nanoseconds
-            busy.add(1 - 2 * start, ordering: .relaxed)
-            for job in batch { job.runSynchronously(on: asUnownedSerialExecutor()) }
-            hasMore = step?() ?? false
-            let spent = MonotonicClock.nanoseconds - start
-            busy.add(2 * (start + spent) - 1, ordering: .relaxed)
-            workSinceTrim += spent
+            workSinceTrim += timed {
+                for job in batch { job.runSynchronously(on: asUnownedSerialExecutor()) }
+                hasMore = step?() ?? false
+            }
         }
     }
 }

@@ -1,4 +1,5 @@
 internal import Dataflow
+internal import Glibc
 internal import Log
 
 /// One dataflow of a worker, with its graph, feeds, shards and running step. See ``LaneID``.
@@ -49,8 +50,8 @@ final class Lane {
     /// Views that have worked on the step for longer than they may, and when to look for such again, in nanoseconds.
     private var slow: Set<RelationID> = []
     private var looksForSlowAt = Int64.max
-    /// Of the worker's thread, when the step began.
-    private var processorTime: Int64 = 0
+    /// The thread that runs the step, and its processor time when it took the step over.
+    private var processorTime: (thread: pthread_t, start: Int64) = (0, 0)
     /// Relations that were given up but still hold memory.
     private var abandoned: Set<RelationID> = []
     /// Messages for other workers, in order, and the bytes of their rows.
@@ -185,7 +186,7 @@ final class Lane {
         }
         running = Running(plan: plan, unfinished: unfinished, bounds: bounds, bytesBefore: bytesBefore)
         looksForSlowAt = plan.viewTime.map { MonotonicClock.nanoseconds + $0 * 10 * limits.cpu() } ?? .max
-        processorTime = ThreadClock.nanoseconds
+        processorTime = (pthread_self(), ThreadClock.nanoseconds)
         outsideTime = 0
         let messages = early
         early = []
@@ -331,13 +332,16 @@ final class Lane {
     ///
     /// The last view stays, because it holds up nobody.
     func giveUpSlow() {
+        if isRunning, processorTime.thread != pthread_self() {
+            processorTime = (pthread_self(), ThreadClock.nanoseconds)
+        }
         guard looksForSlowAt < .max, MonotonicClock.nanoseconds >= looksForSlowAt,
             let limit = running?.plan.viewTime
         else { return }
         // A look takes longer the more views there are.
         looksForSlowAt = MonotonicClock.nanoseconds + limit * 10 * limits.cpu() / 8
         // A node that others keep from working is not slow.
-        guard ThreadClock.nanoseconds + outsideTime - processorTime >= limit * 10 * limits.cpu() else { return }
+        guard ThreadClock.nanoseconds + outsideTime - processorTime.start >= limit * 10 * limits.cpu() else { return }
         let before = worker.dependents(of: slow.union(overgrown.keys))
         // The pace of epochs soon adapts to the disk. A new build would only be slower.
         let onDisk: [RelationID: Int] = diskBytesByView

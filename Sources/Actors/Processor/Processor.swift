@@ -10,6 +10,7 @@ internal import Synchronization
 package actor Processor {
     package nonisolated let index: Int
     private nonisolated let executor: WorkerExecutor
+    private let shared: SharedThread
     private let fabric: ExchangeFabric
     private let collector: StepCollector
     private let service: ReadService
@@ -23,7 +24,7 @@ package actor Processor {
     /// The changes of sinks that have left an input, until the next one is installed.
     private var departed: [LaneID: (sink: RelationID, shard: ViewShard)] = [:]
     /// Messages for the main lane and for the others, the oldest last.
-    private var mail: (main: [WorkerMessage], aside: [WorkerMessage]) = ([], [])
+    private var mail = Mail()
     /// When the current slice of work began, or when others last had a turn.
     private nonisolated let turn = Turn()
     /// The main lane is at work further down on this thread's stack.
@@ -32,6 +33,7 @@ package actor Processor {
     private var restoring: Set<LaneID> = []
     private var readable: [Lane] { restoring.isEmpty ? lanes : lanes.filter { !restoring.contains($0.id) } }
     private var countsAgainAt: Int64 = 0
+    private var isSmallUntil: Int64 = 0
     private var wakesAt: Int64 = 0
     /// The generation is over: calls that were under way change nothing, and the next step fails.
     private var isClosed = false
@@ -44,13 +46,15 @@ package actor Processor {
     package nonisolated var unownedExecutor: UnownedSerialExecutor { executor.asUnownedSerialExecutor() }
 
     init(
-        index: Int, executor: WorkerExecutor, fabric: ExchangeFabric, collector: StepCollector, service: ReadService,
+        index: Int, executor: WorkerExecutor, shared: SharedThread, fabric: ExchangeFabric, collector: StepCollector,
+        service: ReadService,
         memory: ViewMemory?, former: FormerWorkers.Place?
     ) {
         self.former = former
         self.memory = memory
         self.index = index
         self.executor = executor
+        self.shared = shared
         self.fabric = fabric
         self.collector = collector
         self.service = service
@@ -65,8 +69,8 @@ package actor Processor {
         if isClosed { return spare?.advance() == true }
         turn.begin()
         takeMail(isWithinStep: false)
-        handleMail(\.main)
-        handleMail(\.aside)
+        handleMail(ofMain: true)
+        handleMail(ofMain: false)
         var isBusy = false
         for lane in lanes where lanes.contains(where: { $0 === lane }) {
             lane.giveUpSlow()
@@ -127,6 +131,7 @@ package actor Processor {
     ///
     /// So a view that is slow to build holds up nobody, even if one batch of its rows takes minutes.
     private func interrupt(_ id: LaneID) {
+        shared.releaseWorkers()
         // Its work goes to its end, or nearly, after the lane was closed.
         guard let lane = lanes.first(where: { $0.id == id }), lane.isBesideMain || !restoring.contains(id) else {
             return
@@ -163,7 +168,7 @@ package actor Processor {
         lane.isReceiving = true
         defer { lane.isReceiving = false }
         var due: [(sender: Int, message: ExchangeMessage, bytes: Int)] = []
-        let path: MailPath = lane.id == .main ? \.main : \.aside
+        let path: WritableKeyPath<Mail, [WorkerMessage]> = lane.id == .main ? \.main : \.aside
         mail[keyPath: path].removeAll { entry in
             guard case .exchange(let sender, lane.id, lane.step, let message, let bytes) = entry,
                 case .rows(let edge, _) = message, lane.worker.takesInPause(edge)
@@ -207,7 +212,7 @@ package actor Processor {
         let end = MonotonicClock.nanoseconds + Turn.length
         var isBusy = true
         while isBusy, MonotonicClock.nanoseconds < end, let main = lanes.first, main.id == .main {
-            handleMail(\.main)
+            handleMail(ofMain: true)
             isBusy = advance(main)
             takeMail(isWithinStep: true)
         }
@@ -236,11 +241,14 @@ package actor Processor {
         }
     }
 
-    private typealias MailPath = WritableKeyPath<(main: [WorkerMessage], aside: [WorkerMessage]), [WorkerMessage]>
+    private struct Mail {
+        var main: [WorkerMessage] = []
+        var aside: [WorkerMessage] = []
+    }
 
-    private func handleMail(_ path: MailPath) {
-        for _ in mail[keyPath: path].indices {
-            guard let message: WorkerMessage = mail[keyPath: path].popLast() else { return }
+    private func handleMail(ofMain isMain: Bool) {
+        for _ in isMain ? mail.main.indices : mail.aside.indices {
+            guard let message: WorkerMessage = isMain ? mail.main.popLast() : mail.aside.popLast() else { return }
             handle(message)
         }
     }
@@ -248,7 +256,10 @@ package actor Processor {
     /// Measures the views' memory once the process is large, and gives up views that have no room.
     private func countMemory() {
         guard let memory, MonotonicClock.nanoseconds >= countsAgainAt else { return }
-        let isLarge = ProcessMemory.residentBytes + ProcessMemory.overflowBytes > memory.hotBytesMax / 2
+        let isLarge = isProcessLarge(beyond: memory.hotBytesMax / 2)
+        guard isLarge || lanes.contains(where: \.limits.countsBytes) else {
+            return countsAgainAt = MonotonicClock.nanoseconds + Self.countInterval
+        }
         for lane in readable where isLarge && memory.disk != nil {
             lane.cold.surplus = memory.surplus(of: lane.bytes, at: ViewMemory.Place(worker: index, lane: lane.id))
             lane.spillSurplus()
@@ -257,6 +268,16 @@ package actor Processor {
         for lane in readable where isLarge || lane.isRunning && lane.limits.countsBytes { countMemory(of: lane) }
         let took: Int64 = ThreadClock.nanoseconds - began
         countsAgainAt = MonotonicClock.nanoseconds + max(Self.countInterval, Self.countShare * took)
+    }
+
+    /// Asking the kernel costs a tenth of a small epoch. So it waits until the process could have grown that much, at a
+    /// few bytes a nanosecond.
+    private func isProcessLarge(beyond limit: Int) -> Bool {
+        let now = MonotonicClock.nanoseconds
+        guard now >= isSmallUntil else { return false }
+        let room = limit - ProcessMemory.residentBytes - ProcessMemory.overflowBytes
+        isSmallUntil = now + Int64(min(room / (4 * fabric.local.count), 500_000_000))
+        return room < 0
     }
 
     private func countMemory(of lane: Lane) {

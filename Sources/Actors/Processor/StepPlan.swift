@@ -72,6 +72,8 @@ package struct StepPlan: Hashable, Sendable, Codable {
     package var isBrief: Bool?
     /// Set if all nodes know barriers between stages. Otherwise each exchange has its own.
     package var hasStages: Bool?
+    /// Set if it has so few records that one thread should run all of a node's workers.
+    package var isSmall: Bool?
 
     /// Relations that are no longer kept up to date. Their operators are removed, and their rows stay unchanged.
     package struct SetAside: Hashable, Sendable, Codable {

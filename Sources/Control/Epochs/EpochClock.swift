@@ -150,6 +150,8 @@ package struct EpochClock: Sendable, Equatable {
 
     /// Records of a partition that are taken at first: how long they take, nobody knows.
     private static let firstRecords: Int64 = 65_536
+    /// An epoch with no more records than this costs about as much as one with a few.
+    package static let smallRecordsMax: Int64 = 256
     /// Fewer at a time would cost more than they spare.
     private static let recordsMin: Int64 = 1_000
     /// Microseconds that a step shall take at most.

@@ -158,7 +158,9 @@ package struct MainLane: Sendable {
             let topics = Set(moved.keys.map(\.topic))
             plan.changed = Set(topics.flatMap { fold.topic(inFrontiers: $0)?.tables.map(\.node) ?? [] })
         }
-        return (plan, moved.reduce(0) { $0 + max(0, $1.value - committed.frontier[$1.key]) })
+        let records: Int64 = moved.reduce(0) { $0 + max(0, $1.value - committed.frontier[$1.key]) }
+        if records <= EpochClock.smallRecordsMax, plan.seeds.isEmpty, backfills.isEmpty { plan.isSmall = true }
+        return (plan, records)
     }
 
     mutating func commit(_ record: EpochRecord, _ reports: [StepReport], _ pass: inout Pass) {

@@ -1,0 +1,44 @@
+internal import Synchronization
+
+/// Runs the slices of all of a node's workers during a small epoch. Waking their own threads at each barrier would cost
+/// more than the work.
+///
+/// A worker whose own thread is awake stays there. If the epoch turns out long, all go back to their own threads.
+final class SharedThread: Sendable {
+    private let workers: [WorkerExecutor]
+    /// It starts with the first small epoch.
+    private let thread = Mutex<WorkerExecutor?>(nil)
+    private let nanosecondsLeft = Atomic<Int64>(0)
+
+    /// Beyond this much work in one epoch, more cores save more time than waking them takes.
+    private static let nanosecondsMax: Int64 = 10_000_000
+
+    init(_ workers: [WorkerExecutor]) { self.workers = workers }
+
+    deinit { thread.withLock { $0?.stop() } }
+
+    /// From now on, waking a worker wakes this thread.
+    func takeWorkers() {
+        guard workers.count > 1 else { return }
+        nanosecondsLeft.store(Self.nanosecondsMax, ordering: .relaxed)
+        let host: WorkerExecutor = thread.withLock { thread in
+            if let thread { return thread }
+            let started = WorkerExecutor(index: -1)
+            started.attach { [weak self] in self?.step() ?? false }
+            thread = started
+            return started
+        }
+        for worker in workers { worker.setHost(host) }
+    }
+
+    func releaseWorkers() { for worker in workers { worker.setHost(nil) } }
+
+    private func step() -> Bool {
+        let began = MonotonicClock.nanoseconds
+        var hasMore = false
+        for worker in workers where worker.stepOnHost() { hasMore = true }
+        let spent = MonotonicClock.nanoseconds - began
+        if nanosecondsLeft.subtract(spent, ordering: .relaxed).newValue < 0 { releaseWorkers() }
+        return hasMore
+    }
+}
