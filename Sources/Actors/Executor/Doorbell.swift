@@ -1,3 +1,4 @@
+internal import Dispatch
 internal import Synchronization
 
 /// A signal that one task waits for. Anyone may ring it, at any time and from any thread.
@@ -7,6 +8,10 @@ package final class Doorbell: Sendable {
     private struct State {
         var isRung = false
         var waiter: CheckedContinuation<Void, Never>?
+        /// When the present wait ends. nil if it has no limit.
+        var deadline: ContinuousClock.Instant?
+        /// When the timer fires. It outlasts a wait, so that many short waits need only one.
+        var alarm: ContinuousClock.Instant?
     }
 
     private let state = Mutex(State())
@@ -46,24 +51,37 @@ package final class Doorbell: Sendable {
 
     /// The same as ``wait()``, but for at most `timeout`.
     package func wait(atMost timeout: Duration) async {
-        if state.withLock({ state in
-            let isRung = state.isRung
-            state.isRung = false
-            return isRung
-        }) {
-            return
+        if state.withLock({ exchange(&$0.isRung, with: false) }) { return }
+        let now = ContinuousClock.now
+        state.withLock { $0.deadline = now + timeout }
+        setAlarm(at: now + min(timeout, Self.alarmMax))
+        await wait()
+        state.withLock { $0.deadline = nil }
+    }
+
+    /// A timer takes almost a kilobyte until it fires, even if its bell is gone.
+    private static let alarmMax: Duration = .seconds(2)
+
+    private func setAlarm(at time: ContinuousClock.Instant) {
+        let isEarlier: Bool = state.withLock { state in
+            if let alarm = state.alarm, alarm <= time { return false }
+            state.alarm = time
+            return true
         }
-        await withTaskGroup(of: Void.self) { group in
-            group.addTask {
-                do {
-                    try await Timeout.sleep(for: timeout)
-                    self.ring()
-                } catch {
-                    // Cancelled, because the bell rang first.
-                }
-            }
-            await self.wait()
-            group.cancelAll()
+        guard isEarlier else { return }
+        let nanoseconds = Int(max(time - .now, .zero) / .nanoseconds(1)) + 1
+        DispatchQueue.global().asyncAfter(deadline: .now() + .nanoseconds(nanoseconds)) { [weak self] in
+            self?.fire(time)
         }
+    }
+
+    private func fire(_ alarm: ContinuousClock.Instant) {
+        let deadline: ContinuousClock.Instant? = state.withLock { state in
+            guard state.alarm == alarm else { return nil }
+            state.alarm = nil
+            return state.deadline
+        }
+        guard let deadline else { return }
+        if deadline <= .now { ring() } else { setAlarm(at: min(deadline, .now + Self.alarmMax)) }
     }
 }

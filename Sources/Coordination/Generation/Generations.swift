@@ -192,7 +192,7 @@ internal import Synchronization
             var isOver = false
             while !isOver {
                 for effect in effects where !doAtOnce(effect) {
-                    group.addTask { .driver(await self.carryOut(effect, part)) }
+                    group.addTask { @NodeActor in .driver(await self.carryOut(effect, part)) }
                 }
                 if case .end(let error) = effects.last { failure = error }
                 effects = []
