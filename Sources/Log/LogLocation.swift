@@ -143,12 +143,10 @@ package enum LogLocation: Sendable, Hashable {
     /// Opens the log, and creates it if it is missing.
     ///
     /// - Parameter readAheadBytes: how much a log in Kafka may read ahead for its readers. nil means the default.
-    package func open(readAheadBytes: Int? = nil, rawBytesMax: Int = 0) async throws(LogError) -> any StoredLog {
+    package func open(readAheadBytes: Int? = nil) async throws(LogError) -> any StoredLog {
         switch self {
         case .embedded(let directory):
-            var options = EmbeddedLogOptions()
-            options.rawBytesMax = rawBytesMax
-            return try EmbeddedLog(directory: directory, options: options)
+            return try EmbeddedLog(directory: directory)
         case .kafka(let settings, let prefix, let replicas):
             var options = KafkaLog.Options()
             options.replicas = replicas

@@ -13,7 +13,7 @@ extension LogLocation {
             do throws(LogError) {
                 let log =
                     if let opened { opened } else {
-                        try await open(readAheadBytes: readAheadBytes, rawBytesMax: LogFolding.rawBytesMax)
+                        try await open(readAheadBytes: readAheadBytes)
                     }
                 opened = log
                 // This may be the first append. New brokers make topics before they take records.

@@ -123,7 +123,6 @@ struct NodeAssembly {
         if isHeld || settings.log.directory == nil {
             orders.append(JobOrder("holds and moves", Routine<LogHome?>(nil) { try await assembly.followHolds(&$0) }))
         }
-        if let log = log as? EmbeddedLog { orders.append(JobOrder("log compression", LogFolding(log: log))) }
         services.append(BodyService { [orders] in await assembly.coordinator.jobs.run { orders } })
         services.append(
             BodyService {

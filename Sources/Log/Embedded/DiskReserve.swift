@@ -140,8 +140,6 @@ final class DiskReserve: Sendable {
         return held > 0 && bytes > 0 && ftruncate(descriptor, max(0, held - bytes)) == 0 && fsync(descriptor) == 0
     }
 
-    var freeBytes: Int { disk?.free ?? 0 }
-
     private var held: Int { LogAccess.size(ofFile: descriptor) ?? 0 }
 
     /// nil if the file system does not tell.

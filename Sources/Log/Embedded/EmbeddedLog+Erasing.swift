@@ -18,13 +18,10 @@ extension EmbeddedLog {
         recent.removeAll()
     }
 
-    /// Removes what is left of overwritten and deleted records: in raw files, free pages and the write-ahead log.
+    /// Removes what is left of overwritten and deleted records: in free pages and the write-ahead log.
     ///
     /// - Throws: `busy` if a reader keeps the write-ahead log from being emptied. Try again then.
     package func scrub() async throws(LogError) {
-        guard try await deleteUnusedFiles() else {
-            throw LogError(.busy, "a reader keeps raw batches from being deleted")
-        }
         if try await !committer.onCheckpointer({ checkpoint throws(LogError) in try checkpoint.rewrite() }) {
             try await zeroFreePages()
         }

@@ -37,7 +37,6 @@ extension EmbeddedLog {
                 if shrinks { try await cutFreePages(leaving: Self.pagesAtOnce) }
             }
         }
-        _ = try await deleteUnusedFiles()
         if shrinks {
             try await cutFreePages(leaving: 0)
         } else if try await !committer.onCheckpointer({ checkpoint throws(LogError) in try checkpoint.rewrite() }) {
@@ -49,7 +48,6 @@ extension EmbeddedLog {
 
     /// Writes the log anew, however large it is. Appends wait meanwhile. From then on, its file can shrink.
     package func compact() async throws(LogError) {
-        while try await foldRawBatches() {}
         guard
             try await committer.onCheckpointer({ checkpoint throws(LogError) in try checkpoint.rewrite(bytesMax: .max) }
             )

@@ -16,8 +16,6 @@ package final class EmbeddedLog: EventLog {
     let reserve: DiskReserve
     let options: EmbeddedLogOptions
     let recent: RecentBatches = RecentBatches()
-    /// No raw batch is written before this time.
-    let rawFrom = Atomic<Int64>(.min)
     private let isClosed = Atomic<Bool>(false)
 
     /// The version of the tables and blobs. Other versions are refused.
@@ -170,6 +168,7 @@ package final class EmbeddedLog: EventLog {
                 }
             }
         }
+        try foldRawBatches(connection, locks, options)
         if found != .whole {
             // After the next crash, the rest after the end must not look like a part of the log.
             _ = try Checkpoint(connection: connection, locks: locks, options: options).startOver(truncating: true)
@@ -202,7 +201,7 @@ package final class EmbeddedLog: EventLog {
     }
 
     /// Runs one transaction of the start when it is this process's turn.
-    private static func inTurn(
+    static func inTurn(
         _ connection: SQLiteConnection, _ locks: LogLocks, _ options: EmbeddedLogOptions,
         _ body: () throws(LogError) -> Void
     ) throws(LogError) {
@@ -305,18 +304,11 @@ package final class EmbeddedLog: EventLog {
     func append(
         _ appends: [PartitionAppend], idempotency: Idempotency?, writer: String, epoch: Int64
     ) async throws(LogError) -> AppendResult {
-        var blobs: [(append: PartitionAppend, blob: UnsealedBlob?)] = []
+        var blobs: [(append: PartitionAppend, blob: UnsealedBlob)] = []
         var bytes = 0
         for append in appends {
             let packedBytes: Int? = append.packed?.unpackedBytes
             try BatchCodec.check(packedBytes ?? append.records.bytes.count + append.records.count * 8, append.partition)
-            let size: Int = append.records.bytes.count
-            if size >= RawBatch.bytesMin, !append.partition.topic.hasPrefix(LogCopy.ownPrefix), bytes + size <= rawRoom
-            {
-                bytes += size
-                blobs.append((append, nil))
-                continue
-            }
             let blob = append.packed == nil ? BatchCodec.encode(append.records) : []
             bytes += append.packed?.byteCount ?? blob.count
             blobs.append((append, UnsealedBlob(blob)))
@@ -329,7 +321,7 @@ package final class EmbeddedLog: EventLog {
         let (sealed, now) = (blobs, options.now)
         let isForUsers = appends.contains { !$0.partition.topic.hasPrefix(LogCopy.ownPrefix) }
         return try await write(bytes: bytes, isForUsers: isForUsers) { connection throws(LogError) in
-            try AppendTransaction(log: self, connection: connection, now: now()).run(sealed, idempotency, writer, epoch)
+            try AppendTransaction(connection: connection, now: now()).run(sealed, idempotency, writer, epoch)
         } committed: { [recent] written in
             for (append, place) in zip(appends, written.places) { recent.add(append.records, at: place) }
         }.result
@@ -394,7 +386,6 @@ package final class EmbeddedLog: EventLog {
     package func changes() -> AsyncStream<Void> { notifier.stream() }
 
     package func close() async {
-        await foldBeforeClosing()
         guard isClosed.exchange(true, ordering: .sequentiallyConsistent) == false else { return }
         notifier.close()
         for reader in readers { await reader.close() }

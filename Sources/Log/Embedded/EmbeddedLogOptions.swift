@@ -28,8 +28,6 @@ package struct EmbeddedLogOptions: Sendable {
     /// Whether checkpoints avoid SQLite's fault (see ``Checkpoint``). False is only for proving that tests notice.
     /// Never use it for data.
     package var areCheckpointsGuarded = true
-    /// So many bytes of large batches may wait uncompressed. Whoever sets it must also have them folded.
-    package var rawBytesMax: Int = 0
 
     package init(
         synchronous: Synchronous = .full, now: @escaping @Sendable () -> Int64 = { WallClock.microseconds },

@@ -36,8 +36,6 @@ final class LogLocks: @unchecked Sendable {
     /// The locked bytes are beyond the file's end.
     private static let lockOffset: Int64 = 1 << 20
     private static let placeLocks: Int64 = lockOffset + 16
-    /// Builds that know raw batches lock a second byte for their place.
-    private static let newerLocks: Int64 = lockOffset + 1024
 
     private let path: String
     private let descriptor: Int32
@@ -61,7 +59,6 @@ final class LogLocks: @unchecked Sendable {
         memory = mapped
         place = (0..<(takesTurns ? Self.placesMax : 0)).first { [descriptor] place in
             Self.change(descriptor, Self.placeLocks + Int64(place), F_WRLCK)
-                && Self.change(descriptor, Self.newerLocks + Int64(place), F_RDLCK)
         }
         setTicket(0)
     }
@@ -120,12 +117,6 @@ final class LogLocks: @unchecked Sendable {
         set { word(32).pointee.store(UInt64(newValue), ordering: .sequentiallyConsistent) }
     }
 
-    /// The size of the raw batches' files. Change it only in a turn.
-    var rawBytes: Int {
-        get { Int(UInt32(clamping: word(40).pointee.load(ordering: .sequentiallyConsistent))) }
-        set { word(40).pointee.store(UInt64(newValue), ordering: .sequentiallyConsistent) }
-    }
-
     /// The process that is committing, if there is one.
     var holder: pid_t? {
         let pid = pid_t(bitPattern: holderWord.pointee.load(ordering: .sequentiallyConsistent))
@@ -156,13 +147,6 @@ final class LogLocks: @unchecked Sendable {
     }
 
     func isFree(_ lock: Lock) -> Bool { isFree(byte: Self.lockOffset + lock.rawValue) }
-
-    /// Whether a process has the log open that cannot read raw batches.
-    var hasOlderProcess: Bool {
-        (0..<Int64(Self.placesMax)).contains {
-            !isFree(byte: Self.placeLocks + $0) && isFree(byte: Self.newerLocks + $0)
-        }
-    }
 
     private func isFree(byte: Int64) -> Bool {
         var range = Self.range(byte, F_WRLCK)

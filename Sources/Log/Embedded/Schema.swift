@@ -181,8 +181,7 @@ enum Schema {
         try connection.run("SELECT content FROM batches WHERE id = ?", [.integer(id)]) { row throws(LogError) in
             isTooLarge = !isWanted(row.withBlob(0) { BatchCodec.contentBytes($0) })
             guard !isTooLarge else { return }
-            let raw: RawBatch? = row.withBlob(0) { RawBatch($0, place) }
-            records = try raw?.records(beside: connection.path) ?? row.withBlob(0) { BatchCodec.decode($0, place) }
+            records = row.withBlob(0) { BatchCodec.decode($0, place) }
         }
         guard records != nil || isTooLarge else {
             throw EmbeddedLog.loss(
@@ -208,14 +207,14 @@ enum Schema {
             ])
     }
 
-    static func insert(_ place: BatchCodec.Place, _ content: [UInt8], size: Int? = nil, _ connection: SQLiteConnection)
+    static func insert(_ place: BatchCodec.Place, _ content: [UInt8], _ connection: SQLiteConnection)
         throws(LogError)
     {
         try connection.run(
             "INSERT INTO batches (topic, partition, first, count, append_time, size, content) VALUES (?, ?, ?, ?, ?, ?, ?)",
             [
                 .integer(place.topic), .integer(place.partition), .integer(place.firstOffset), .integer(place.count),
-                .integer(place.appendTime), .integer(Int64(size ?? content.count)), .blob(content),
+                .integer(place.appendTime), .integer(Int64(content.count)), .blob(content),
             ])
     }
 
@@ -321,14 +320,13 @@ enum Schema {
     }
 }
 
-/// One append within a commit. A batch without a blob should be written raw.
+/// One append within a commit.
 struct AppendTransaction {
-    let log: EmbeddedLog
     let connection: SQLiteConnection
     let now: Int64
 
     func run(
-        _ blobs: [(append: PartitionAppend, blob: UnsealedBlob?)], _ idempotency: Idempotency?, _ writer: String,
+        _ blobs: [(append: PartitionAppend, blob: UnsealedBlob)], _ idempotency: Idempotency?, _ writer: String,
         _ epoch: Int64
     ) throws(LogError) -> (result: AppendResult, places: [BatchCodec.Place]) {
         // A writer that was forgotten has no row.
@@ -364,7 +362,7 @@ struct AppendTransaction {
     }
 
     private func findTopics(
-        _ blobs: [(append: PartitionAppend, blob: UnsealedBlob?)], _ idempotency: Idempotency?
+        _ blobs: [(append: PartitionAppend, blob: UnsealedBlob)], _ idempotency: Idempotency?
     ) throws(LogError) -> [String: Schema.Topic] {
         var topics: [String: Schema.Topic] = [:]
         for (append, _) in blobs { topics[append.partition.topic] = try Schema.known(append.partition, connection) }
@@ -375,7 +373,7 @@ struct AppendTransaction {
     }
 
     /// Returns where the batch is. An append without records uses no offset and no row.
-    private func insert(_ append: PartitionAppend, _ blob: UnsealedBlob?, _ topic: Schema.Topic, _ time: Int64)
+    private func insert(_ append: PartitionAppend, _ blob: UnsealedBlob, _ topic: Schema.Topic, _ time: Int64)
         throws(LogError) -> BatchCodec.Place
     {
         let key: [SQLiteValue] = [.integer(topic.id), .integer(Int64(append.partition.partition))]
@@ -388,16 +386,9 @@ struct AppendTransaction {
             topic: topic.id, partition: Int64(append.partition.partition), firstOffset: first, count: count,
             appendTime: time)
         guard count > 0 else { return place }
-        if blob == nil, let raw: RawBatch = try log.writeRaw(append.records, at: place, connection) {
-            try Schema.insert(place, raw.stub, size: raw.bytes, connection)
-        } else {
-            // Packed records may be more than memory holds, so each set is fetched only now.
-            let blob: UnsealedBlob =
-                if let packed = append.packed { UnsealedBlob(try packed.blob()) } else {
-                    blob ?? UnsealedBlob(BatchCodec.encode(append.records))
-                }
-            try Schema.insert(place, blob.sealed(at: place), connection)
-        }
+        // Packed records may be more than memory holds, so each set is fetched only now.
+        let blob: UnsealedBlob = if let packed = append.packed { UnsealedBlob(try packed.blob()) } else { blob }
+        try Schema.insert(place, blob.sealed(at: place), connection)
         let unneeded = min(append.neededFrom, first)
         if unneeded > earliest, try Schema.deleteFirst(key, below: unneeded, connection) > 0 {
             try connection.run("SELECT min(first) FROM batches WHERE topic = ? AND partition = ?", key) {

@@ -11,13 +11,11 @@ enum HostMetrics {
         metrics.gauge("descriptors_open", "Files and connections that are open.", descriptors ?? most)
         metrics.gauge("descriptors_max", "Files and connections that may be open.", most)
         guard let directory else { return }
-        let raw: String = "\(directory)/log.sqlite-raw"
-        let rawFiles: [String] = FileManager.default.subpaths(atPath: raw) ?? []
         metrics.family(
-            "log_bytes", "gauge", "Size of the log's files; the others move into the records over time.",
+            "log_bytes", "gauge", "Size of the log's files; the write-ahead log moves into the records over time.",
             [("records", "log.sqlite"), ("write_ahead", "log.sqlite-wal")].map { file, name in
                 ("file=\"\(file)\"", "\(size("\(directory)/\(name)"))")
-            } + [("file=\"raw\"", "\(rawFiles.reduce(0) { $0 + size("\(raw)/\($1)") })")])
+            })
         do {
             let disk = try FileManager.default.attributesOfFileSystem(forPath: directory)
             guard let free = disk[.systemFreeSize] as? NSNumber, let size = disk[.systemSize] as? NSNumber else {
