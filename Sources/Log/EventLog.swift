@@ -33,6 +33,9 @@ package protocol EventLog: Sendable {
     /// Offsets between two batches have no records. If the last batch is empty, there are no records below its offset.
     func read(_ partition: TopicPartition, from offset: Int64, bytesMax: Int) async throws(LogError) -> [RecordBatch]
 
+    /// What this process has just appended. nil if the log does not keep that.
+    var recentBatches: RecentBatches? { get }
+
     /// The earliest offset and the end of each partition, as one consistent cut. The end is the offset of the next
     /// append.
     func bounds(_ partitions: [TopicPartition]) async throws(LogError) -> [TopicPartition: PartitionBounds]
@@ -80,6 +83,8 @@ package protocol EventLog: Sendable {
 
 extension EventLog {
     package var topicBytesMax: Int { TopicConfiguration.nameBytesMax }
+
+    package var recentBatches: RecentBatches? { nil }
 
     package func openAppender(_ id: String) async throws(LogError) -> any LogWriter { try await openWriter(id) }
 

@@ -242,6 +242,8 @@ package final class ArchivedLog: EventLog {
     }
     package func checkRoom() async throws(LogError) { try await recent.checkRoom() }
     package func lendRoom(toSnapshotsIn folder: String?) async { await recent.lendRoom(toSnapshotsIn: folder) }
+    package var recentBatches: RecentBatches? { recent.recentBatches }
+
     package func changes() -> AsyncStream<Void> { recent.changes() }
     package func close() async { await recent.close() }
 }

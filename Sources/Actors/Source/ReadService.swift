@@ -39,11 +39,16 @@ package final class ReadService: Sendable {
     private static let patience = Duration.seconds(60)
 
     private let log: any EventLog
+    let recent: RecentBatches?
     private let archive: ArchiveIndex?
     private let state = Mutex(State())
     private let doorbell = Doorbell()
 
-    package init(log: any EventLog) { (self.log, archive) = (log, (log as? ArchivedLog)?.index) }
+    package init(log: any EventLog) {
+        self.log = log
+        archive = (log as? ArchivedLog)?.index
+        recent = log.recentBatches
+    }
 
     /// As far as this node knows. It learns more when the log no longer has a record.
     func mayBeArchived(_ partition: TopicPartition, _ offset: Int64) -> Bool {

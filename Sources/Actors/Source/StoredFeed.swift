@@ -124,6 +124,8 @@ final class StoredFeed: SourceFeed {
     private let service: ReadService
     /// nil for a topic of the log.
     private let outside: (any OutsideTopic)?
+    /// See ``RecentBatches/take(_:from:bytesMax:addedFrom:)``.
+    private let firstRecent: Int
     private var inputs: [Input]
 
     private(set) var position: Int64
@@ -161,6 +163,7 @@ final class StoredFeed: SourceFeed {
         self.mailbox = mailbox
         self.service = service
         self.outside = outside
+        firstRecent = service.recent?.addedCount ?? 0
         position = start
         fetchOffset = start
         inputs = tables.map { Input($0, partition: partition.partition) }
@@ -278,6 +281,12 @@ final class StoredFeed: SourceFeed {
     private func fetch(below end: Int64, for worker: Worker) {
         guard !isFetching, failure == nil, fetchOffset < end, heldBytes < Self.heldBytesMax, parsed.count < 2 else {
             return
+        }
+        if lane == .main, outside == nil,
+            let own = service.recent?.take(
+                partition, from: fetchOffset, bytesMax: Self.fetchBytes, addedFrom: firstRecent), !own.isEmpty
+        {
+            return receive(.batches(own))
         }
         isFetching = true
         service.request(

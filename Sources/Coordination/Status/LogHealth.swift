@@ -200,6 +200,8 @@ struct WatchedLog: EventLog {
 
     func lendRoom(toSnapshotsIn folder: String?) async { await log.lendRoom(toSnapshotsIn: folder) }
 
+    var recentBatches: RecentBatches? { log.recentBatches }
+
     func changes() -> AsyncStream<Void> { log.changes() }
 
     func close() async { await log.close() }

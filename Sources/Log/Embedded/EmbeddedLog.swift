@@ -323,7 +323,9 @@ package final class EmbeddedLog: EventLog {
         return try await write(bytes: bytes, isForUsers: isForUsers) { connection throws(LogError) in
             try AppendTransaction(connection: connection, now: now()).run(sealed, idempotency, writer, epoch)
         } committed: { [recent] written in
-            for (append, place) in zip(appends, written.places) { recent.add(append.records, at: place) }
+            for (append, place) in zip(appends, written.places) {
+                recent.add(append.records, of: append.partition, at: place)
+            }
         }.result
     }
 
@@ -382,6 +384,8 @@ package final class EmbeddedLog: EventLog {
     package func offset(_ partition: TopicPartition, atOrAfter time: Int64) async throws(LogError) -> Int64 {
         try await query { connection throws(LogError) in try Schema.offset(partition, atOrAfter: time, connection) }
     }
+
+    package var recentBatches: RecentBatches? { recent }
 
     package func changes() -> AsyncStream<Void> { notifier.stream() }
 

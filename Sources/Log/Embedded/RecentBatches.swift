@@ -1,47 +1,94 @@
 import Synchronization
 
-/// Large batches that this process has just committed, until a reader takes them. That spares it reading, checking and
+/// The batches that this process has just committed, until a reader takes them. That spares it reading, checking and
 /// decompressing what was in memory a moment ago.
 ///
-/// The database still says which batches there are. Only an erasure changes a committed batch, and it empties this.
-final class RecentBatches: Sendable {
-    /// Smaller batches are cheap to read.
-    static let batchBytesMin: Int = 16 << 10
-    static let bytesMax: Int = 64 << 20
-    /// After this many microseconds, the next append drops a batch. Its reader is probably in another process.
-    static let ageMax: Int64 = 2_000_000
+/// Only an erasure changes a committed batch, and it empties this.
+package final class RecentBatches: Sendable {
+    private static let bytesMax: Int = 64 << 20
+    /// After this many microseconds, an append may drop a batch. Its reader is probably in another process.
+    private static let ageMax: Int64 = 2_000_000
+    /// Who reads the database anyway gets smaller batches from there.
+    private static let largeBytesMin: Int = 16 << 10
 
-    private let state: Mutex<(batches: [BatchCodec.Place: RecordSet], bytes: Int)> = Mutex(([:], 0))
+    private struct Start: Hashable {
+        let partition: TopicPartition
+        let offset: Int64
+    }
+
+    private struct Entry {
+        let place: BatchCodec.Place
+        let records: RecordSet
+        let number: Int
+
+        var bytes: Int { records.bytes.capacity + 12 * records.count + 256 }
+    }
+
+    private struct State {
+        var entries: [Start: Entry] = [:]
+        var bytes: Int = 0
+        var addedCount: Int = 0
+        var sweptAt: Int64 = 0
+
+        mutating func remove(_ start: Start) { bytes -= entries.removeValue(forKey: start)?.bytes ?? 0 }
+    }
+
+    private let state = Mutex(State())
+
+    /// How many batches it has ever got.
+    package var addedCount: Int { state.withLock { $0.addedCount } }
 
     /// If the readers are behind, new batches are passed over: the older ones are needed first.
-    func add(_ records: RecordSet, at place: BatchCodec.Place) {
-        let size: Int = Self.size(of: records)
+    func add(_ records: RecordSet, of partition: TopicPartition, at place: BatchCodec.Place) {
         state.withLock { state in
-            for old in state.batches.keys.filter({ place.appendTime - $0.appendTime > Self.ageMax }) {
-                state.bytes -= state.batches.removeValue(forKey: old).map(Self.size) ?? 0
+            if abs(place.appendTime - state.sweptAt) > Self.ageMax / 2 {
+                state.sweptAt = place.appendTime
+                let old = state.entries.filter { abs(place.appendTime - $0.value.place.appendTime) > Self.ageMax }
+                for start in old.keys { state.remove(start) }
             }
-            guard records.bytes.count >= Self.batchBytesMin, state.bytes + size <= Self.bytesMax else { return }
-            state.batches[place] = records
-            state.bytes += size
+            let entry = Entry(place: place, records: records, number: state.addedCount)
+            guard records.count > 0, state.bytes + entry.bytes <= Self.bytesMax,
+                !partition.topic.hasPrefix(LogCopy.ownPrefix)
+            else { return }
+            let start = Start(partition: partition, offset: place.firstOffset)
+            state.remove(start)
+            state.entries[start] = entry
+            state.bytes += entry.bytes
+            state.addedCount += 1
         }
     }
 
-    /// The bytes of a batch's content, as the log counts them. nil if it is not here.
-    func contentBytes(at place: BatchCodec.Place) -> Int? {
-        state.withLock { $0.batches[place].map { $0.bytes.count + 8 * $0.count } }
-    }
-
-    func peek(at place: BatchCodec.Place) -> RecordSet? { state.withLock { $0.batches[place] } }
-
-    func take(at place: BatchCodec.Place) -> RecordSet? {
+    /// Takes the batches that follow each other from `offset` on, without asking the database.
+    ///
+    /// - Parameter first: ``addedCount`` at a time when the topic existed. Earlier batches may belong to a deleted topic
+    ///   of the same name.
+    package func take(_ partition: TopicPartition, from offset: Int64, bytesMax: Int, addedFrom first: Int)
+        -> [RecordBatch]
+    {
         state.withLock { state in
-            guard let records: RecordSet = state.batches.removeValue(forKey: place) else { return nil }
-            state.bytes -= Self.size(of: records)
-            return records
+            var batches: [RecordBatch] = []
+            let bytesBefore = state.bytes
+            while bytesBefore - state.bytes < bytesMax {
+                let start = Start(partition: partition, offset: batches.last?.end ?? offset)
+                guard let entry = state.entries[start], entry.number >= first else { break }
+                state.remove(start)
+                batches.append(
+                    RecordBatch(firstOffset: start.offset, appendTime: entry.place.appendTime, records: entry.records))
+            }
+            return batches
         }
     }
 
-    func removeAll() { state.withLock { $0 = ([:], 0) } }
+    /// The records of a large batch that the database has at this place.
+    func peek(_ partition: TopicPartition, at place: BatchCodec.Place) -> RecordSet? {
+        let entry: Entry? = state.withLock { $0.entries[Start(partition: partition, offset: place.firstOffset)] }
+        guard let entry, entry.place == place, entry.records.bytes.count >= Self.largeBytesMin else { return nil }
+        return entry.records
+    }
 
-    private static func size(of records: RecordSet) -> Int { records.bytes.count + 12 * records.count }
+    func remove(_ partition: TopicPartition, at offset: Int64) {
+        state.withLock { $0.remove(Start(partition: partition, offset: offset)) }
+    }
+
+    func removeAll() { state.withLock { $0 = State(addedCount: $0.addedCount) } }
 }

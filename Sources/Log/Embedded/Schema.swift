@@ -158,9 +158,10 @@ enum Schema {
                 throw lost(partition, expected, before: place.firstOffset, connection)
             }
             let isWanted: (Int) -> Bool = { [bytes, isFirst = batches.isEmpty] in isFirst || bytes + $0 <= bytesMax }
-            if let size: Int = recent.contentBytes(at: place), !isWanted(size) { return false }
+            var found: RecordSet? = recent.peek(partition, at: place)
+            if let found, !isWanted(found.bytes.count + 8 * found.count) { return false }
             // Who asks for one byte wants only the batch's time. Its reader is still to come.
-            var found: RecordSet? = bytesMax > 1 ? recent.take(at: place) : recent.peek(at: place)
+            if bytesMax > 1 { recent.remove(partition, at: place.firstOffset) }
             if found == nil { found = try stored(row.integer(3), place, of: partition, if: isWanted, connection) }
             guard let records: RecordSet = found else { return false }
             bytes += records.bytes.count + 8 * records.count
