@@ -72,6 +72,7 @@ struct NodeAssembly {
                 folders: settings.files, poster: HTTPPoster(targets: settings.postTargets),
                 targets: settings.postTargets))
         configuration.isSafe = settings.isSafe
+        if let delay = settings.maxDelay { configuration.delayMax = .milliseconds(delay) }
         configuration.verifyInterval = settings.verifyInterval.map { .seconds($0) }
         configuration.logFields = fields
         if case .embedded(let folder) = settings.log { configuration.logFolder = folder }

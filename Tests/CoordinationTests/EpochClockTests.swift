@@ -30,21 +30,46 @@ import Testing
         #expect(second == [.begin(epoch: 6, frontier: Frontier([a: 30, b: 2]), limited: [])])
     }
 
-    /// `waiting` records are there at the end of each epoch.
-    @Test(arguments: [(0, false, 0), (3, false, 13), (3, true, 0), (100, false, 0)] as [(Int64, Bool, Int)])
-    func restsOnlyInATrickle(waiting: Int64, isForced: Bool, expected: Int) {
-        var limits = EpochClock.Limits(recordsMax: 100, bytesMax: 1_000_000, tick: 20_000)
-        limits.rest = 10_000
+    /// Runs ten seconds of epochs that take `cost` microseconds. `end` gets the time and the records that are committed.
+    private func pace(cost: Int64, delayMax: Int64 = 100_000, end: (_ now: Int64, _ shown: Int64) -> Int64) -> (
+        epochs: Int, rests: Int
+    ) {
+        var limits = EpochClock.Limits(recordsMax: 100_000, bytesMax: 1_000_000, tick: 20_000)
+        limits.delayMax = delayMax
         var clock = EpochClock(limits: limits, epoch: 0, frontier: Frontier())
-        var rests = 0
-        for now: Int64 in 0..<20 {
-            _ = clock.handle(.ends([a: clock.frontier[a] + 4], paced: [], isForced: false), now: now)
-            #expect(clock.isRunning)
-            _ = clock.handle(.finished(bytesRead: [:]), now: now)
-            let next = clock.handle(.ends([a: clock.frontier[a] + waiting], paced: [], isForced: isForced), now: now)
-            if case .rest? = next.first { rests += 1 }
+        var (now, epochs, rests) = (Int64(0), 0, 0)
+        while now < 10_000_000 {
+            switch clock.handle(.ends([a: end(now, clock.frontier[a])], paced: [], isForced: false), now: now).first {
+            case .begin:
+                now += cost
+                epochs += 1
+                _ = clock.handle(.finished(bytesRead: [:]), now: now)
+            case .rest(let time):
+                #expect(time > now && time - now <= delayMax)
+                now = time
+                rests += 1
+            default: now += 500
+            }
         }
-        #expect(rests == expected)
+        return (epochs, rests)
+    }
+
+    @Test(
+        arguments: [(1_000, 100_000, 1_000), (4_000, 100_000, 500), (1_000, 400_000, 500), (1_000, 0, 10_000)]
+            as [(Int64, Int64, Int)])
+    func frequentChangesArePacedByTheCostOfEpochs(cost: Int64, delayMax: Int64, epochs: Int) {
+        #expect(abs(pace(cost: cost, delayMax: delayMax) { now, _ in now / 500 }.epochs - epochs) <= 15)
+    }
+
+    @Test func loneChangesAndBacklogsDoNotWait() {
+        #expect(pace(cost: 4_000) { now, _ in now / 50_000 } == (199, 0))
+        #expect(pace(cost: 4_000) { now, _ in now }.rests == 0)
+    }
+
+    @Test func aSenderWhoWaitsForEachResultIsNotHeldUp() {
+        var sent: Int64 = 0
+        let found = pace(cost: 4_000) { _, shown in exchange(&sent, with: shown + 1) }
+        #expect(found.rests == 3 && found.epochs > 2_000)
     }
 
     @Test func takesAtMostTheLimits() {

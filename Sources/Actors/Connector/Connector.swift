@@ -6,6 +6,7 @@ package actor Connector {
     private let log: any EventLog
     private let work: @Sendable (SourceHost) async throws(ConnectorError) -> Void
     private let meter: SourceMeter = SourceMeter()
+    private let pace: EpochPace
     private let stopBell = Doorbell()
     private var current: ConnectorStatus
     /// Why the connector does nothing: it has stopped, or its input is missing.
@@ -23,10 +24,11 @@ package actor Connector {
     ///   does. Whoever fences it is then behind, and will give up.
     /// - Parameter failed: called when ``failure`` changes.
     package init(
-        name: String, log: any EventLog, _ start: SourceStart, isPlaced: Bool,
+        name: String, log: any EventLog, _ start: SourceStart, isPlaced: Bool, pace: EpochPace = EpochPace(),
         failed: @escaping @Sendable (ConnectorError?) async -> Void
     ) {
         (self.log, self.isPlaced, self.failed, backoff) = (log, isPlaced, failed, Self.standardBackoff)
+        self.pace = pace
         work = { host async throws(ConnectorError) in try await start.run(host) }
         current = ConnectorStatus(connector: name, state: .starting)
     }
@@ -37,6 +39,7 @@ package actor Connector {
         backoff: Backoff? = nil
     ) {
         (self.log, isPlaced, self.backoff) = (log, false, backoff ?? Self.standardBackoff)
+        pace = EpochPace()
         failed = { _ in }
         work = { host async throws(ConnectorError) in
             try await SourceStart.run(source, topic: topic, partitionCount: partitionCount, host)
@@ -76,7 +79,7 @@ package actor Connector {
 
     /// Runs until the source has no more records, ``stop()`` is called or the task is cancelled.
     package func run() async {
-        let host: SourceHost = SourceHost(log: log, meter: meter)
+        let host: SourceHost = SourceHost(log: log, meter: meter, pace: pace)
         await withTaskGroup(of: Void.self) { group in
             group.addTask { await self.runTries(host) }
             group.addTask { await self.stopBell.wait() }

@@ -74,6 +74,8 @@ package struct StepPlan: Hashable, Sendable, Codable {
     package var hasStages: Bool?
     /// Set if it has so few records that one thread should run all of a node's workers.
     package var isSmall: Bool?
+    /// Microseconds until the next epoch is due. nil if it may begin at once.
+    package var nextIn: Int64?
 
     /// Relations that are no longer kept up to date. Their operators are removed, and their rows stay unchanged.
     package struct SetAside: Hashable, Sendable, Codable {

@@ -1,3 +1,4 @@
+internal import Actors
 package import Log
 
 /// Decides when the next epoch begins and what it covers. It is pure and has no clock of its own.
@@ -6,8 +7,8 @@ package import Log
 /// busy one works in large, cheap steps. *Paced* partitions, those of rate-driven virtual topics, always have a little
 /// more input. If only they have input, an epoch begins once per tick. Without input, nothing happens.
 ///
-/// An epoch costs several times as much as a small push. So in a *trickle*, when a few records are already waiting after
-/// one epoch after the other, the clock rests between them.
+/// An epoch has a fixed cost. So if small ones keep following each other, the clock rests between them. Their interval
+/// is √(cost × ``Limits/delayMax``): twice the cost buys 1.4 times the wait. See docs/decisions/0110-small-changes.md.
 package struct EpochClock: Sendable, Equatable {
     package struct Limits: Sendable, Equatable {
         /// The limit for one partition in one epoch.
@@ -15,8 +16,8 @@ package struct EpochClock: Sendable, Equatable {
         package var bytesMax: Int64
         /// The shortest time between two epochs that have only paced input, in microseconds.
         package var tick: Int64
-        /// The same for two epochs of a trickle.
-        package var rest: Int64 = 0
+        /// The longest that records wait for more, in microseconds.
+        package var delayMax: Int64 = 0
 
         package init(recordsMax: Int64, bytesMax: Int64, tick: Int64) {
             precondition(recordsMax > 0 && bytesMax > 0 && tick > 0)
@@ -57,11 +58,23 @@ package struct EpochClock: Sendable, Equatable {
     /// The average payload bytes of a record in each partition, in the last epoch that read any.
     private var recordBytes: [TopicPartition: Int64] = [:]
 
-    /// Rises when a few records wait at the end of an epoch, and falls otherwise.
-    private var trickle: Int = 0
+    /// The microseconds that recent epochs have taken.
+    private var cost: Int64 = 0
+    /// When the next epoch is due. After a quiet time, that lies some intervals back.
+    private var due: Int64 = .min
+    private var batching = Batching()
+    /// How many records waited when the present rest began.
+    private var recordsBeforeRest: Int64?
     private var hasJustFinished: Bool = false
 
-    private static let trickleMin: Int = 8
+    /// After a quiet time, so many epochs need not wait.
+    private static let burstMax: Int64 = 4
+
+    /// Microseconds from the beginning of the last epoch until the next is due. nil if it is due at once.
+    var nextIn: Int64? { due > begun ? due - begun : nil }
+
+    /// Until then, a few records wait for more.
+    package var restsUntil: Int64 { batching.isUseful ? due : .min }
 
     package init(limits: Limits, epoch: Epoch, frontier: Frontier) {
         self.limits = limits
@@ -75,6 +88,8 @@ package struct EpochClock: Sendable, Equatable {
         case .finished(let bytesRead):
             precondition(isRunning, "epoch \(epoch) finished twice")
             (isRunning, hasJustFinished) = (false, true)
+            // One long epoch says little about the next.
+            cost += (min(max(now - begun, 0), 2 * cost + 4_000, limits.delayMax) - cost) / 8
             pace = Self.pace(pace, taken: taken.values.max() ?? 0, in: now - begun, most: limits.recordsMax)
             for (partition, bytes) in bytesRead {
                 guard let records = taken[partition], records > 0 else { continue }
@@ -90,10 +105,8 @@ package struct EpochClock: Sendable, Equatable {
         _ ends: [TopicPartition: Int64], paced: Set<TopicPartition>, isForced: Bool, now: Int64
     ) -> [Effect] {
         let open = ends.filter { $0.value > frontier[$0.key] }
-        let isTrickle: Bool =
-            exchange(&hasJustFinished, with: false) && noteWaiting(open.filter { !paced.contains($0.key) })
+        if rests(open.filter { !paced.contains($0.key) }, now: now, isForced: isForced) { return [.rest(until: due)] }
         if !isForced {
-            if isTrickle, (begun..<begun + limits.rest).contains(now) { return [.rest(until: begun + limits.rest)] }
             guard !open.isEmpty else { return [] }
             if open.keys.allSatisfy({ paced.contains($0) }), begun != .min, now < begun + limits.tick, now >= begun {
                 return [.wake(at: begun + limits.tick)]
@@ -112,16 +125,25 @@ package struct EpochClock: Sendable, Equatable {
         epoch += 1
         (frontier, before) = (next, frontier)
         begun = now
+        let interval = Int64((Double(cost) * Double(limits.delayMax)).squareRoot())
+        due = min(max(due, now - Self.burstMax * interval), now) + interval
         isRunning = true
         return [.begin(epoch: epoch, frontier: next, limited: limited)]
     }
 
-    /// Takes the ends of the partitions that have input at the end of an epoch. Returns whether that is a trickle.
-    private mutating func noteWaiting(_ ends: [TopicPartition: Int64]) -> Bool {
-        let isFew: Bool =
-            !ends.isEmpty && ends.allSatisfy { $0.value - frontier[$0.key] < min(Self.recordsMin, recordsMax($0.key)) }
-        trickle = isFew ? min(trickle + 1, 2 * Self.trickleMin) : max(trickle - 1, 0)
-        return isFew && trickle >= Self.trickleMin
+    /// Takes the ends of the partitions that have input. Returns whether these records wait for more.
+    private mutating func rests(_ ends: [TopicPartition: Int64], now: Int64, isForced: Bool) -> Bool {
+        let records: Int64 = ends.reduce(0) { $0 + $1.value - frontier[$1.key] }
+        if exchange(&hasJustFinished, with: false), records > 0 { batching.noteOverlap() }
+        if let before = recordsBeforeRest.take() {
+            batching.noteWait(broughtMore: records > before)
+            return false
+        }
+        guard !isForced, records > 0, now >= begun, now < restsUntil,
+            ends.allSatisfy({ $0.value - frontier[$0.key] < min(Self.recordsMin, recordsMax($0.key)) })
+        else { return false }
+        recordsBeforeRest = records
+        return true
     }
 
     /// Moves the limits of the new epoch to where they cut no atomic append.

@@ -153,6 +153,7 @@ package struct MainLane: Sendable {
         var plan: StepPlan = nextStep(
             epoch: clock.epoch, bounds: bounds, watermarks: watermarks, clock: time,
             forgetBefore: min(committed.epoch, pinned ?? .max, history.first?.epoch ?? .max))
+        plan.nextIn = clock.nextIn
         plan.isBrief = named == nil ? nil : true
         if isSettled {
             let topics = Set(moved.keys.map(\.topic))

@@ -307,7 +307,7 @@ extension CoordinatorConfiguration {
         var settings = EpochDriver.Settings(
             limits: EpochClock.Limits(
                 recordsMax: epochRecordsMax, bytesMax: epochBytesMax, tick: Int64(virtualTick / .microseconds(1))))
-        settings.limits.rest = 10_000
+        settings.limits.delayMax = Int64(delayMax / .microseconds(1))
         settings.beginLimit = Int64(beginLimit / .microseconds(1))
         settings.viewTime = Int64(viewTime / .microseconds(1))
         settings.snapshotInterval = snapshots?.interval.map { Int64($0 / .microseconds(1)) }

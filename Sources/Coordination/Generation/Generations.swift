@@ -123,7 +123,7 @@ internal import Synchronization
             edgeBytesMax: min(context.configuration.edgeBytesMax, memory.others / 8 / edges),
             memory: ViewMemory(limit: memory.views, disk: .shared), former: context.cluster == nil ? nil : formerWorkers
         )
-        return LocalMember(pool, memory: memory, snapshots: snapshots.store) {
+        return LocalMember(pool, memory: memory, snapshots: snapshots.store, pace: context.pace) {
             [weak self] epoch, error in
             self?.resignation.withLock { $0 = (epoch, error) }
             self?.current.partBell.ring()
@@ -185,6 +185,7 @@ internal import Synchronization
                 }
                 group.addTask { await self.untilSourceIsBack() }
             }
+            if !part.leads { group.addTask { await self.passOnDemand(part) } }
             if seat.pluginPause != nil { group.addTask { await self.untilNoPluginIsLacked() } }
             group.addTask { await self.untilOver(part) }
             var effects = current.runsEpochs ? current.handle(.begin(with: part.remotes.map(\.node))) : []
@@ -228,6 +229,16 @@ internal import Synchronization
             seat.adopted?.generation == part.generation
         else { return }
         exchange.open()
+    }
+
+    /// Tells the driver when a reader on this node waits for an epoch.
+    private func passOnDemand(_ part: Part) async -> Outcome {
+        guard let driver = part.remotes.first(where: { $0.node == seat.gate?.driver }) else { return .background }
+        while !Task.isCancelled {
+            await served.gate.demand.wait()
+            if context.pace.isPaced, !Task.isCancelled { await driver.hurry() }
+        }
+        return .background
     }
 
     /// The views over a source that could not be read have missed records. New workers read them.

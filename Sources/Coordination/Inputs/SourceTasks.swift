@@ -144,7 +144,7 @@ internal import Logging
         let group: SourceGroup = start.group
         return Connector(
             name: group.members.first?.schema.connector ?? "", log: context.log, start,
-            isPlaced: context.cluster != nil,
+            isPlaced: context.cluster != nil, pace: context.pace,
             failed: { [weak self] error in await self?.note(error, of: key, group) })
     }
 

@@ -7,6 +7,7 @@ package actor LocalMember: Member {
     package nonisolated let pool: WorkerPool
     /// nil if this node has no folder for snapshots.
     nonisolated let snapshots: SnapshotStore?
+    nonisolated let pace: EpochPace
     private nonisolated let memory: MemoryBudget
     /// Ends this node, because it cannot get at the snapshot of an epoch.
     nonisolated let resign: @Sendable (_ epoch: Epoch, CoordinationError) -> Void
@@ -23,9 +24,11 @@ package actor LocalMember: Member {
 
     package init(
         _ pool: WorkerPool, memory: MemoryBudget = MemoryBudget(), snapshots: SnapshotStore? = nil,
+        pace: EpochPace = EpochPace(),
         resign: @escaping @Sendable (Epoch, CoordinationError) -> Void = { _, _ in }
     ) {
         self.resign = resign
+        self.pace = pace
         self.memory = memory
         self.snapshots = snapshots
         self.pool = pool

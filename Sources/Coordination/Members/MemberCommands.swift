@@ -312,6 +312,7 @@ struct RunStep: MemberCommand {
     static let limit = Duration.seconds(3_600)
 
     func perform(by member: isolated LocalMember) async throws(CoordinationError) -> [StepReport] {
+        member.pace.begin(plan)
         if let ids: Set<RelationID> = plan.superseded { member.keep(superseded: ids) }
         do throws(StepFailure) {
             return try await member.pool.run(plan)

@@ -54,6 +54,7 @@ package distributed actor MemberPort {
             _ = try await $0.change(.snapshot)
         }
         await table.method("member.replay", of: Self.self) { _ = try await $0.replay(Splice(), after: 0) }
+        await table.method("member.hurry", of: Self.self) { try await $0.hurry() }
         await table.method("member.status", of: Self.self) { _ = try await $0.status() }
         await table.method("member.report", of: Self.self) { _ = try await $0.report() }
         await table.method("member.news", of: Self.self) { _ = try await $0.news(after: 0) }
@@ -65,6 +66,9 @@ package distributed actor MemberPort {
         table.error("coordination", CoordinationError.self)
         return table
     }
+
+    /// A reader on another node waits for an epoch.
+    package distributed func hurry() async throws { generations.served.gate.demand.ring() }
 
     // MARK: Calls from the driver
 

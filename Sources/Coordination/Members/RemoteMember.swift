@@ -31,6 +31,15 @@ struct RemoteMember: Member {
         try await call(within: .seconds(5)) { try await $0.commit(notice) }
     }
 
+    /// Ends the driver's rest between two epochs.
+    func hurry() async {
+        do throws(CoordinationError) {
+            try await call(within: .seconds(1)) { try await $0.hurry() }
+        } catch {
+            // The rest soon ends by itself.
+        }
+    }
+
     func perform<Command: MemberCommand>(_ command: Command) async throws(CoordinationError) -> Command.Answer {
         try await call(within: Command.limit) { try await command.call($0, generation) }
     }

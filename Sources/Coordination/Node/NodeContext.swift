@@ -16,6 +16,7 @@ struct NodeContext: Sendable {
     /// Calls other nodes. nil for a node that never joins a cluster.
     let cluster: ClusterSeat?
     let news: NewsDesk
+    let pace = EpochPace()
 
     init(
         log: any EventLog, configuration: CoordinatorConfiguration, logger: Logger, cluster: ClusterSeat?

@@ -92,6 +92,13 @@ struct NodeFlags: ParsableArguments {
             valueName: "seconds"))
     var verifyInterval: Int?
 
+    @Option(
+        parsing: .unconditional,
+        help: ArgumentHelp(
+            "The longest that frequent small changes wait for more. Higher saves CPU, and 0 never waits (default: 100).",
+            valueName: "milliseconds"))
+    var maxDelay: Int?
+
     @OptionGroup var plugins: PluginFlags
 
     @Option(help: ArgumentHelp("A JSON or YAML file of settings.", valueName: "file"))
@@ -173,7 +180,7 @@ extension NodeFlags {
             data: data, log: log, workers: workers, memory: memory, stateMemory: stateMemory, stateDisk: stateDisk,
             backlogDisk: backlogDisk, files: files, postTo: postTo, snapshots: snapshots, archive: archive,
             snapshotInterval: snapshotInterval, snapshotsKept: snapshotsKept, snapshotDisk: snapshotDisk,
-            verifyInterval: verifyInterval,
+            verifyInterval: verifyInterval, maxDelay: maxDelay,
             configuration: config)
         flags.plugins = plugins.plugins
         flags.hosts = plugins.given

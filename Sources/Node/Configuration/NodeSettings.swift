@@ -61,6 +61,8 @@ struct NodeSettings: Sendable {
     var snapshotsKept = SnapshotSettings.keptDefault
     /// Seconds between two turns of verifying views in the background. nil for none.
     var verifyInterval: Int?
+    /// The longest that small changes wait for more, in milliseconds. nil for the default.
+    var maxDelay: Int?
     /// All relations and connectors are paused.
     var isSafe = false
     /// The user gave no address, so another port will do if several nodes share a machine.
@@ -97,6 +99,7 @@ struct NodeSettings: Sendable {
         var snapshotsKept: Int?
         var snapshotDisk: String?
         var verifyInterval: Int?
+        var maxDelay: Int?
         var configuration: String?
         var cluster: ClusterSettings.Flags = ClusterSettings.Flags()
     }
@@ -106,7 +109,7 @@ struct NodeSettings: Sendable {
         "snapshots", "archive",
         "snapshot-interval", "snapshots-kept", "snapshot-disk", "state-memory", "state-disk", "backlog-disk", "safe",
         "admin-token-file", "proxy", "http-cert", "http-key", "http-client-ca", "name", "listen", "advertise", "join",
-        "zone", "vnodes", "verify-interval", "plugins", "python", "python-timeout", "plugin-memory",
+        "zone", "vnodes", "verify-interval", "max-delay", "plugins", "python", "python-timeout", "plugin-memory",
         "cluster-secret-file", "tls-cert", "tls-key", "tls-ca",
     ]
 
@@ -227,6 +230,17 @@ struct NodeSettings: Sendable {
             }
         if let seconds: Int = settings.verifyInterval, !(1...86_400).contains(seconds) {
             throw ConfigurationFailure("verify-interval: \(seconds); it must be 1 to 86400 seconds")
+        }
+        settings.maxDelay =
+            if let given = flags.maxDelay {
+                given
+            } else {
+                try await places.asking("max-delay", "a whole number of milliseconds") {
+                    try await reader.fetchInt(forKey: "max-delay")
+                }
+            }
+        if let delay = settings.maxDelay, !(0...10_000).contains(delay) {
+            throw ConfigurationFailure("max-delay: \(delay); it must be 0 to 10000 milliseconds")
         }
         let stateMemory = try await places.text("state-memory", flags.stateMemory)
         let stateDisk = try await places.text("state-disk", flags.stateDisk)

@@ -5,6 +5,7 @@ internal import Synchronization
 struct SourceHost: Sendable {
     let log: any EventLog
     let meter: SourceMeter
+    var pace = EpochPace()
 }
 
 /// What a task reports, over all its tries.

@@ -23,6 +23,8 @@ package final class SourceTask: Sendable {
     private let placements: Mutex<[String: KeyPlacement]> = Mutex([:])
     /// Rings when something was submitted.
     private let bell: Doorbell = Doorbell()
+    /// Rings when that must not wait for more.
+    private let urgency = Doorbell()
 
     /// Records on their way to the log.
     private struct Pending {
@@ -33,6 +35,9 @@ package final class SourceTask: Sendable {
         var size: Int = 0
         var synced: [@Sendable () -> Void] = []
         var waiters: [CheckedContinuation<ConnectorError?, Never>] = []
+
+        /// A larger append costs more for its bytes than for its sync.
+        var mayWait: Bool { waiters.isEmpty && size < 256 << 10 }
     }
 
     private struct State {
@@ -178,6 +183,7 @@ package final class SourceTask: Sendable {
                 continuation.resume(returning: failure)
             }
             bell.ring()
+            urgency.ring()
         }
         if let failure { throw failure }
     }
@@ -204,6 +210,7 @@ package final class SourceTask: Sendable {
         }
         if let failure { throw failure }
         bell.ring()
+        if !state.withLock({ $0.pending.mayWait }) { urgency.ring() }
     }
 
     private func place(_ part: TaskBatch.Part, in table: FedTable) -> [PartitionAppend] {
@@ -254,13 +261,19 @@ package final class SourceTask: Sendable {
     /// Appends what waits, until that fails or the task is cancelled.
     private func write() async -> ConnectorError {
         var unread: Int = 0
+        var batching = Batching()
+        var appendedAt: Int64 = 0
         while true {
             await bell.wait()
+            guard Task.isCancelled || state.withLock({ $0.pending.size > 0 || !$0.pending.mayWait }) else { continue }
+            if batching.isUseful { await gather(afterAppendAt: appendedAt, &batching) }
             let pending: Pending = state.withLock { exchange(&$0.pending, with: Pending()) }
             var waiters: [CheckedContinuation<ConnectorError?, Never>] = pending.waiters
             do throws(ConnectorError) {
                 guard !Task.isCancelled else { throw .cancelled }
+                if !pending.appends.isEmpty { appendedAt = MonotonicClock.nanoseconds }
                 unread += try await write(pending)
+                if state.withLock({ !$0.pending.appends.isEmpty }) { batching.noteOverlap() }
                 for synced in pending.synced { synced() }
                 for waiter in exchange(&waiters, with: []) { waiter.resume(returning: nil) }
                 guard unread > PositionLog.summaryBytes else { continue }
@@ -275,6 +288,19 @@ package final class SourceTask: Sendable {
                 return error
             }
         }
+    }
+
+    /// Lets a few records wait for more, until the next epoch is due.
+    private func gather(afterAppendAt time: Int64, _ batching: inout Batching) async {
+        let before: Int = state.withLock { $0.pending.size }
+        // Epochs of other tables must not put it off for ever.
+        let end: Int64 = host.pace.nextEpoch(afterAppendAt: time)
+        guard MonotonicClock.nanoseconds < end else { return }
+        while case let rest = end - MonotonicClock.nanoseconds, rest > 0, !Task.isCancelled {
+            guard state.withLock({ $0.pending.mayWait }) else { return }
+            await urgency.wait(atMost: .nanoseconds(rest))
+        }
+        batching.noteWait(broughtMore: state.withLock { $0.pending.size } > before)
     }
 
     /// Returns what its positions count as.

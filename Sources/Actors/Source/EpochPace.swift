@@ -1,0 +1,34 @@
+internal import Synchronization
+
+/// When the next epoch is due, as the driver has told this node. Sources gather their records until then, because an
+/// earlier append would not show them sooner. Times are nanoseconds of the ``MonotonicClock``.
+package final class EpochPace: Sendable {
+    private let state = Mutex<(began: Int64, interval: Int64)>((0, 0))
+
+    package init() {}
+
+    package func begin(_ plan: StepPlan) {
+        guard plan.lane == .main else { return }
+        state.withLock { $0 = (MonotonicClock.nanoseconds, 1_000 * (plan.nextIn ?? 0)) }
+    }
+
+    /// Whether the driver may wait for more records before it begins the next epoch.
+    package var isPaced: Bool { state.withLock { $0.interval > 0 } }
+
+    /// The epoch for a source's last append may not have begun yet.
+    func nextEpoch(afterAppendAt time: Int64) -> Int64 { state.withLock { max($0.began, time) + $0.interval } }
+}
+
+/// Whether waiting for more records brings any. It does not if the sender waits for the result of each.
+package struct Batching: Sendable, Equatable {
+    private var emptyWaits: Int = 0
+
+    package init() {}
+
+    package var isUseful: Bool { emptyWaits < 3 }
+
+    package mutating func noteWait(broughtMore: Bool) { emptyWaits = broughtMore ? 0 : emptyWaits + 1 }
+
+    /// Records have come while earlier ones were on their way.
+    package mutating func noteOverlap() { emptyWaits = 0 }
+}
