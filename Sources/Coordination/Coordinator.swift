@@ -176,9 +176,12 @@ package import Logging
     }
 
     private func watchLog() async {
+        let embedded = context.stored as? EmbeddedLog
+        var seen: Int64?
         for await _ in context.log.changes() {
             generation.bell.ring()
-            control.bell.ring()
+            let stamp: Int64? = embedded?.controlStamp
+            if stamp == nil || exchange(&seen, with: stamp) != stamp { control.bell.ring() }
             context.news.announce(.log)
         }
     }

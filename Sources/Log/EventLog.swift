@@ -138,6 +138,13 @@ package protocol LogWriter: Sendable {
     /// partition, in order. If the call fails or is cancelled, nothing was appended, unless the error's code is
     /// ``LogError/Code/indefinite``.
     func append(_ appends: [PartitionAppend], idempotency: Idempotency?) async throws(LogError) -> AppendResult
+
+    /// It replaces any earlier offer to the same log.
+    func offer(_ offer: AppendOffer)
+}
+
+extension LogWriter {
+    package func offer(_ offer: AppendOffer) {}
 }
 
 package struct PartitionAppend: Sendable {
@@ -311,6 +318,9 @@ package struct PartitionBounds: Sendable, Equatable {
 package struct AppendMark: Sendable {
     /// The embedded log's newest batches at that time, the newest first: row, topic, partition and first offset.
     var batches: [[Int64]] = []
+    /// The number of its newest commit then, and how often this process had been told of commits.
+    var commit: Int64?
+    var signals: Int = 0
 
     package init() {}
 }

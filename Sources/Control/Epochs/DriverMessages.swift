@@ -175,6 +175,8 @@ extension EpochDriver {
         package var paced: Set<TopicPartition>
         /// The oldest epoch that a query is reading now.
         package var pinned: Epoch?
+        /// The log has the next epoch's record already, from the commit of its input. That epoch covers just these ends.
+        package var isRecorded: Bool = false
 
         package init(ends: [TopicPartition: Int64], paced: Set<TopicPartition> = [], pinned: Epoch? = nil) {
             self.ends = ends

@@ -131,6 +131,12 @@ package struct EpochClock: Sendable, Equatable {
         return [.begin(epoch: epoch, frontier: next, limited: limited)]
     }
 
+    /// Begins an epoch that covers these ends, whatever the limits.
+    mutating func begin(recorded ends: [TopicPartition: Int64], now: Int64) {
+        skip(to: ends)
+        _ = begin([:], paced: [], isForced: true, now: now)
+    }
+
     /// Takes the ends of the partitions that have input. Returns whether these records wait for more.
     private mutating func rests(_ ends: [TopicPartition: Int64], now: Int64, isForced: Bool) -> Bool {
         let records: Int64 = ends.reduce(0) { $0 + $1.value - frontier[$1.key] }

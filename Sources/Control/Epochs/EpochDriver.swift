@@ -58,6 +58,19 @@ package struct EpochDriver: Sendable {
         EpochProgress(term: term, inherited: recovery.last, lane: lane, parts: pipeline.parts)
     }
 
+    /// While it waits for input: the next epoch's record, if that follows from the last one but for its frontier. It may
+    /// then be stored together with the input: see ``Look/isRecorded``.
+    package func record(after last: EpochRecord, _ fold: ControlState) -> EpochRecord? {
+        guard case .looking = phase, isCaughtUp, !lane.isForced, pipeline.isSettled, lane.backfills.isEmpty,
+            last.term == term, last.epoch == lane.clock.epoch, last.frontier == lane.clock.frontier,
+            last.building == nil, last.holds == nil
+        else { return nil }
+        var next = last
+        next.epoch += 1
+        next.controlVersion = fold.version
+        return next
+    }
+
     /// The news for queries and other nodes.
     package func notice(_ fold: ControlState) -> CommitNotice { pipeline.notice(lane, fold) }
 
@@ -198,6 +211,13 @@ package struct EpochDriver: Sendable {
     private mutating func looked(_ look: Look, _ pass: inout Pass) {
         lane.take(look)
         if pipeline.wantsEpoch(lane, pass.fold) { lane.isForced = true }
+        if look.isRecorded {
+            lane.clock.begin(recorded: look.ends, now: pass.now.microseconds)
+            // What else wants an epoch may need a record of its own.
+            let isWanted = lane.isForced
+            run(to: lane.clock.frontier, tick: nil, isRecorded: true, &pass)
+            return lane.isForced = isWanted
+        }
         let input: EpochClock.Event = .ends(look.ends, paced: look.paced, isForced: lane.isForced)
         switch lane.clock.handle(input, now: pass.now.microseconds).first {
         case .begin(_, let frontier, let limited):
@@ -210,7 +230,7 @@ package struct EpochDriver: Sendable {
     }
 
     /// Makes all workers run the new epoch, while its record becomes durable.
-    private mutating func run(to frontier: Frontier, tick: Int64?, _ pass: inout Pass) {
+    private mutating func run(to frontier: Frontier, tick: Int64?, isRecorded: Bool = false, _ pass: inout Pass) {
         if let tick, let time = lane.time, tick < time { pipeline.clockWentBack(&lane, &pass) }
         var (plan, records) = lane.beginEpoch(to: frontier, tick: tick, isSettled: pipeline.isSettled, pass.fold)
         var record = EpochRecord(
@@ -218,8 +238,9 @@ package struct EpochDriver: Sendable {
             term: term)
         pipeline.prepare(&plan, &record, lane, pass)
         pipeline.guardStep(&plan, records: records, lane, pass.fold)
-        phase = .running(record, isRecorded: false, reports: nil)
-        pass.effects += [.record(record), .command(.run(plan), .main)]
+        phase = .running(record, isRecorded: isRecorded, reports: nil)
+        if !isRecorded { pass.effects.append(.record(record)) }
+        pass.effects.append(.command(.run(plan), .main))
     }
 
     /// Commits the epoch if its record is durable and all workers are done.

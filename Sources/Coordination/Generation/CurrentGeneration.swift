@@ -48,6 +48,11 @@ internal import Synchronization
     var progress: EpochProgress { driver.progress }
     /// That part of it which appends need.
     var sourceReports: SourceReports { driver.lane.sources.reports }
+    var committed: EpochDriver.Committed { driver.committed }
+    /// See ``EpochDriver/record(after:_:)``. It is not due before that time.
+    var nextRecord: (record: EpochRecord, due: Int64)? {
+        epochLog.last.flatMap { driver.record(after: $0, control.state) }.map { ($0, driver.lane.clock.restsUntil) }
+    }
     /// What other nodes are told of it.
     var notice: CommitNotice { driver.notice(control.state) }
     /// How long each step took until it had caught up.

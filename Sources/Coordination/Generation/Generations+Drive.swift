@@ -49,10 +49,7 @@ extension Generations {
             switch effect {
             case .begin(let other, let delay): return await begin(other, after: delay, part)
             case .open: return .opened(try await open(part))
-            case .look(let wait):
-                try await sources.wait(wait, demand: served.gate.demand)
-                let (ends, paced) = try await sources.ends()
-                return .looked(EpochDriver.Look(ends: ends, paced: paced, pinned: served.pinned))
+            case .look(let wait): return .looked(try await look(after: wait))
             case .fix(let frontier, let limited):
                 let fixed = try await sources.aligned(frontier, limited: limited)
                 return .fixed(fixed, clock: try await ticks.time(at: fixed))
@@ -81,6 +78,18 @@ extension Generations {
             }
         } catch {
             return .failed(lane, error)
+        }
+    }
+
+    private func look(after wait: EpochDriver.Wait) async throws(CoordinationError) -> EpochDriver.Look {
+        do throws(CoordinationError) {
+            var look = try await sources.look(after: wait, demand: served.gate.demand)
+            look.pinned = served.pinned
+            return look
+        } catch  where error.code == .indefinite {
+            // The next generation reads which epochs the log has.
+            mayBeginAgain = true
+            throw CoordinationError(.superseded, error.message)
         }
     }
 
@@ -254,7 +263,7 @@ extension Generations {
 
     /// Counts the commit for rates and latencies. They cover what was appended or generated since the node started.
     private func noteCommit(after before: Frontier, isLive: Bool) {
-        let committed = current.progress.committed
+        let committed = current.committed
         sources.outside.noteCommit()
         context.configuration.logFields.set(epoch: committed.epoch)
         let moved: Set<String> = isLive ? Set(committed.frontier.moved(since: before).keys.map(\.topic)) : []

@@ -84,18 +84,45 @@ internal import Log
         try await outside.close(topics, group)
     }
 
-    /// Waits until there may be more to read. `demand` rings when a reader waits for an epoch.
-    func wait(_ wait: EpochDriver.Wait, demand: Doorbell) async throws(CoordinationError) {
-        let bell = generation.bell
+    /// Waits until there may be more to read, and finds it. `demand` rings when a reader waits for an epoch.
+    ///
+    /// - Throws: `indefinite` if it is unknown whether the log has a record of the next epoch.
+    func look(after wait: EpochDriver.Wait, demand: Doorbell) async throws(CoordinationError) -> EpochDriver.Look {
         if generation.epochWriter != nil { try await outside.recordMemos() }
+        var offered: OfferedEpoch?
         switch wait {
         case .none: break
         case .rest(let time): await demand.wait(atMost: .microseconds(max(1, time - context.now)))
         case .news:
-            if let wait = outside.wait { await bell.wait(atMost: wait) } else { await bell.wait() }
+            offered = offerEpoch()
+            if let wait = outside.wait {
+                await generation.bell.wait(atMost: wait)
+            } else {
+                await generation.bell.wait()
+            }
         case .until(let time):
+            offered = offerEpoch()
             let limit = Duration.microseconds(max(1, time - context.now))
-            await bell.wait(atMost: min(outside.wait ?? limit, limit))
+            await generation.bell.wait(atMost: min(outside.wait ?? limit, limit))
+        }
+        guard let recorded = try await offered?.withdraw() else {
+            let (ends, paced) = try await ends()
+            return EpochDriver.Look(ends: ends, paced: paced)
+        }
+        mark = recorded.mark
+        generation.epochLog = recorded.log
+        var look = EpochDriver.Look(ends: recorded.ends)
+        look.isRecorded = true
+        return look
+    }
+
+    private func offerEpoch() -> OfferedEpoch? {
+        guard let writer = generation.epochWriter, let (record, due) = generation.nextRecord,
+            followed.catalogVersion == state.catalogVersion, epochs.stoppedSources.isEmpty,
+            ahead.allSatisfy({ $0.value <= record.frontier[$0.key] })
+        else { return nil }
+        return OfferedEpoch(record, due: due, after: generation.epochLog, since: mark, by: writer) {
+            [topics = followed.stored] in topics[$0] != nil
         }
     }
 
@@ -122,7 +149,9 @@ internal import Log
 
     /// Brings `ahead` up to date.
     private func lookAtLog() async throws(CoordinationError) {
-        let (covered, stopped): (Frontier, [String: StoppedSource]) = (epochs.committed.frontier, epochs.stoppedSources)
+        let (covered, stopped): (Frontier, [String: StoppedSource]) = (
+            generation.committed.frontier, epochs.stoppedSources
+        )
         let new: Set<String> = exchange(&followed.new, with: [])
         ahead = ahead.filter { partition, end in
             end > covered[partition] && followed.stored[partition.topic] != nil && !new.contains(partition.topic)

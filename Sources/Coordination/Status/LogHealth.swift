@@ -227,6 +227,8 @@ private struct WatchedWriter: LogWriter {
     var id: String { writer.id }
     var epoch: Int64 { writer.epoch }
 
+    func offer(_ offer: AppendOffer) { writer.offer(offer) }
+
     func append(_ appends: [PartitionAppend], idempotency: Idempotency?) async throws(LogError) -> AppendResult {
         let result = try await log.watching(.writing) { () async throws(LogError) in
             try await writer.append(appends, idempotency: idempotency)

@@ -6,6 +6,8 @@ import Synchronization
 final class ChangeNotifier: Sendable {
     private let watchers = Watchers()
     private let file: Int32
+    private let signals = SharedMutex<Int>()
+    private let lastCommit = Mutex(ContinuousClock.now)
     /// One end of a pipe. A write to it, or its closing, ends the watching thread, which owns the other end.
     private let stopWrite: Int32
 
@@ -23,9 +25,12 @@ final class ChangeNotifier: Sendable {
             Glibc.close(ends[0])
             throw LogError(.storage, "cannot watch \(path): \(reason)")
         }
-        let (stop, watchers) = (ends[0], watchers)
+        let (stop, watchers, signals) = (ends[0], watchers, signals)
         startThread("log-notify") {
-            Self.watch(inotify, stop, watchers)
+            Self.watch(inotify, stop) {
+                signals.mutex.withLock { $0 = ($0 ?? 0) + 1 }
+                watchers.yield()
+            }
             Glibc.close(inotify)
             Glibc.close(stop)
         }
@@ -36,8 +41,15 @@ final class ChangeNotifier: Sendable {
         Glibc.close(stopWrite)
     }
 
-    /// Call this after a commit.
-    func signal() {
+    /// How often the file was seen to be touched.
+    var signalCount: Int { signals.mutex.withLock { $0 ?? 0 } }
+
+    /// Call this after a commit. If no other process has the log open, a lone commit spares the way through the file.
+    func signal(isAlone: @autoclosure () -> Bool = false) {
+        let now = ContinuousClock.now
+        if now - lastCommit.withLock({ exchange(&$0, with: now) }) > Self.closeTime, isAlone() {
+            return watchers.yield()
+        }
         var byte: UInt8 = 1
         // If this fails, readers notice the append later, because they also check the log itself. No record is lost.
         _ = pwrite(file, &byte, 1, 0)
@@ -55,7 +67,7 @@ final class ChangeNotifier: Sendable {
     private static let (closeCommitsMin, pauseMilliseconds): (Int, Int32) = (16, 4)
     private static let closeTime: Duration = .microseconds(700)
 
-    private static func watch(_ inotify: Int32, _ stop: Int32, _ watchers: Watchers) {
+    private static func watch(_ inotify: Int32, _ stop: Int32, _ notify: () -> Void) {
         var closeCommits: Int = 0
         withUnsafeTemporaryAllocation(byteCount: 4096, alignment: 8) { buffer in
             while true {
@@ -67,7 +79,7 @@ final class ChangeNotifier: Sendable {
                 guard poll(&polled, 2, -1) > 0 else { continue }
                 if polled[1].revents != 0 { return }
                 _ = read(inotify, buffer.baseAddress, buffer.count)
-                watchers.yield()
+                notify()
                 closeCommits = .now - began < closeTime ? closeCommits + 1 : 0
                 if closeCommits >= closeCommitsMin { poll(nil, 0, pauseMilliseconds) }
             }

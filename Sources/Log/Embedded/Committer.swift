@@ -12,10 +12,16 @@ final class Committer: Sendable {
         var bytes: Int
         /// Whether it appends users' records. They get none of the disk's reserve.
         var isForUsers: Bool
+        /// Whether it appends to the control log.
+        var isForControl: Bool = false
         var work: @Sendable (SQLiteConnection) throws(LogError) -> Void
         var finish: @Sendable (LogError?) -> Void
     }
 
+    typealias Offered = SharedMutex<(offer: AppendOffer, job: Job)>
+
+    /// The job that comes last in the next transaction with users' records.
+    let offered = Offered()
     private let thread: LogThread<Job>
     private let checkpointer: LogThread<@Sendable (Checkpoint) -> Void>
     private let progress = CommitProgress()
@@ -36,12 +42,13 @@ final class Committer: Sendable {
             loop: { jobs in for job in jobs { job(checkpoint.value) } }, end: { checkpoint.value.connection.close() })
         self.checkpointer = checkpointer
         let committing = ThreadOwned(
-            try GroupCommit(path: path, locks: LogLocks(path: locksPath), options: options, reserve: reserve))
+            try GroupCommit(
+                path: path, locks: LogLocks(path: locksPath), options: options, reserve: reserve, offered: offered))
         thread = LogThread<Job>(
             name: "log-commit", jobsMax: options.waitingMax,
             loop: { jobs in
                 committing.value.run(jobs) { bytes in
-                    notifier.signal()
+                    notifier.signal(isAlone: opening.isFree(.open))
                     guard progress.isCopyDue(bytes, options) else { return }
                     _ = checkpointer.submit { checkpoint in
                         do throws(LogError) {
@@ -131,10 +138,14 @@ private final class GroupCommit {
     private let locks: LogLocks
     private let options: EmbeddedLogOptions
     private let reserve: DiskReserve
+    private let offered: Committer.Offered
     private var connection: SQLiteConnection
     private var startOverAt = 0
 
-    init(path: String, locks: LogLocks, options: EmbeddedLogOptions, reserve: DiskReserve) throws(LogError) {
+    init(path: String, locks: LogLocks, options: EmbeddedLogOptions, reserve: DiskReserve, offered: Committer.Offered)
+        throws(LogError)
+    {
+        self.offered = offered
         self.reserve = reserve
         self.path = path
         self.locks = locks
@@ -192,6 +203,7 @@ private final class GroupCommit {
     private func commit(_ group: ArraySlice<Committer.Job>, _ committed: (Int) -> Void) throws(LogError) {
         var outcomes: [LogError?] = []
         var hasWritten = false
+        var extra: Committer.Job?
         try connection.checkIsThere()
         let bytes = group.reduce(0) { $0 + $1.bytes }
         try makeRoom(for: bytes)
@@ -204,13 +216,19 @@ private final class GroupCommit {
                 let before = connection.changes
                 for job in group { outcomes.append(try run(job)) }
                 hasWritten = connection.changes > before
-                try end(hasWritten)
+                if hasWritten, group.contains(where: \.isForUsers) {
+                    extra = offered.mutex.withLock { $0?.offer.take() == true ? $0.take()?.job : nil }
+                    if let extra { outcomes.append(try run(extra)) }
+                }
+                try end(hasWritten, isForControl: group.contains(where: \.isForControl))
             } catch {
                 rollBack(error)
+                extra?.finish(error)
                 throw error
             }
         }
         for (job, outcome) in zip(group, outcomes) { job.finish(outcome) }
+        extra?.finish(outcomes[group.count])
         if hasWritten { committed(connection.writeAheadBytes) }
     }
 
@@ -299,7 +317,7 @@ private final class GroupCommit {
     }
 
     /// Commits. If the last write or sync fails, it is unknown whether the data on disk is complete.
-    private func end(_ hasWritten: Bool) throws(LogError) {
+    private func end(_ hasWritten: Bool, isForControl: Bool) throws(LogError) {
         var number: Int64 = 0
         if hasWritten {
             // RETURNING would make a temporary table each time.
@@ -312,7 +330,7 @@ private final class GroupCommit {
             throw LogError(.indefinite, "the commit failed: \(error.message)")
         }
         guard hasWritten else { return }
-        locks.syncedCommit = number
+        locks.noteCommit(number, isForControl: isForControl)
         locks.writeAheadBytes = connection.writeAheadBytes
     }
 

@@ -1,30 +1,59 @@
+import Synchronization
+
 /// Finds the partitions that have got records, at the cost of the new batches.
 ///
 /// SQLite gives a new row an id above all that exist. So as long as a batch exists, all later ones have higher ids. A mark
 /// names several batches, because some of Dataprism's own records are deleted by the next append.
 extension EmbeddedLog {
-    private static let markedBatches: Int = 8
+    private static let newestBatches: String =
+        "SELECT id, topic, partition, first FROM batches ORDER BY id DESC LIMIT 8"
 
     package func ends(since mark: AppendMark) async throws(LogError) -> (
         ends: [TopicPartition: Int64]?, mark: AppendMark
     ) {
-        try await query { connection throws(LogError) -> (ends: [TopicPartition: Int64]?, mark: AppendMark) in
-            var next = AppendMark()
-            try connection.run(
-                "SELECT id, topic, partition, first FROM batches ORDER BY id DESC LIMIT \(Self.markedBatches)"
-            ) { row throws(LogError) in
-                next.batches.append([row.integer(0), row.integer(1), row.integer(2), row.integer(3)])
-            }
-            for batch in mark.batches {
-                var exists: Bool = false
-                try connection.run(
-                    "SELECT 1 FROM batches WHERE id = ? AND topic = ? AND partition = ? AND first = ?",
-                    batch.map { .integer($0) }
-                ) { _ throws(LogError) in exists = true }
-                if exists { return (try Self.ends(after: batch[0], connection), next) }
-            }
-            return (nil, next)
+        let signals = notifier.signalCount
+        if mark.commit == opening.syncedCommit, mark.signals == signals { return ([:], mark) }
+        return try await query { connection throws(LogError) in try Self.ends(since: mark, signals: signals, connection)
         }
+    }
+
+    /// It stays the same while no process appends to the control log.
+    package var controlStamp: Int64 { opening.controlCommit }
+
+    func offer(_ offer: AppendOffer, writer: String, epoch: Int64) {
+        let accepted = SharedMutex<AppendOffer.Accepted>()
+        let job = Committer.Job(bytes: 0, isForUsers: false) {
+            [notifier, now = options.now] connection throws(LogError) in
+            var news = try Self.ends(since: offer.mark, signals: notifier.signalCount, connection)
+            guard let append: PartitionAppend = news.ends.flatMap(offer.make) else { return }
+            let blob = UnsealedBlob(BatchCodec.encode(append.records))
+            let written = try AppendTransaction(connection: connection, now: now()).run(
+                [(append, blob)], nil, writer, epoch)
+            news.mark.commit? += 1
+            accepted.mutex.withLock { $0 = .init(firstOffset: written.places[0].firstOffset, mark: news.mark) }
+        } finish: { error in
+            guard let error else { return offer.finish(.success(accepted.mutex.withLock { $0 })) }
+            offer.finish(error.code == .indefinite ? .failure(error) : .success(nil))
+        }
+        committer.offered.mutex.withLock { $0 = (offer, job) }
+    }
+
+    private static func ends(since mark: AppendMark, signals: Int, _ connection: SQLiteConnection) throws(LogError) -> (
+        ends: [TopicPartition: Int64]?, mark: AppendMark
+    ) {
+        var next = AppendMark()
+        next.commit = try connection.number(CommitNumber.read)
+        next.signals = signals
+        try connection.run(newestBatches) { row throws(LogError) in
+            next.batches.append([row.integer(0), row.integer(1), row.integer(2), row.integer(3)])
+        }
+        for batch in mark.batches {
+            let found = try connection.number(
+                "SELECT 1 FROM batches WHERE id = ? AND topic = ? AND partition = ? AND first = ?",
+                batch.map { .integer($0) })
+            if found == 1 { return (try ends(after: batch[0], connection), next) }
+        }
+        return (nil, next)
     }
 
     private static func ends(after id: Int64, _ connection: SQLiteConnection) throws(LogError) -> [TopicPartition:

@@ -11,7 +11,7 @@ package final class EmbeddedLog: EventLog {
     let committer: Committer
     private let readers: [LogThread<@Sendable (SQLiteConnection) -> Void>]
     private let nextReader = Atomic<Int>(0)
-    private let notifier: ChangeNotifier
+    let notifier: ChangeNotifier
     let opening: LogLocks
     let reserve: DiskReserve
     let options: EmbeddedLogOptions
@@ -22,7 +22,7 @@ package final class EmbeddedLog: EventLog {
     static let formatVersion: Int64 = 1
     /// The page size of a new database. A small append writes a few whole pages, and a large one writes a chain of
     /// them. So small pages reduce writes, and large pages reduce the work of reading.
-    static let pageBytes = 8192
+    static let pageBytes: Int = 4096
     /// How many reads may wait for each reader thread. Further ones are refused as busy.
     private static let readsWaitingMax = 4096
     /// Idempotency keys are kept for a day. A clock may be wrong, so the newest `answersMin` stay at any age.
@@ -30,6 +30,7 @@ package final class EmbeddedLog: EventLog {
     static let answersMin: Int64 = 100_000
     static let answersMax: Int64 = 1_000_000
     static let keyBytesMax = 128
+    private static let controlTopic: String = LogCopy.ownPrefix + "control"
 
     /// Opens the log in a directory, and creates both if they are missing.
     ///
@@ -320,7 +321,9 @@ package final class EmbeddedLog: EventLog {
         }
         let (sealed, now) = (blobs, options.now)
         let isForUsers = appends.contains { !$0.partition.topic.hasPrefix(LogCopy.ownPrefix) }
-        return try await write(bytes: bytes, isForUsers: isForUsers) { connection throws(LogError) in
+        let isForControl = appends.contains { $0.partition.topic == Self.controlTopic }
+        return try await write(bytes: bytes, isForUsers: isForUsers, isForControl: isForControl) {
+            connection throws(LogError) in
             try AppendTransaction(connection: connection, now: now()).run(sealed, idempotency, writer, epoch)
         } committed: { [recent] written in
             for (append, place) in zip(appends, written.places) {
@@ -417,7 +420,7 @@ package final class EmbeddedLog: EventLog {
 
     /// Runs `work` in a transaction. `committed` gets its result before readers are told of the change.
     func write<Value: Sendable>(
-        bytes: Int = 0, isForUsers: Bool = false,
+        bytes: Int = 0, isForUsers: Bool = false, isForControl: Bool = false,
         _ work: @escaping @Sendable (SQLiteConnection) throws(LogError) -> Value,
         committed: @escaping @Sendable (Value) -> Void = { _ in }
     ) async throws(LogError) -> Value {
@@ -425,7 +428,7 @@ package final class EmbeddedLog: EventLog {
         let box = SharedMutex<Value>()
         let error: LogError? = await withCheckedContinuation { continuation in
             let job = Committer.Job(
-                bytes: bytes, isForUsers: isForUsers,
+                bytes: bytes, isForUsers: isForUsers, isForControl: isForControl,
                 work: { connection throws(LogError) in
                     let result = try work(connection)
                     box.mutex.withLock { $0 = result }
@@ -467,7 +470,7 @@ package final class EmbeddedLog: EventLog {
 }
 
 /// A mutex that closures can share.
-private final class SharedMutex<Value: Sendable>: Sendable {
+final class SharedMutex<Value: Sendable>: Sendable {
     let mutex: Mutex<Value?>
 
     init() { mutex = Mutex(nil) }
@@ -488,4 +491,6 @@ final class EmbeddedWriter: LogWriter {
     func append(_ appends: [PartitionAppend], idempotency: Idempotency?) async throws(LogError) -> AppendResult {
         try await log.append(appends, idempotency: idempotency, writer: id, epoch: epoch)
     }
+
+    func offer(_ offer: AppendOffer) { log.offer(offer, writer: id, epoch: epoch) }
 }

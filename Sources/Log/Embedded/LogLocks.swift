@@ -100,6 +100,22 @@ final class LogLocks: @unchecked Sendable {
         set { word(0).pointee.store(Self.seal(newValue), ordering: .sequentiallyConsistent) }
     }
 
+    /// No later commit has appended to the control log. Earlier releases do not say, so all their commits count.
+    var controlCommit: Int64 {
+        let synced = syncedCommit
+        guard word(48).pointee.load(ordering: .sequentiallyConsistent) >= synced else { return synced }
+        return Int64(truncatingIfNeeded: word(56).pointee.load(ordering: .sequentiallyConsistent))
+    }
+
+    /// Call it in the commit's turn, after the sync. Word 48 has the last commit that was noted so.
+    func noteCommit(_ number: Int64, isForControl: Bool) {
+        if isForControl || word(48).pointee.load(ordering: .sequentiallyConsistent) != number - 1 {
+            word(56).pointee.store(UInt64(number), ordering: .sequentiallyConsistent)
+        }
+        word(48).pointee.store(UInt64(number), ordering: .sequentiallyConsistent)
+        syncedCommit = number
+    }
+
     /// The number with 16 check bits that reveal damage.
     private static func seal(_ number: Int64) -> UInt64 {
         UInt64(number) << 16 | (UInt64(number) &* 0x9E37_79B9_7F4A_7C15) >> 48

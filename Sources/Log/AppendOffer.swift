@@ -1,0 +1,69 @@
+import Synchronization
+
+/// An append that is made only if it can share the commit of other records: the record of their epoch.
+///
+/// A log may ignore it. Whoever has offered it must call ``withdraw()`` to learn what has happened.
+package final class AppendOffer: Sendable {
+    /// Gets what ``EventLog/ends(since:)`` will say after the commit. It runs within the transaction, so it must be
+    /// quick. nil ends the offer.
+    package typealias Maker = @Sendable (_ ends: [TopicPartition: Int64]) -> PartitionAppend?
+
+    /// An offer whose append is durable.
+    package struct Accepted: Sendable {
+        package let firstOffset: Int64
+        /// The log's place after that commit.
+        package let mark: AppendMark
+    }
+
+    typealias Outcome = Result<Accepted?, LogError>
+
+    private enum State {
+        case open
+        case taken(waiter: CheckedContinuation<Outcome, Never>?)
+        case over(Outcome)
+    }
+
+    let mark: AppendMark
+    let make: Maker
+    private let isDue: @Sendable () -> Bool
+    private let state = Mutex(State.open)
+
+    /// - Parameter isDue: while it is false, commits pass the offer over.
+    package init(since mark: AppendMark, isDue: @escaping @Sendable () -> Bool, make: @escaping Maker) {
+        self.mark = mark
+        self.isDue = isDue
+        self.make = make
+    }
+
+    /// Returns true if the log may make the append. It must then call ``finish(_:)``.
+    func take() -> Bool {
+        state.withLock { state in
+            guard case .open = state, isDue() else { return false }
+            state = .taken(waiter: nil)
+            return true
+        }
+    }
+
+    func finish(_ outcome: Outcome) {
+        if case .taken(let waiter) = state.withLock({ exchange(&$0, with: .over(outcome)) }) {
+            waiter?.resume(returning: outcome)
+        }
+    }
+
+    /// Ends the offer, and waits for a commit that has taken it. nil if nothing was appended.
+    ///
+    /// - Throws: `indefinite` if that is unknown.
+    package func withdraw() async throws(LogError) -> Accepted? {
+        let outcome: Outcome = await withCheckedContinuation { waiter in
+            state.withLock { state in
+                if case .open = state { state = .over(.success(nil)) }
+                if case .over(let outcome) = state {
+                    waiter.resume(returning: outcome)
+                } else {
+                    state = .taken(waiter: waiter)
+                }
+            }
+        }
+        return try outcome.get()
+    }
+}
