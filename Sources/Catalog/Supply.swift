@@ -1,4 +1,4 @@
-/// Where the operators of a new version get the rows that have passed before they were there: from the state of the
+/// Where the operators of a new view or version get the rows that have passed before they were there: from the state of the
 /// operators that they share where that has all of them, and else from the log.
 package struct Supply: Sendable {
     /// Gives all rows that have passed a place of the graph, and then their changes.
@@ -12,6 +12,11 @@ package struct Supply: Sendable {
 
         /// The node that stands for it among the ``Supply/copies``.
         package var standIn: OperatorID { port.map { OperatorID(1 << 40 + 2 * node.rawValue + $0) } ?? node }
+    }
+
+    /// Whose state may be tapped, besides that of the views that are read.
+    package enum Reach: Sendable {
+        case tables, tablesAndIndexes, all
     }
 
     package private(set) var taps: [Tap] = []
@@ -29,15 +34,17 @@ package struct Supply: Sendable {
     /// The views that have rows, by the node that gives them.
     private var views: [OperatorID: RelationID] = [:]
     private let repeatsErrors: Bool
+    private let reach: Reach
 
     /// - Parameters:
     ///   - repeatsErrors: whether all operators that may have met row errors must run again.
     ///   - hasRows: whether a view has the rows of its input, on the workers that gave them.
     package init(
-        for new: [GraphNode], _ catalog: CatalogState, repeatsErrors: Bool = false,
+        for new: [GraphNode], _ catalog: CatalogState, reach: Reach = .all, repeatsErrors: Bool = false,
         hasRows: (GraphNode) -> Bool = { _ in true }
     ) {
         (self.catalog, self.repeatsErrors) = (catalog, repeatsErrors)
+        self.reach = reach
         nodes = Dictionary(catalog.nodes.map { ($0.id, $0) }) { first, _ in first }
         let own: Set<OperatorID> = Set(new.map(\.id))
         for node in catalog.nodes.reversed() where !own.contains(node.id) {
@@ -112,7 +119,12 @@ package struct Supply: Sendable {
         }
     }
 
-    private func allows(_ tap: Tap) -> Bool { !repeatsErrors || fallible(upTo: tap).isEmpty }
+    private func allows(_ tap: Tap) -> Bool {
+        switch (nodes[tap.node]?.kind, reach) {
+        case (_, .all), (.upsert, _), (.index, .tablesAndIndexes): !repeatsErrors || fallible(upTo: tap).isEmpty
+        default: false
+        }
+    }
 
     /// Views and tables answer for their own errors.
     private func fallible(upTo tap: Tap) -> Set<OperatorID> {

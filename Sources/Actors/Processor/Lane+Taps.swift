@@ -1,13 +1,18 @@
 internal import Dataflow
 internal import Log
 
-/// What a lane gets from the main lane's operators while it builds a new version. See ``Supply``.
+/// What a lane gets from the main lane's operators while it builds views. See ``Supply``.
 struct LaneTaps {
     var rows: [(standIn: OperatorID, rows: TappedRows)] = []
     /// The shards of row errors of the ``LaneSetup/donors``.
     var donors: [(errors: ViewShard, heirs: Set<RelationID>)] = []
+    /// After this time, the step leaves the rest of the tables' rows to the next one. In nanoseconds.
+    var pausesAt: Int64?
 
     var backlogBytes: Int { rows.reduce(0) { $0 + $1.rows.backlogBytes } }
+    var tableRows: TappedCount {
+        rows.reduce(TappedCount()) { $0 + TappedCount(all: $1.rows.tableRows, left: $1.rows.tableRowsLeft) }
+    }
     var donorsErr: Bool { donors.contains { $0.errors.assumeIsolated { $0.size.rows } > 0 } }
 }
 
@@ -37,13 +42,10 @@ extension Lane {
     }
 
     /// Passes on one batch. Returns false if the step has got all.
-    func advanceTaps(upTo epoch: Epoch) -> Bool {
-        for (standIn, tapped) in taps.rows {
-            guard let rows: Delta = tapped.next(upTo: epoch.rawValue) else { continue }
-            worker.push(rows, source: standIn)
-            return true
-        }
-        return false
+    func advanceTaps(upTo epoch: Epoch, atMost time: Int64?) -> Bool {
+        if taps.pausesAt == nil { taps.pausesAt = time.map { MonotonicClock.nanoseconds + 1_000 * $0 } }
+        guard MonotonicClock.nanoseconds < taps.pausesAt ?? .max || taps.tableRows.left == 0 else { return false }
+        return taps.rows.contains { $0.rows.push(upTo: epoch.rawValue, into: worker, source: $0.standIn) }
     }
 
     func copyErrors() {

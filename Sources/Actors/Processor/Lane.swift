@@ -398,7 +398,9 @@ final class Lane {
         guard let plan = running?.plan else { return .idle }
         var isBusy = false
         if running?.hasFinishedSources == false {
-            if let last: Epoch = plan.tappedUpTo, fabric.isCongested(from: index) || advanceTaps(upTo: last) {
+            if let last: Epoch = plan.tappedUpTo,
+                fabric.isCongested(from: index) || advanceTaps(upTo: last, atMost: plan.tapTime)
+            {
                 isBusy = !fabric.isCongested(from: index)
             } else if running?.unfinished.isEmpty == true {
                 running?.hasFinishedSources = true
@@ -511,6 +513,7 @@ final class Lane {
         if !faults.isEmpty { report.faults = faults }
         if !slow.isEmpty { report.slow = slow }
         report.violated = plan.watched?.filter { shards.views[$0]?.assumeIsolated { $0.size.rows > 0 } == true }
+        if taps.pausesAt.take() != nil { report.tapped = taps.tableRows }
         if taps.donorsErr { report.donorsErr = true }
         slow = []
         return report

@@ -63,6 +63,8 @@ package struct StepPlan: Hashable, Sendable, Codable {
     package var superseded: Set<RelationID>?
     /// The step takes what the lane's taps have up to the end of this committed epoch. nil if it has no taps.
     package var tappedUpTo: Epoch?
+    /// After so many microseconds, the rest of the tapped tables' rows wait for the next step. nil to take all.
+    package var tapTime: Int64?
     /// Whether new views get the row errors of their ``LaneSetup/donors``. nil if not.
     package var copiesErrors: Bool?
     /// The expectations that hold views. nil for none.
@@ -157,6 +159,8 @@ package struct StepReport: Hashable, Sendable, Codable {
     package var slow: Set<RelationID>?
     /// Whether one of the lane's ``LaneSetup/donors`` has row errors. nil if not.
     package var donorsErr: Bool?
+    /// nil without a ``StepPlan/tapTime``.
+    package var tapped: TappedCount?
     /// Those of ``StepPlan/watched`` that have rows on this worker. nil for none.
     package var violated: Set<RelationID>?
 
@@ -174,6 +178,21 @@ package struct StepReport: Hashable, Sendable, Codable {
         self.sources = sources
         self.bytesRead = bytesRead
         self.failures = failures
+    }
+}
+
+/// The rows that a backfill takes from tables, and how many of these are still to come.
+package struct TappedCount: Hashable, Sendable, Codable {
+    package var all: Int
+    package var left: Int
+
+    package init(all: Int = 0, left: Int = 0) {
+        self.all = all
+        self.left = left
+    }
+
+    package static func + (first: Self, second: Self) -> Self {
+        TappedCount(all: first.all + second.all, left: first.left + second.left)
     }
 }
 

@@ -55,6 +55,7 @@ struct Backfill: Sendable {
     private let taps: Taps?
     /// The last epoch whose changes the taps have given.
     private var tapped: Epoch?
+    private var tableRows = TappedCount()
     /// Whether it has run a step after which nothing more can come.
     private var hasClosed: Bool = false
     /// When its progress was last told.
@@ -65,6 +66,8 @@ struct Backfill: Sendable {
     /// Its lane has stopped working by itself, and waits for the end of an epoch.
     private(set) var isEnding: Bool = false
 
+    /// How long a step reads the rows of tables, in microseconds. Between steps, progress is told.
+    private static let tapTime: Int64 = 1_000_000
     /// How long the main lane may wait for the last steps, in microseconds.
     private static let closingLimit: Int64 = 100_000
 
@@ -98,7 +101,12 @@ struct Backfill: Sendable {
         if case .replaceSlice(let views) = use { views.map(PartialReplays.progressName) } else { Array(ids) }
     }
 
-    func progress(to frontier: Frontier) -> Progress { replay.cursor.progress(to: frontier) }
+    func progress(to frontier: Frontier) -> Progress {
+        var progress = replay.cursor.progress(to: frontier)
+        progress.done += Int64(max(tableRows.all - tableRows.left, 0))
+        progress.total += Int64(tableRows.all)
+        return progress
+    }
 
     /// True twice a second.
     mutating func isProgressDue(now: Instant) -> Bool {
@@ -132,6 +140,7 @@ struct Backfill: Sendable {
         if let taps {
             tapped = head.epoch
             plan.tappedUpTo = head.epoch
+            if !isClosing { plan.tapTime = Self.tapTime }
             if taps.copiesErrors, isClosing, !hasClosed { plan.copiesErrors = true }
         }
         if let stop, replay.cursor.lag(to: target) == 0 {
@@ -147,6 +156,7 @@ struct Backfill: Sendable {
 
     mutating func finishStep(_ reports: [StepReport]) {
         do throws(CoordinationError) { try replay.finishStep(reports) } catch { return abort(.failed(error)) }
+        if !hasClosed { tableRows = reports.compactMap(\.tapped).reduce(TappedCount(), +) }
         guard taps?.copiesErrors == false, reports.contains(where: { $0.donorsErr == true }) else { return }
         hasMetErrors = true
         abort(.outdated)
@@ -161,7 +171,7 @@ struct Backfill: Sendable {
     /// The main lane stands still during the last steps, and the previous step shows how long they will take.
     private func isNear(_ head: EpochDriver.Committed, recordsMax: Int64, now: Instant) -> Bool {
         if case .lastStop = end { return hasClosed }
-        guard stops.isEmpty, replay.step > 0 else { return false }
+        guard stops.isEmpty, replay.step > 0, tableRows.left == 0 else { return false }
         let lag: Int64 = replay.cursor.lag(to: head.frontier)
         // The changes that its taps have got meanwhile may take as long.
         guard lag > 0 else {
@@ -171,7 +181,7 @@ struct Backfill: Sendable {
     }
 
     func hasFewRecordsLeft(to head: EpochDriver.Committed) -> Bool {
-        replay.step > 1 && replay.cursor.lag(to: head.frontier) <= Delta.rowsMax
+        replay.step > 1 && tableRows.left == 0 && replay.cursor.lag(to: head.frontier) <= Delta.rowsMax
     }
 
     /// Whether it needs another step before its result can be used.

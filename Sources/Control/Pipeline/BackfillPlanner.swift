@@ -49,7 +49,12 @@ struct BackfillPlanner {
         guard missing.isEmpty else { return .wait }
         if let resumption { return backfill(new, on: resumption) }
         if let table: RelationID = fold.cutTable(neededBy: new, change.catalog) { return .fail(fold.cutReason(table)) }
-        if let decision: Decision = backfillFromState(new, inputs) { return decision }
+        let sharesState = change.ids.contains { change.catalog[$0]?.sharesState == true } || inputs.passesViews
+        if let reach: Supply.Reach = sharesState ? .all : reach(for: new, inputs),
+            let decision: Decision = backfillFromState(new, inputs, reach)
+        {
+            return decision
+        }
         let own: Set<RelationID> = change.tables
         // Shared operators may have rows even before the first record, such as a count of nothing.
         guard inputs.shared.isEmpty, !wereRead(inputs.tables.union(own)) else { return backfillFromLog(new, inputs) }
@@ -99,12 +104,34 @@ struct BackfillPlanner {
         return backfill(new, behind: given, from: .log, shared: inputs.shared, seeds: inputs.views)
     }
 
-    /// For new versions of views: from the state of what they share (``Supply``). nil if they are built as all others.
-    private func backfillFromState(_ new: [GraphNode], _ inputs: GraphInputs) -> Decision? {
+    /// Whose state new views start from. nil if they replay the log.
+    private func reach(for new: [GraphNode], _ inputs: GraphInputs) -> Supply.Reach? {
         let catalog: CatalogState = change.catalog
-        guard change.ids.contains(where: { catalog[$0]?.sharesState == true }) || inputs.passesViews else { return nil }
+        guard change.slice == nil, wereRead(inputs.tables),
+            change.ids.allSatisfy({
+                catalog[$0].map { $0.isQueryable && $0.schema == nil && $0.standby == nil } == true
+            })
+        else { return nil }
+        let all: [GraphNode] = new + catalog.nodes(among: inputs.shared)
+        // Watermarks come only with records.
+        if all.contains(where: { if case .watermark = $0.kind { true } else { false } }) { return nil }
+        let read: Set<RelationID> = Supply(for: new, catalog, reach: .tables).tables
+        // An index is copied while the main lane stands still. That pays only if it spares the log, and has the same rows.
+        if !read.isEmpty, !read.contains(where: { catalog[$0]?.lostRows != nil || fold.isCut($0) }),
+            all.allSatisfy(\.kind.expiryTables.isEmpty),
+            Supply(for: new, catalog, reach: .tablesAndIndexes).tables.isEmpty
+        {
+            return .tablesAndIndexes
+        }
+        return inputs.tables.isSubset(of: read) || read.contains(where: { catalog[$0]?.lostRows != nil })
+            ? nil : .tables
+    }
+
+    /// From the state of running operators: see ``Supply``. nil if they must replay the log after all.
+    private func backfillFromState(_ new: [GraphNode], _ inputs: GraphInputs, _ reach: Supply.Reach) -> Decision? {
+        let catalog: CatalogState = change.catalog
         func find(repeatsErrors: Bool) -> Supply {
-            Supply(for: new, catalog, repeatsErrors: repeatsErrors) {
+            Supply(for: new, catalog, reach: reach, repeatsErrors: repeatsErrors) {
                 lane.nodes.contains($0.id) && !lane.spread.contains($0.id) && lane.has($0.owner)
             }
         }
@@ -116,7 +143,8 @@ struct BackfillPlanner {
         // The rows of a copy would not lie where the main lane has them.
         let tapped = Set(supply.taps.filter { $0.port != nil }.map(\.standIn))
         if supply.copies.contains(where: { lane.spread.contains($0.id) && !tapped.isSuperset(of: $0.inputs) }) {
-            guard inputs.passesViews || inputs.tables.contains(where: { catalog[$0]?.lostRows != nil }) else {
+            guard reach == .all, inputs.passesViews || inputs.tables.contains(where: { catalog[$0]?.lostRows != nil })
+            else {
                 return nil
             }
             return .fail(

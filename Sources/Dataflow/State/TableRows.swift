@@ -18,6 +18,10 @@ package final class TableRows: ShardRows {
     private var pages: [Page] = []
     private var history: [Change] = []
     private var unread: [UnreadColumn]
+    private weak var held: Hold?
+
+    /// While it lives, replaced rows stay in the store.
+    final class Hold {}
 
     /// A row is seen from the end of epoch `first` until before the end of epoch `end`.
     private struct Life: BitwiseCopyable {
@@ -99,9 +103,16 @@ package final class TableRows: ShardRows {
 
     package var hasHistory: Bool { cold?.hasHistory ?? !history.isEmpty }
 
+    func hold() -> Hold {
+        let hold = held ?? Hold()
+        held = hold
+        return hold
+    }
+
     /// No epoch before this one will be read again.
     package func forget(before epoch: Int64) {
         cold?.forget(before: epoch)
+        guard held == nil else { return }
         let count: Int = history.prefix { $0.epoch <= epoch }.count
         let store: RowStore = upsert.rows
         for change in history[..<count] {
@@ -118,6 +129,7 @@ package final class TableRows: ShardRows {
         upsert.isLent = stay
         guard !stay else { return }
         indexes.clear()
+        held = nil
         forget(before: .max)
         follow(UpsertOperator(key: key, types: types))
     }

@@ -8,6 +8,10 @@ package final class TappedRows {
     /// Whether the operator has them on disk.
     package fileprivate(set) var isCold: Bool = false
     private var waiting: [(epoch: Int64, rows: Delta?)] = []
+    /// The rows of a table are read only when their turn comes.
+    fileprivate var table: TableCursor?
+    /// How many of these there were.
+    package fileprivate(set) var tableRows: Int = 0
     private var taken: Int = 0
 
     func add(_ rows: Delta) {
@@ -16,8 +20,19 @@ package final class TappedRows {
         waiting.append((epoch, rows))
     }
 
-    /// The next batch, unless it is of a later epoch.
-    package func next(upTo last: Int64) -> Delta? {
+    /// How many of a table's rows it has still to pass on. It is 0 only when the changes come next.
+    package var tableRowsLeft: Int { table.map { max($0.rowCount - $0.rowsRead, 1) } ?? 0 }
+
+    /// Pushes the next batch. Returns false if there is none, or if it is of a later epoch.
+    package func push(upTo last: Int64, into worker: Worker, source: OperatorID) -> Bool {
+        if table?.push(into: worker, source: source) == true { return true }
+        table = nil
+        guard let rows = next(upTo: last) else { return false }
+        worker.push(rows, source: source)
+        return true
+    }
+
+    private func next(upTo last: Int64) -> Delta? {
         guard taken < waiting.count, waiting[taken].epoch <= last, let rows: Delta = waiting[taken].rows.take() else {
             waiting.removeFirst(exchange(&taken, with: 0))
             return nil
@@ -43,6 +58,9 @@ extension Worker {
             table.showAll {
                 held.append(Delta(columns: Array($0.columns[..<tap.types.count]), weights: $0.weights, count: $0.count))
             }
+        } else if rows == nil, let table = TableCursor(node.operation) {
+            tapped.table = table
+            tapped.tableRows = table.rowCount
         } else if rows == nil {
             node.operation.showAll { held.append($0) }
         }
