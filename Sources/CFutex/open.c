@@ -8,8 +8,6 @@
 #include <stdbool.h>
 #include <string.h>
 
-const int open_direct = O_DIRECT;
-
 // The call of _dispatch_workq_count_runnable_workers.
 static bool is_look_at_thread(const char *path, int flags) {
     return flags == (O_RDONLY | O_NONBLOCK) && strncmp(path, "/proc/", 6) == 0 &&

@@ -1,4 +1,4 @@
-package import Dataflow
+internal import Dataflow
 
 /// Finds out when a node has all rows that were sent before a barrier. It is a value without I/O, and each node has one.
 ///

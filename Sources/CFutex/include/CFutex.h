@@ -6,8 +6,5 @@
 /// `expected`.
 void futex_wait(const void *word, uint32_t expected, int32_t milliseconds);
 
-/// O_DIRECT, which Swift does not see.
-extern const int open_direct;
-
 /// Wakes everybody who waits for the word.
 void futex_wake_all(const void *word);

@@ -193,7 +193,9 @@ internal import Synchronization
             var isOver = false
             while !isOver {
                 for effect in effects where !doAtOnce(effect) {
-                    group.addTask { @NodeActor in .driver(await self.carryOut(effect, part)) }
+                    // A task that begins on this actor wakes no other thread.
+                    let work: @NodeActor @Sendable () async -> Outcome = { .driver(await self.carryOut(effect, part)) }
+                    group.addTask(operation: work)
                 }
                 if case .end(let error) = effects.last { failure = error }
                 effects = []
