@@ -32,7 +32,8 @@ package final class TappedRows {
         return true
     }
 
-    private func next(upTo last: Int64) -> Delta? {
+    /// The next batch after a table's rows, unless it is of a later epoch.
+    package func next(upTo last: Int64) -> Delta? {
         guard taken < waiting.count, waiting[taken].epoch <= last, let rows: Delta = waiting[taken].rows.take() else {
             waiting.removeFirst(exchange(&taken, with: 0))
             return nil
