@@ -5,7 +5,7 @@ internal import Synchronization
 /// Messages to a processor from outside its thread.
 package enum WorkerMessage: Sendable {
     /// A step of a lane begins.
-    case begin(StepPlan)
+    indirect case begin(StepPlan)
     /// Rows or a barrier of an exchange edge. The sender added `bytes` to the edge's account.
     case exchange(from: Int, lane: LaneID, step: Int64, message: ExchangeMessage, bytes: Int)
     /// A read that a source reader requested has ended.

@@ -75,15 +75,17 @@ final class Lane {
     /// Messages of a step that has not begun here, in order of arrival.
     private var early: [(from: Int, step: Int64, message: ExchangeMessage, bytes: Int)] = []
 
-    private struct Running {
+    private final class Running {
         let plan: StepPlan
         /// Feeds that have not reached their bound. The next one to ask is the first.
-        var unfinished: [any SourceFeed & AnyObject]
-        var bounds: [SourceBound]
+        var unfinished: [any SourceFeed] = []
+        var bounds: [SourceBound] = []
         var next = 0
         var hasFinishedSources = false
-        var bytesBefore: [TopicPartition: Int]
+        var bytesBefore: [TopicPartition: Int] = [:]
         var failures: [TopicPartition: SourceFailure] = [:]
+
+        init(_ plan: StepPlan) { self.plan = plan }
     }
 
     /// Whether a lane has more to do.
@@ -175,16 +177,14 @@ final class Lane {
             hasStages: plan.hasStages == true || fabric.placement.members.count == 1)
         for seed in plan.seeds { apply(seed) }
         correct()
-        var unfinished: [any SourceFeed] = []
-        var bounds: [SourceBound] = []
-        var bytesBefore: [TopicPartition: Int] = [:]
-        for partition in plan.bounds.keys.sorted() where owns(partition.partition) {
+        let current = Running(plan)
+        for partition in plan.bounds.keys.filter({ owns($0.partition) }).sorted() {
             guard let bound = plan.bounds[partition], let feed = feeds[partition] else { continue }
-            unfinished.append(feed)
-            bounds.append(bound)
-            bytesBefore[partition] = feed.bytesRead
+            current.unfinished.append(feed)
+            current.bounds.append(bound)
+            current.bytesBefore[partition] = feed.bytesRead
         }
-        running = Running(plan: plan, unfinished: unfinished, bounds: bounds, bytesBefore: bytesBefore)
+        running = current
         looksForSlowAt = plan.viewTime.map { MonotonicClock.nanoseconds + $0 * 10 * limits.cpu() } ?? .max
         processorTime = (pthread_self(), ThreadClock.nanoseconds)
         outsideTime = 0
@@ -395,16 +395,16 @@ final class Lane {
     /// Does one slice of the running step: at most one batch of one feed.
     func advance() -> Progress {
         release()
-        guard let plan = running?.plan else { return .idle }
+        guard let current = running else { return .idle }
         var isBusy = false
         if running?.hasFinishedSources == false {
-            if let last: Epoch = plan.tappedUpTo,
-                fabric.isCongested(from: index) || advanceTaps(upTo: last, atMost: plan.tapTime)
+            if let last: Epoch = current.plan.tappedUpTo,
+                fabric.isCongested(from: index) || advanceTaps(upTo: last, atMost: current.plan.tapTime)
             {
                 isBusy = !fabric.isCongested(from: index)
             } else if running?.unfinished.isEmpty == true {
                 running?.hasFinishedSources = true
-                worker.finishSources { plan.awaitsSeeds == true ? [:] : watermarks }
+                worker.finishSources { current.plan.awaitsSeeds == true ? [:] : watermarks }
             } else if !fabric.isCongested(from: index) {
                 switch advanceFeeds() {
                 case .success(let hasAdvanced): isBusy = hasAdvanced
@@ -419,7 +419,7 @@ final class Lane {
         // If no source continues, no more rows will come that could be sent along.
         flush(isWhole: !isBusy || running?.hasFinishedSources == true)
         guard running?.hasFinishedSources == true, worker.isEpochComplete else { return isBusy ? .busy : .idle }
-        return .complete(plan)
+        return .complete(current.plan)
     }
 
     /// For each table, the least watermark of the partitions that this worker reads.
@@ -429,7 +429,7 @@ final class Lane {
 
     /// Lets the next feed advance that can. Returns true if one did, or if the last one finished.
     private func advanceFeeds() -> Result<Bool, StepFailure> {
-        guard var current = running else { return .success(false) }
+        guard let current = running else { return .success(false) }
         var tries = current.unfinished.count
         var hasAdvanced = false
         while tries > 0 && !hasAdvanced && !current.unfinished.isEmpty {
@@ -455,7 +455,6 @@ final class Lane {
             }
         }
         let isDone = current.unfinished.isEmpty
-        running = current
         return .success(hasAdvanced || isDone)
     }
 

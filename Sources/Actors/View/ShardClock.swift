@@ -1,6 +1,6 @@
 internal import Log
 
-/// The epoch of a lane's shards. Only shards that have changed lately are told when it moves on, so an epoch costs
+/// The epoch of a lane's shards. Only shards that have changed lately are told when they can forget, so an epoch costs
 /// nothing for the others.
 // SAFETY: a lane and its shards share one thread, and nobody else has it.
 final class ShardClock: @unchecked Sendable {
@@ -16,7 +16,8 @@ final class ShardClock: @unchecked Sendable {
     }
 
     func begin(epoch: Epoch, forgetBefore: Epoch) {
-        (self.epoch, self.forgetBefore) = (epoch, forgetBefore)
+        self.epoch = epoch
+        guard exchange(&self.forgetBefore, with: forgetBefore) != forgetBefore else { return }
         changed = changed.filter { $0.value.shard?.assumeIsolated { $0.catchUp() } == true }
     }
 

@@ -168,7 +168,11 @@ package struct MainLane: Sendable {
         let before: Frontier = committed.frontier
         committed = EpochDriver.Committed(epoch: record.epoch, frontier: record.frontier, clock: time)
         history.append((record.epoch, pass.now))
-        while history.count > 1, history[1].time <= pass.now + -settings.keptTime { history.removeFirst() }
+        // Shards forget many epochs at once, because each time they all are visited.
+        if history.count > 1, history[1].time <= pass.now + -(settings.keptTime + settings.keptTime / 10) {
+            let oldest: Instant = pass.now + -settings.keptTime
+            history.removeFirst(history.dropFirst().prefix { $0.time <= oldest }.count)
+        }
         sources.take(reports, &pass)
         var bytesRead: [TopicPartition: Int] = [:]
         for report in reports { bytesRead.merge(report.bytesRead) { $0 + $1 } }

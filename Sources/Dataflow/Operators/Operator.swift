@@ -6,15 +6,21 @@ package class Operator {
     /// Receives row errors: `rowErrorColumns`, with the weight of the row that failed.
     var errors: (any Outlet)?
 
-    /// While this is set, errors are only counted here.
-    final var heldErrors: Int?
+    /// Shared by the operators that get the same partial rows.
+    final class HeldErrors {
+        /// While this is set, errors are only counted here.
+        var count: Int?
+    }
+
+    final var heldErrors: HeldErrors?
+    final var holdsErrors: Bool { heldErrors?.count != nil }
     /// What is read of the rows that it emits.
     final var outputNeeds: [Need]? {
         didSet { isReadWhole = outputNeeds?.allSatisfy { $0 == .whole } ?? true }
     }
     private(set) final var isReadWhole: Bool = true
     /// What its next rows must have; nil for all. Only while errors are held back can nobody see the rest.
-    final var presentNeeds: [Need]? { heldErrors == nil ? visibleNeeds : outputNeeds }
+    final var presentNeeds: [Need]? { holdsErrors ? outputNeeds : visibleNeeds }
     /// What is read of them or shown in an error; nil for all.
     final var visibleNeeds: [Need]?
 
@@ -91,7 +97,7 @@ package class Operator {
     final func report(_ failures: [RowError], of delta: Delta) {
         // What was given up in the midst of a row has not failed.
         guard let errors, !failures.isEmpty, stop?.isSet != true else { return }
-        if let held: Int = heldErrors { return heldErrors = held + failures.count }
+        if let heldErrors, let count = heldErrors.count { return heldErrors.count = count + failures.count }
         let (codes, messages, inputs) = (
             ColumnBuilder(type: .text), ColumnBuilder(type: .text), ColumnBuilder(type: .text)
         )

@@ -50,7 +50,7 @@ final class ProjectOperator: Operator {
         let result = Delta(columns: columns, weights: delta.weights, count: delta.count)
         if failures.isEmpty {
             // Partial rows may differ in a column that a later error shows.
-            guard mayEmptyUpdates, heldErrors == nil || isReadWhole else { return emit(result) }
+            guard mayEmptyUpdates, !holdsErrors || isReadWhole else { return emit(result) }
             if let changes = result.withoutEmptyUpdates() { emit(changes) }
             return
         }

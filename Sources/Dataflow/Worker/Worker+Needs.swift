@@ -7,8 +7,8 @@ extension Worker {
     final class Demand {
         /// For each column; nil if all is read.
         fileprivate var needs: [Need]?
-        /// The nodes behind it that may get partial rows.
-        fileprivate var readers: [Node] = []
+        /// For the nodes behind it that may get partial rows.
+        fileprivate let errors = Operator.HeldErrors()
         /// So many batches are made whole, because errors tend to come again.
         fileprivate var wholeBatches: Int = 0
         /// For a function with several rows: see ``Operator/visibleNeeds``.
@@ -38,7 +38,7 @@ extension Worker {
             demand.visibleNeeds = visibleNeeds(of: node)
             return demand
         }
-        let needs: [Need] = findNeeds(of: node, &demand.readers)
+        let needs: [Need] = findNeeds(of: node, demand.errors)
         if needs.contains(where: { $0 != .whole }) { demand.needs = needs }
         if node.role == .upsert { _ = findReads(of: node) }
         return demand
@@ -58,15 +58,15 @@ extension Worker {
         return all
     }
 
-    private func findNeeds(of node: Node, _ readers: inout [Node]) -> [Need] {
+    private func findNeeds(of node: Node, _ errors: Operator.HeldErrors) -> [Need] {
         var needs: [Need] = node.spec.types.map { _ in node.taps.isEmpty ? .nothing : .whole }
         for consumer in node.consumers.lazy.map(\.node) where consumer.outlet(for: .ofTable) == nil {
             guard consumer.takesPartialRows else {
                 needs = needs.map { _ in .whole }
                 continue
             }
-            readers.append(consumer)
-            let output: [Need] = findNeeds(of: consumer, &readers)
+            consumer.operation.heldErrors = errors
+            let output: [Need] = findNeeds(of: consumer, errors)
             consumer.operation.outputNeeds = output
             consumer.spec.kind.addNeeds(output, to: &needs)
         }
@@ -100,11 +100,9 @@ extension Worker {
 
     private func passPartialRows(of node: Node, _ pass: () -> Void, whole: () -> Delta) {
         let demand: Demand = demand(of: node)
-        for reader in demand.readers { reader.operation.heldErrors = 0 }
+        demand.errors.count = 0
         pass()
-        var errors: Int = 0
-        for reader in demand.readers { errors += reader.operation.heldErrors.take() ?? 0 }
-        guard errors > 0 else { return }
+        guard demand.errors.count.take() ?? 0 > 0 else { return }
         demand.wholeBatches = Self.wholeBatchesAfterError
         whole().forEachBatch { reportErrors($0, behind: node) }
     }

@@ -24,7 +24,7 @@ package final class Worker {
     var unrouted: [Node] = []
     /// Nodes that were given up, and may still keep state.
     var givenUp: [Node] = []
-    /// The nodes that have a ``Demand``, which holds the nodes behind them.
+    /// The nodes that have a ``Demand``.
     var demanded: [Node] = []
     let schedule = Schedule()
     var triggers = Triggers()
@@ -78,7 +78,6 @@ package final class Worker {
     deinit {
         schedule.reset()
         for node in nodes.values { node.consumers = [] }
-        forgetDemands()
     }
 
     /// The default owner of a vnode: workers own equal, contiguous ranges.
