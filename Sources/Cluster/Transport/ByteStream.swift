@@ -82,7 +82,8 @@ package final class ByteStream: Sendable {
     ///
     /// - Parameter beyondLimit: accept the frame even if the queue is full. This is for output that must be sent as a
     ///   whole at a barrier. The sender must limit it. ``pendingBytes`` shows how much is waiting.
-    package func send(_ payload: [UInt8], beyondLimit: Bool = false) -> SendResult {
+    /// - Parameter isFollowed: a frame without this will follow. A few bytes wait for that one, and share its write.
+    package func send(_ payload: [UInt8], beyondLimit: Bool = false, isFollowed: Bool = false) -> SendResult {
         let (result, mustSchedule) = state.withLock { state -> (SendResult, Bool) in
             guard !state.isClosed, !state.isFinishing else { return (.closed, false) }
             guard beyondLimit || state.pendingBytes < sendBytesMax else {
@@ -94,7 +95,8 @@ package final class ByteStream: Sendable {
             if !payload.isEmpty { state.outbox.append(payload) }
             state.nextNumber += 1
             state.pendingBytes += FrameFormat.headBytes + payload.count
-            return (.accepted, Self.schedule(&state))
+            let waits = isFollowed && state.pendingBytes < TransportLimits.leastDataFrameBytes
+            return (.accepted, !waits && Self.schedule(&state))
         }
         if mustSchedule { wakeLoop() }
         return result

@@ -197,7 +197,8 @@ package final class NodeExchange: ExchangeLink {
                 if let sender { fabric.queued(Self.cost(of: frame), from: sender, to: peer.workers.lowerBound) }
                 outgoing.frames.append((frame, sender))
                 // The fabric limits the sender. If the stream has ended, the next one gets the frame.
-                _ = outgoing.stream?.send(frame, beyondLimit: true)
+                // A barrier follows all rows.
+                _ = outgoing.stream?.send(frame, beyondLimit: true, isFollowed: content.notes.isEmpty)
             }
         }
     }
