@@ -1,3 +1,4 @@
+internal import Actors
 package import Coordination
 package import Dataflow
 package import Log
@@ -63,7 +64,11 @@ package struct Verdict: Sendable {
         for (index, table) in tables.enumerated() {
             // A record is not refused if another table of the topic has accepted it.
             if index > 0, refusals.isEmpty, tables.allSatisfy({ $0.lateTime == nil }) { break }
-            decode(records, as: table, isFirst: index == 0, appendTime)
+            Self.decoders.use(for: records, of: table) {
+                Self.makeDecoder(table)
+            } _: {
+                decode(records, as: table, with: $0, isFirst: index == 0, appendTime)
+            }
         }
     }
 
@@ -74,11 +79,20 @@ package struct Verdict: Sendable {
         (self.recordCount, self.tableCount) = (recordCount, tableCount)
     }
 
-    private mutating func decode(_ records: RecordSet, as table: TableSchema, isFirst: Bool, _ appendTime: Int64) {
+    private static let decoders = TableTools<SourceDecoder>()
+
+    private static func makeDecoder(_ table: TableSchema) -> SourceDecoder {
         var schema = table.present
         schema.eventTime?.lateness = .max
         let decoder = SourceDecoder(schema: schema, partition: 0, explainsSkew: true)
         decoder.needs = schema.sourceColumns.map { _ in .nothing }
+        return decoder
+    }
+
+    private mutating func decode(
+        _ records: RecordSet, as table: TableSchema, with decoder: SourceDecoder, isFirst: Bool, _ appendTime: Int64
+    ) {
+        decoder.resume(with: Origins())
         var found: [Int64?] = Array(repeating: nil, count: table.lateTime == nil ? 0 : records.count)
         defer { if table.lateTime != nil { times.append((table, isFirst, found)) } }
         records.forEachBatch(from: 0, appendTime: appendTime) { raw in

@@ -150,7 +150,8 @@ package actor ConnectorWriter {
     package func append(_ records: RecordSet, of table: TableSchema, position: [UInt8]) async throws(ConnectorError) {
         let placed =
             table.primaryKey.isEmpty
-            ? PlacedRecords(records, partition: 0) : KeyPlacement(table, partitionCount: partitionCount).place(records)
+            ? PlacedRecords(records, partition: 0)
+            : KeyPlacement.place(records, of: table, partitionCount: partitionCount)
         try await append(zip(placed.partitions, placed.sets).map { ($0, $1) }, position: position)
     }
 

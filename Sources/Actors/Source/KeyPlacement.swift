@@ -9,7 +9,7 @@ internal import Reading
 /// is a stored format: XXH3 of the encoded key, modulo the number of partitions.
 package final class KeyPlacement {
     private let schema: TableSchema
-    private let partitionCount: Int
+    private var partitionCount: Int
     /// It passes over the other fields, so a record that is bad elsewhere still has its key.
     private let keyDecoder: SourceDecoder
     /// A key that has changed its type stays in its partition if the first type can hold it.
@@ -28,6 +28,20 @@ package final class KeyPlacement {
                 first.columns[column] = ColumnSchema(name: schema.columns[column].name, type: type)
             }
             return Self.decoder(ofKey: first.logForm.keyTable(of: first))
+        }
+    }
+
+    private static let kept = TableTools<KeyPlacement>()
+
+    /// ``place(_:from:)`` for callers that keep no placement.
+    package static func place(_ records: RecordSet, from first: Int = 0, of schema: TableSchema, partitionCount: Int)
+        -> PlacedRecords
+    {
+        kept.use(for: records, of: schema) {
+            KeyPlacement(schema, partitionCount: partitionCount)
+        } _: { placement in
+            placement.partitionCount = partitionCount
+            return placement.place(records, from: first)
         }
     }
 

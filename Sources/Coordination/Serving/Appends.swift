@@ -169,7 +169,7 @@ package struct AppendRequest: Sendable {
             let records: RecordSet =
                 hasOrigins
                 ? named.marked(only: requests.flatMap { repeatElement($0.origin, count: $0.count) }) : named
-            if let keyed { return KeyPlacement(keyed, partitionCount: partitionCount).place(records, from: first) }
+            if let keyed { return KeyPlacement.place(records, from: first, of: keyed, partitionCount: partitionCount) }
             guard spreads || hasOrigins else { return PlacedRecords(records, partition: partition) }
             var next: Int = partition
             let partitions: [Int] = requests.flatMap { request in

@@ -44,7 +44,7 @@ package struct TaskBatch: Sendable {
     /// The same as ``add(_:to:from:partition:)``, but the caller's thread finds the partitions of the keys.
     package mutating func place(_ records: RecordSet, in table: FedTable) {
         guard !table.schema.primaryKey.isEmpty, records.count > 0 else { return add(records, to: table) }
-        let placed: PlacedRecords = KeyPlacement(table.schema, partitionCount: table.partitionCount).place(records)
+        let placed: PlacedRecords = KeyPlacement.place(records, of: table.schema, partitionCount: table.partitionCount)
         for (partition, set) in zip(placed.partitions, placed.sets) {
             parts.append(Part(topic: table.schema.topic, records: set, partition: partition))
         }

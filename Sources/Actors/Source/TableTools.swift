@@ -1,0 +1,35 @@
+package import Dataflow
+package import Log
+internal import Synchronization
+
+/// Keeps a decoder, or the like, for each table between small appends. Making one costs as much as a hundred records.
+package final class TableTools<Tool: AnyObject>: Sendable {
+    // SAFETY: a tool is either here, or with the one thread that has taken it out.
+    private struct Entry: @unchecked Sendable {
+        let schema: TableSchema
+        let tool: Tool
+    }
+
+    private let entries = Mutex<[RelationID: Entry]>([:])
+
+    private static var tablesMax: Int { 64 }
+    /// A tool keeps buffers as large as its last records.
+    private static var recordBytesMax: Int { 16 << 10 }
+
+    package init() {}
+
+    /// Lends a tool that was made for just this schema.
+    package func use<Value>(for records: RecordSet, of schema: TableSchema, make: () -> Tool, _ body: (Tool) -> Value)
+        -> Value
+    {
+        guard records.bytes.count <= Self.recordBytesMax else { return body(make()) }
+        let kept: Entry? = entries.withLock { $0.removeValue(forKey: schema.id) }
+        let entry: Entry = if let kept, kept.schema == schema { kept } else { Entry(schema: schema, tool: make()) }
+        let value = body(entry.tool)
+        entries.withLock { entries in
+            if entries.count >= Self.tablesMax { entries = [:] }
+            entries[schema.id] = entry
+        }
+        return value
+    }
+}
