@@ -54,7 +54,7 @@ static _Atomic int64_t credit = INT64_MAX, outside, last_room = INT64_MAX;
 static atomic_bool was_denied;
 
 static _Thread_local struct {
-    int64_t credit;
+    int64_t credit, allocations;
     bool is_admitted;
     uint16_t owner;
 } thread __attribute__((tls_model("initial-exec")));
@@ -111,6 +111,7 @@ memory_limits memory_get_limits(void) { return limits; }
 bool memory_is_short(void) { return last_room < limits.own / 2; }
 bool memory_take_denial(void) { return atomic_exchange(&was_denied, false); }
 int64_t memory_add_outside(int64_t bytes) { return outside += bytes; }
+int64_t memory_thread_allocations(void) { return thread.allocations; }
 void memory_set_owner(uint16_t owner) { thread.owner = owner; }
 int64_t memory_overflow_bytes(void) { return file_bytes; }
 int64_t memory_overflow_of(uint16_t owner) { return owned[owner]; }
@@ -240,7 +241,10 @@ __attribute__((noinline)) static void *charged(size_t size) {
     return block ? block : HEAP.malloc(size);
 }
 
-void *malloc(size_t size) { return size < charged_bytes_min && heap.malloc ? heap.malloc(size) : charged(size); }
+void *malloc(size_t size) {
+    thread.allocations++;
+    return size < charged_bytes_min && heap.malloc ? heap.malloc(size) : charged(size);
+}
 
 void free(void *block) {
     if (is_in_file(block)) free_in_file(block);

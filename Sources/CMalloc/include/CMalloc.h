@@ -55,3 +55,6 @@ int64_t memory_overflow_bytes(void);
 int64_t memory_overflow_of(uint16_t owner);
 /// Takes the file's pages out of the process. They come back when they are used.
 void memory_release_overflow(void);
+
+/// How often the calling thread has called malloc.
+int64_t memory_thread_allocations(void);

@@ -352,6 +352,9 @@ package final class Worker {
         }
     }
 
+    /// How many operators the last epoch has reached.
+    package var activeCount: Int { schedule.active.count }
+
     /// The memory of all operators.
     package var stateBytes: Int { nodes.values.reduce(0) { $0 + $1.operation.stateBytes } }
 }

@@ -1,0 +1,123 @@
+// Counts the operators, allocations and messages of an epoch with one change. None may grow with views that it does not concern.
+import Dataflow
+import Glibc
+import Testing
+
+@Suite struct SmallEpochTests {
+    /// People with an id, a team, the time when they were seen, and a score.
+    private static let types = [DataType](repeating: .bigint, count: 4)
+
+    private struct Cost: Equatable {
+        var operators = 0
+        var allocations = 0
+        var batches = 0
+        var barriers = 0
+    }
+
+    private final class Rig {
+        let cluster = Cluster(workers: 2, seed: 1)
+        private var lastID = 3
+
+        init() throws {
+            try cluster.install([
+                WorkerTests.node(1, .source(table: "t"), [], types, "t"),
+                WorkerTests.node(2, .exchange(key: [0]), [1], types, "t"),
+                WorkerTests.node(3, .upsert(key: [0]), [2], types, "t"),
+            ])
+        }
+
+        /// A view of one value, behind some exchanges.
+        func addView(_ name: RelationID = "v", of value: Expression, exchanges: Int = 1) throws {
+            let kinds: [OperatorKind] =
+                [.project([value])] + repeatElement(.exchange(key: [0]), count: exchanges) + [
+                    .view(.init(id: name, key: []))
+                ]
+            try cluster.install(
+                kinds.enumerated().map {
+                    WorkerTests.node(lastID + $0 + 1, $1, [$0 == 0 ? 3 : lastID + $0], [.bigint], name)
+                })
+            lastID += kinds.count
+        }
+
+        /// Runs an epoch in which one person gets these values.
+        @discardableResult
+        func set(team: Int64, seen: Int64, score: Int64 = 1) -> Cost {
+            let row = Values.delta([[7, team, seen, score].map(Datum.bigint)], types, weights: nil)
+            let (changed, workers): (Set<OperatorID>, [Worker]) = ([OperatorID(1)], cluster.workers)
+            var cost = Cost()
+            func counted(_ work: () -> Void) {
+                let before = WorkCount.allocations
+                work()
+                cost.allocations += WorkCount.allocations - before
+            }
+            for worker in workers { counted { worker.beginEpoch(watermarks: [:], changed: changed) } }
+            counted { workers[0].push(row, source: OperatorID(1)) }
+            for worker in workers { counted { worker.finishSources() } }
+            while !workers[0].isEpochComplete {
+                var next = Int.max
+                for sent in workers.flatMap({ $0.takeOutbox() }) {
+                    if case .barrier(_, let stage) = sent.message {
+                        next = min(next, stage)
+                    } else {
+                        cost.batches += 1
+                        counted { workers[sent.target].receive(sent.message) }
+                    }
+                }
+                for worker in workers { counted { worker.receive(.barrier(cost.barriers, next: next)) } }
+                cost.barriers += 1
+            }
+            cost.operators = workers.reduce(0) { $0 + $1.activeCount }
+            return cost
+        }
+
+        /// Gives all buffers their size.
+        func warmUp() { for number: Int64 in [3, 2, 1, 2, 1] { set(team: number, seen: 0) } }
+    }
+
+    private static func column(_ index: Int) -> Expression { .column(index, type: .bigint) }
+
+    private func costs(besides others: Int) throws -> (seen: Cost, team: Cost) {
+        let rig = try Rig()
+        try rig.addView(of: Self.column(1))
+        for _ in 0..<others { try rig.addView("other", of: Self.column(3), exchanges: 5) }
+        rig.warmUp()
+        return (rig.set(team: 1, seen: 1), rig.set(team: 2, seen: 1))
+    }
+
+    @Test func viewsThatAChangeDoesNotConcernCostNothing() throws {
+        // The runtime allocates when it first meets a type.
+        _ = try costs(besides: 1)
+        let (few, many) = (try costs(besides: 1), try costs(besides: 200))
+        #expect(many.seen.operators == 3, "the source, its exchange and the table")
+        #expect(many.team.operators <= 7 && many.team.batches <= 2 && many.team.barriers == 2)
+        let folder = CommandLine.arguments[0].split(separator: "/", omittingEmptySubsequences: false).dropLast()
+        guard folder.last != "debug", access(folder.joined(separator: "/") + "/Dataflow.build/unoptimised", F_OK) != 0
+        else {
+            return print("allocations are not counted, because the engine is not optimised")
+        }
+        #expect(few == many)
+        #expect((1...1).contains(many.seen.allocations))
+        #expect(many.team.allocations <= 1)
+    }
+
+    @Test(arguments: [1, 40]) func allViewsShareOneBarrierForEachDepth(views: Int) throws {
+        let rig = try Rig()
+        for _ in 0..<views { try rig.addView(of: Self.column(1), exchanges: 3) }
+        rig.warmUp()
+        #expect(rig.set(team: 2, seen: 0).barriers <= 4)
+        #expect(rig.cluster.rows("v").entries.values.map(\.row) == [[.bigint(2)]])
+    }
+
+    /// Its error shows the whole row, so the update must reach it.
+    @Test func anUpdateEndsAtTheOperatorThatMayFail() throws {
+        let rig = try Rig()
+        try rig.addView(of: WorkerTests.quotient)
+        rig.warmUp()
+        #expect(rig.set(team: 1, seen: 1).operators == 4)
+        rig.set(team: 0, seen: 1)
+        rig.set(team: 0, seen: 2)
+        #expect(rig.cluster.errors.entries.values.map(\.row[2]) == [.text("(7,0,2,1)")])
+        rig.set(team: 4, seen: 3)
+        #expect(rig.cluster.errors.entries.isEmpty)
+    }
+}
