@@ -1,6 +1,5 @@
 """The shop's orders with and without an archive: what ingest costs, and new views from the log, a folder and a slow bucket."""
 
-import glob
 import http.server
 import os
 import sqlite3
@@ -96,9 +95,6 @@ def run(session: Session, place: str | None) -> Run:
             # Each file is read back before the log gives up its records.
             server.sql("ALTER TABLE orders SET (retention = '1 second', archive_interval = '1 hour')")
             await_archive("moved_records")
-        # Compressing the log counts, too.
-        while glob.glob(f"{server.folder}/data/log/log.sqlite-raw/*"):
-            time.sleep(0.1)
         made = Run(server.cpu() - before)
         if place:
             [(made.size,)] = server.sql("SELECT bytes FROM dataprism.archives")

@@ -84,8 +84,7 @@ class Sample:
     rows: list[Row] | None = None
     # Dataprism's sinks: the number of rows and the checksum of each.
     sinks: list[tuple[int, int]] = field(default_factory=list)
-    # Of Dataprism: the CPU seconds until the view had all rows, and the size of the log in the end.
-    cpu_to_rows: float = 0
+    # Of Dataprism: the size of the log in the end.
     log_mb: float = 0
 
 

@@ -7,7 +7,7 @@ import tempfile
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
@@ -19,7 +19,7 @@ from .rows import difference
 
 DUCKDB, FLINK = "DuckDB", "Flink"
 DUCKDB_PACKAGE = "duckdb"
-OURS = {"": "Dataprism", "files": "Dataprism, from files", "log": "Dataprism, through the log", "rows": "the same, until the rows show"}
+OURS = {"": "Dataprism", "files": "Dataprism, from files", "log": "Dataprism, through the log"}
 
 
 @dataclass
@@ -120,9 +120,7 @@ def race(session: Session, job: Job, runs: int, flink: Flink | None = None,
                     flink.submit(job, job.data())
             result.add(FLINK, flink.run(job))
         for way in job.pipelines:
-            result.add(OURS[way], sample := dataprism(job, way, session.program))
-            if way == "log":
-                result.add(OURS["rows"], replace(sample, cpu=sample.cpu_to_rows))
+            result.add(OURS[way], dataprism(job, way, session.program))
     result.record()
     return result
 

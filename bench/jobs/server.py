@@ -121,7 +121,7 @@ class Server:
 
 
 def run(program: str, sql: str, records: int, *, has_snapshots: bool, has_rows: bool, core: int | None = None) -> Sample:
-    """The whole process counts, with the snapshot and the compression of the log when it stops. Only the fetching of the rows does not."""
+    """The whole process counts, with the snapshot when it stops. Only the fetching of the rows does not."""
     with Server(program, sql, [] if has_snapshots else ["--snapshots", "none"], core) as server:
         sinks = server.wait_for(records)
         seconds, before, peak = time.monotonic() - server.started, server.cpu(), peak_mb(server.process.pid)
@@ -129,4 +129,4 @@ def run(program: str, sql: str, records: int, *, has_snapshots: bool, has_rows: 
         fetching = server.cpu() - before
         cpu = server.stop() - fetching
         files = [path for path in (server.folder / "data/log").rglob("*") if "/log.sqlite" in str(path)]
-        return Sample(seconds, cpu, peak, rows, sinks, before, sum(path.stat().st_size for path in files) / 2**20)
+        return Sample(seconds, cpu, peak, rows, sinks, sum(path.stat().st_size for path in files) / 2**20)

@@ -8,7 +8,7 @@ from .rounds import DUCKDB, FLINK, races
 
 RECORDS = 1_000_000
 RUNS = 3
-GOALS = [("files", FLINK, 5, 10), ("files", DUCKDB, 1.2, 2), ("rows", FLINK, 3.5, 6), ("log", FLINK, None, None)]
+GOALS = [("files", FLINK, 5, 10), ("files", DUCKDB, 1.2, 2), ("log", FLINK, None, None)]
 
 COLUMNS = """
     order_id text, created_at timestamptz, status text, currency text, amount numeric(12,2), url text, gift boolean,

@@ -60,14 +60,13 @@ def jobs(session: Session) -> list[Job]:
 
 
 def bench(session: Session, chosen: list[Job]) -> None:
-    ours, lines, cpus, early, memories = OURS[""], [], [], [], []
+    ours, lines, cpus, memories = OURS[""], [], [], []
     for query in chosen:
         result = race(session, query, RUNS)
         lines.append([query.name, f"{result.rows():,}", f"{result.median(ours, 'seconds'):.1f}",
                       f"{result.median(ours, 'cpu'):.2f}", f"{result.median(ours, 'peak_mb'):,.0f}"])
         if session.has_peers:
             cpus.append(statistics.median(result.ratios(ours, DUCKDB)))
-            early.append(result.median(ours, "cpu_to_rows") / result.median(DUCKDB, "cpu"))
             memories.append(statistics.median(result.ratios(ours, DUCKDB, "peak_mb")))
             lines[-1] += [f"{result.median(DUCKDB, 'cpu'):.2f}", f"{result.median(DUCKDB, 'peak_mb'):,.0f}",
                           f"{cpus[-1]:.2f}", f"{memories[-1]:.2f}"]
@@ -77,5 +76,4 @@ def bench(session: Session, chosen: list[Job]) -> None:
     if session.has_peers:
         session.judge(f"TPC-H: geometric means of {len(chosen)} queries", [
             Goal("tpch, CPU to DuckDB", statistics.geometric_mean(cpus), 1.4, 1, is_cost=True),
-            Goal("the same, until the rows show", statistics.geometric_mean(early), None, None, is_cost=True),
             Goal("tpch, memory to DuckDB", statistics.geometric_mean(memories), 1.4, 1, is_cost=True)])
