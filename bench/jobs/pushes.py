@@ -111,7 +111,7 @@ def report(session: Session, loads: dict[tuple[int, str], list[Load]], peer: str
         session.results.append({"suite": "pushes", "engine": name, "clients": clients, "per_second": per_second, "cpu_us": cpu})
         if name == OURS and peer == POSTGRES:
             goals.append(Goal(f"pushes a second, {clients} at once, to PostgreSQL", statistics.median(ratios),
-                              *((1, 3) if clients > 1 else (0.7, 1.5))))
+                              *((1, 3) if clients > 1 else (0.6, 1.2))))
     table(f"Durable pushes of one record, median of {session.runs or RUNS}",
           ["engine", "clients", "a second", "server's CPU µs each", f"to {peer}"], lines)
     session.judge("Pushes", goals)
