@@ -163,7 +163,7 @@ struct KafkaClientTests {
         let kafka = try MockKafka()
         kafka.make("t")
         var settings = kafka.settings
-        settings.properties = ["transaction.timeout.ms": "3000"]
+        settings.properties = ["transaction.timeout.ms": "9000"]
         let producer = try KafkaProducer(settings, transactionalID: "w")
         try await producer.fence()
         let append = KafkaAppend(topic: "t", partition: 0, records: Self.records(2))

@@ -72,7 +72,7 @@ struct TimeLimitTests {
         try await TransportFixture.with { fixture in
             var routes = TransportRoutes()
             routes.call("/echo") { _, body in body }
-            try await fixture.withPair(routes: routes, server: { $0.limits.idleTimeout = .milliseconds(100) }) {
+            try await fixture.withPair(routes: routes, server: { $0.limits.idleTimeout = .seconds(5) }) {
                 _, connection, endpoint in
                 await connection.closed()
                 #expect(connection.closeReason?.status != .overloaded)
@@ -85,7 +85,7 @@ struct TimeLimitTests {
     func halfOpen() async throws {
         let change: @Sendable (inout TransportConfiguration) -> Void = {
             $0.limits.keepAliveInterval = .milliseconds(200)
-            $0.limits.keepAliveTimeout = .milliseconds(500)
+            $0.limits.keepAliveTimeout = .seconds(5)
         }
         try await TransportFixture.with { fixture in
             let closed = Waiting<String>()

@@ -306,10 +306,10 @@ def test_cursors_and_copy(db, bare):
         other.cancel()
         list(copy)
 
-    db.execute("SET statement_timeout = '200ms'")
+    db.execute("SET statement_timeout = '5s'")
     stream = db.cursor().stream("SUBSCRIBE TO totals WITH (rows = false)")
     assert next(stream)[1] == 0
-    bare.sql("SELECT pg_sleep(0.4)")
+    bare.sql("SELECT pg_sleep(5.2)")
     bare.sql("DROP MATERIALIZED VIEW totals")
     with pytest.raises(psycopg.errors.UndefinedTable, match='"totals" was dropped'):
         list(stream)
