@@ -8,7 +8,7 @@ package import Log
 /// more input. If only they have input, an epoch begins once per tick. Without input, nothing happens.
 ///
 /// An epoch has a fixed cost. So if small ones keep following each other, the clock rests between them. Their interval
-/// is √(cost × ``Limits/delayMax``): twice the cost buys 1.4 times the wait. See docs/decisions/0110-small-changes.md.
+/// is √(cost × ``Limits/delayMax``): twice the cost buys 1.4 times the wait. See docs/decisions/0067-small-changes.md.
 package struct EpochClock: Sendable, Equatable {
     package struct Limits: Sendable, Equatable {
         /// The limit for one partition in one epoch.
@@ -71,7 +71,11 @@ package struct EpochClock: Sendable, Equatable {
     private static let burstMax: Int64 = 4
 
     /// Microseconds from the beginning of the last epoch until the next is due. nil if it is due at once.
-    var nextIn: Int64? { due > begun ? due - begun : nil }
+    var nextIn: Int64? {
+        // Long epochs may never catch up with their times. Then the next one begins when this one ends.
+        let end: Int64 = cost > limits.delayMax / 4 ? max(due, begun + cost) : due
+        return end > begun ? end - begun : nil
+    }
 
     /// Until then, a few records wait for more.
     package var restsUntil: Int64 { batching.isUseful ? due : .min }

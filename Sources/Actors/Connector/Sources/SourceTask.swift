@@ -293,12 +293,16 @@ package final class SourceTask: Sendable {
     /// Lets a few records wait for more, until the next epoch is due.
     private func gather(afterAppendAt time: Int64, _ batching: inout Batching) async {
         let before: Int = state.withLock { $0.pending.size }
-        // Epochs of other tables must not put it off for ever.
-        let end: Int64 = host.pace.nextEpoch(afterAppendAt: time)
+        var end: Int64 = host.pace.nextEpoch(afterAppendAt: time)
+        // It is an estimate until the epoch of the last append has begun. Later epochs must not put it off for ever.
+        var isEstimate: Bool = host.pace.nextEpoch(afterAppendAt: 0) < end
         guard MonotonicClock.nanoseconds < end else { return }
         while case let rest = end - MonotonicClock.nanoseconds, rest > 0, !Task.isCancelled {
             guard state.withLock({ $0.pending.mayWait }) else { return }
             await urgency.wait(atMost: .nanoseconds(rest))
+            if MonotonicClock.nanoseconds >= end, exchange(&isEstimate, with: false) {
+                end = host.pace.nextEpoch(afterAppendAt: time)
+            }
         }
         batching.noteWait(broughtMore: state.withLock { $0.pending.size } > before)
     }
