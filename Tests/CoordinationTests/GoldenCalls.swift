@@ -158,8 +158,10 @@ enum GoldenCalls {
         let next = Assignment(generation: number, workers: [WorkerID(try Golden.node("b", 4), 0)], owners: [0, 0])
         var preload = plain("preload", []) { try await $0.preload(next) }
         preload.arguments = [argument(next, isStruct: true)]
+        var hurry = plain("hurry", []) { try await $0.hurry() }
+        hurry.arguments = []
         return [
-            preload,
+            preload, hurry,
             plain("begin", []) { try await $0.begin(number) },
             plain("connect", []) { try await $0.connect(number) },
             plain("openLane", [argument(lane, isStruct: true)]) { try await $0.openLane(number, lane) },

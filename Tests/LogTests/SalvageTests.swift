@@ -91,8 +91,8 @@ import Testing
         let whole = try directory.bytes("log.sqlite")
         var (mended, refused) = (0, 0)
         // The heads of pages, and places within them.
-        let places = stride(from: 0, to: whole.count, by: 8192).flatMap { page in
-            [3, 9, 4_000, 8_000].map { page + $0 }
+        let places = stride(from: 0, to: whole.count, by: 4096).flatMap { page in
+            [3, 9, 2_000, 4_000].map { page + $0 }
         }
         for place in places {
             var damaged = whole
