@@ -43,6 +43,10 @@ extension Lane {
 
     /// Passes on one batch. Returns false if the step has got all.
     func advanceTaps(upTo epoch: Epoch, atMost time: Int64?) -> Bool {
+        // Only tables may pause. A join needs all rows of a constant side in its first step.
+        for (standIn, tapped) in taps.rows where tapped.tableRows == 0 {
+            if tapped.push(upTo: epoch.rawValue, into: worker, source: standIn) { return true }
+        }
         if taps.pausesAt == nil { taps.pausesAt = time.map { MonotonicClock.nanoseconds + 1_000 * $0 } }
         guard MonotonicClock.nanoseconds < taps.pausesAt ?? .max || taps.tableRows.left == 0 else { return false }
         return taps.rows.contains { $0.rows.push(upTo: epoch.rawValue, into: worker, source: $0.standIn) }
