@@ -8,6 +8,8 @@ extension EmbeddedLog {
     static func foldRawBatches(_ connection: SQLiteConnection, _ locks: LogLocks, _ options: EmbeddedLogOptions)
         throws(LogError)
     {
+        connection.setBusyTimeout(milliseconds: options.openingMilliseconds)
+        try connection.execute("PRAGMA synchronous = FULL")
         // From then on, a node of 0.5.0 that shares the log takes this process for an older one, and compresses at once.
         try inTurn(connection, locks, options) { () throws(LogError) in
             guard try connection.number("PRAGMA user_version") == rawVersion else { return }

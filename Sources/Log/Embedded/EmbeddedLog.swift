@@ -47,6 +47,17 @@ package final class EmbeddedLog: EventLog {
         reserve.fit(&options)
         self.options = options
         try Self.prepare(path, opening, options, accepting: false)
+        while access(path + RawBatch.folderEnding, F_OK) == 0 {
+            let connection = try SQLiteConnection(path: path, isReader: false)
+            defer { connection.close() }
+            do throws(LogError) {
+                try Self.foldRawBatches(connection, opening, options)
+                break
+            } catch  where error.code == .diskFull {
+                // Each file that is folded makes room for the next.
+                guard reserve.draw(4 << 20, isForUsers: false, connection) else { throw error }
+            }
+        }
         notifier = try ChangeNotifier(path: directory + "/notify")
         committer = try Committer(
             path: path, locksPath: locksPath, opening: opening, options: options, notifier: notifier, reserve: reserve)
@@ -169,7 +180,6 @@ package final class EmbeddedLog: EventLog {
                 }
             }
         }
-        try foldRawBatches(connection, locks, options)
         if found != .whole {
             // After the next crash, the rest after the end must not look like a part of the log.
             _ = try Checkpoint(connection: connection, locks: locks, options: options).startOver(truncating: true)

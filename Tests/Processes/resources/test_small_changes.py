@@ -76,6 +76,14 @@ def test_views_are_created_while_their_table_changes(bare, cluster, nodes):
         assert node.sql(f"TABLE v{number} ORDER BY 1", after=tokens[-1]) == node.sql(f"{query} ORDER BY 1")
 
 
+def test_a_constant_side_is_whole_although_the_table_takes_several_steps(bare):
+    constant = "(SELECT team, count(*) AS n FROM (VALUES (0), (1), (1)) x(team) GROUP BY 1) c"
+    bare.start().sql(f"CREATE TABLE t (id int PRIMARY KEY, team int); CREATE MATERIALIZED VIEW v AS SELECT id, n FROM t JOIN {constant} USING (team)")
+    people(bare, 39_999)
+    bare.sql(f"CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT id, n FROM people JOIN {constant} USING (team) WHERE md5(repeat(note, 900)) <> ''")
+    assert bare.sql("SELECT count(*) AS n FROM v") == [{"n": 1600}]
+
+
 def test_a_wrong_delay_is_refused(folder):
     code, text = run(binary(), "node", "--data", folder / "data", "--max-delay", "-1")
     assert code != 0 and "max-delay: -1; it must be 0 to 10000 milliseconds" in text
@@ -96,3 +104,20 @@ def test_raw_batches_are_folded_when_the_log_is_opened(bare, folder, is_damaged)
     succeed(binary(), "log", "compact", log)
     succeed(binary(), "log", "verify", log)
     assert not raw.exists() and ask_log(bare, "PRAGMA user_version") == [(1,)]
+
+
+def test_raw_batches_are_folded_on_a_full_disk(bare, folder):
+    Path(bare.data).mkdir()
+    if run("mount", "-t", "tmpfs", "-o", "size=64m", "none", bare.data)[0]:
+        pytest.skip("it needs the right to mount a small disk")
+    try:
+        with tarfile.open(Path(ROOT, "Tests/Compatibility/d435ac0c/raw_batches.tar.xz")) as archive:
+            archive.extractall(folder)
+        (folder / "data/log/reserve").write_bytes(bytes(4 << 20))
+        with pytest.raises(OSError):
+            (folder / "data/filler").write_bytes(bytes(64 << 20))
+        assert bare.start().sql("SELECT count(*) AS n FROM events") == [{"n": 44}]
+        assert not (folder / "data/log/log.sqlite-raw").exists()
+        bare.kill()
+    finally:
+        succeed("umount", "--lazy", bare.data)
