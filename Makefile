@@ -6,11 +6,21 @@ export DATAPRISM_BUILD = .build-working
 OPTIMISED = build package image dist install test-all simulate mutants chaos oracle bench bench-peers
 $(OPTIMISED): DATAPRISM_BUILD = .build
 
+# These are checked before anything is built.
+ifneq ($(and $(filter demo,$(MAKECMDGOALS)),$(filter-out kafka,$(LOG))),)
+  $(error LOG=$(LOG) is unknown; use LOG=kafka, or leave it out)
+endif
+ifneq ($(filter dist test-all,$(MAKECMDGOALS)),)
+  ifneq ($(shell . /etc/os-release && echo "$$ID $$VERSION_ID"),debian 12)
+    $(error make dist and make test-all need Debian 12, whose libraries go into the archive. Use a container of swift:6.3-bookworm)
+  endif
+endif
+
 .DEFAULT_GOAL := help
 .PHONY: help setup working build package image dist install demo demo-release demo-connectors quick test test-all oracle check format simulate mutants chaos bench bench-peers clean
 
 help: ## lists the targets
-	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
+	@grep -hE '^([a-z-]+:.*)?## ' $(MAKEFILE_LIST) | sed -E 's/(:.*)?## /\t/' | expand -t 16
 
 setup: ## installs the system packages that building and testing need. Then plain swift build and swift test work, too
 	@scripts/setup build lint test
@@ -20,7 +30,9 @@ working: ## builds .build-working/release/dataprism, in which only the engine is
 	@scripts/setup build
 	@scripts/build
 
-build: ## builds the optimised .build/release/dataprism. LIBRDKAFKA=system, PARQUET=none: without a current librdkafka, or Arrow, beside it
+build: ## builds the optimised .build/release/dataprism
+## LIBRDKAFKA=system uses the system's librdkafka, and fetches no current one.
+## PARQUET=none leaves out Arrow's libraries, which Parquet needs.
 	@scripts/setup build
 	@scripts/build
 
@@ -43,9 +55,11 @@ install: build ## installs the command, its manual, completions, a systemd unit 
 	  packaging/link "$$folder/dataprism" && packaging/stage "$$folder/dataprism" "$(TARGET)" "$(DESTDIR)"
 	@echo "$(DESTDIR)$(TARGET)/bin/dataprism"
 
-demo: working ## boots three nodes with examples/auctions.sql, adds one, kills one, and shows that the views stay right; LOG=kafka: on a broker
+demo: working ## boots three nodes with examples/auctions.sql, adds one, kills one, and shows that the views stay right
+## PORT=7070 is the console's port. If it is taken, the demo names another.
+## LOG=kafka keeps the log on a broker.
 	@scripts/setup demo
-	@exec $(if $(filter kafka,$(LOG)),chaos/kafka.py --data data/demo-kafka) scripts/demo --data data/demo$(if $(LOG),-$(LOG)) --http $(PORT)
+	@exec scripts/demo $(if $(LOG),--kafka --data data/demo-kafka) --http $(PORT)
 
 demo-release: working ## shows a release that is blocked, mended, switched and rolled back, while queries run
 	@exec scripts/demo-release
@@ -110,5 +124,5 @@ bench-peers: build ## runs the same jobs on Dataprism, Flink (needs Java 17), Du
 	@bench/run peers
 	@bench/run peers nexmark
 
-clean: ## removes what was built, and the demo's data
-	@rm -rf .build .build-working data bench/data dist dataprism_*.deb dataprism_*.oci.tar
+clean: ## removes what was built, the tools of tests and linters, and the demo's data
+	@rm -rf .build .build-* .ruff_cache data bench/data dist dataprism_*.deb dataprism_*.oci.tar
