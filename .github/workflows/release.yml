@@ -54,4 +54,5 @@ jobs:
           GH_REPO: ${{ github.repository }}
         run: |
           gh release create "$GITHUB_REF_NAME" dist/* --verify-tag --title "Dataprism ${GITHUB_REF_NAME#v}" \
-            --notes "The [changelog]($GITHUB_SERVER_URL/$GH_REPO/blob/$GITHUB_REF_NAME/CHANGELOG.md) says what is new."
+            --notes "The [changelog]($GITHUB_SERVER_URL/$GH_REPO/blob/$GITHUB_REF_NAME/CHANGELOG.md) says what is new." ||
+            gh release upload "$GITHUB_REF_NAME" dist/* --clobber
