@@ -37,7 +37,9 @@ import Testing
         var limits = EpochClock.Limits(recordsMax: 100_000, bytesMax: 1_000_000, tick: 20_000)
         limits.delayMax = delayMax
         var clock = EpochClock(limits: limits, epoch: 0, frontier: Frontier())
-        var (now, epochs, rests) = (Int64(0), 0, 0)
+        var now: Int64 = 0
+        var epochs = 0
+        var rests = 0
         while now < 10_000_000 {
             switch clock.handle(.ends([a: end(now, clock.frontier[a])], paced: [], isForced: false), now: now).first {
             case .begin:

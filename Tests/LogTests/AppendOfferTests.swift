@@ -5,7 +5,8 @@ import Testing
 /// An append that shares another's commit. Bugs these would catch: one that is made after it was withdrawn, by a fenced
 /// writer, or without the records of another process; news that go missing after it.
 @Suite("Embedded log: offered appends") struct AppendOfferTests {
-    private static let (first, second) = (TopicPartition("t", 0), TopicPartition("t", 1))
+    private static let first = TopicPartition("t", 0)
+    private static let second = TopicPartition("t", 1)
     private static let notes = TopicPartition("_dataprism.control", 0)
 
     private static func append(_ text: String, to partition: TopicPartition) -> PartitionAppend {

@@ -79,7 +79,7 @@ package actor Connector {
 
     /// Runs until the source has no more records, ``stop()`` is called or the task is cancelled.
     package func run() async {
-        let host: SourceHost = SourceHost(log: log, meter: meter, pace: pace)
+        let host = SourceHost(log: log, meter: meter, pace: pace)
         await withTaskGroup(of: Void.self) { group in
             group.addTask { await self.runTries(host) }
             group.addTask { await self.stopBell.wait() }

@@ -149,9 +149,8 @@ internal import Log
 
     /// Brings `ahead` up to date.
     private func lookAtLog() async throws(CoordinationError) {
-        let (covered, stopped): (Frontier, [String: StoppedSource]) = (
-            generation.committed.frontier, epochs.stoppedSources
-        )
+        let covered: Frontier = generation.committed.frontier
+        let stopped: [String: StoppedSource] = epochs.stoppedSources
         let new: Set<String> = exchange(&followed.new, with: [])
         ahead = ahead.filter { partition, end in
             end > covered[partition] && followed.stored[partition.topic] != nil && !new.contains(partition.topic)

@@ -636,7 +636,8 @@ package final class RowStore {
         guard columns[index].type.storage == .bytes, !columns[index].isNull(a), !columns[index].isNull(b) else {
             return compare(column: index, a, b) == 0 && compareEncoding(column: index, a, b) == 0
         }
-        let (x, y) = (columns[index].place(a), columns[index].place(b))
+        let x = columns[index].place(a)
+        let y = columns[index].place(b)
         return x.length == y.length
             && memcmp(columns[index].heap + x.offset, columns[index].heap + y.offset, x.length) == 0
     }

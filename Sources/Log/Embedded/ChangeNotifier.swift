@@ -25,8 +25,7 @@ final class ChangeNotifier: Sendable {
             Glibc.close(ends[0])
             throw LogError(.storage, "cannot watch \(path): \(reason)")
         }
-        let (stop, watchers, signals) = (ends[0], watchers, signals)
-        startThread("log-notify") {
+        startThread("log-notify") { [stop = ends[0], watchers, signals] in
             Self.watch(inotify, stop) {
                 signals.mutex.withLock { $0 = ($0 ?? 0) + 1 }
                 watchers.yield()

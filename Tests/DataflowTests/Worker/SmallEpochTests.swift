@@ -43,7 +43,8 @@ import Testing
         @discardableResult
         func set(team: Int64, seen: Int64, score: Int64 = 1) -> Cost {
             let row = Values.delta([[7, team, seen, score].map(Datum.bigint)], types, weights: nil)
-            let (changed, workers): (Set<OperatorID>, [Worker]) = ([OperatorID(1)], cluster.workers)
+            let changed: Set = [OperatorID(1)]
+            let workers = cluster.workers
             var cost = Cost()
             func counted(_ work: () -> Void) {
                 let before = WorkCount.allocations
@@ -87,7 +88,8 @@ import Testing
     @Test func viewsThatAChangeDoesNotConcernCostNothing() throws {
         // The runtime allocates when it first meets a type.
         _ = try costs(besides: 1)
-        let (few, many) = (try costs(besides: 1), try costs(besides: 200))
+        let few = try costs(besides: 1)
+        let many = try costs(besides: 200)
         #expect(many.seen.operators == 3, "the source, its exchange and the table")
         #expect(many.team.operators <= 7 && many.team.batches <= 2 && many.team.barriers == 2)
         let folder = CommandLine.arguments[0].split(separator: "/", omittingEmptySubsequences: false).dropLast()
