@@ -13,66 +13,61 @@ package struct CBORDecoder {
 
     /// The same for an item that was already read.
     package func decode<Value: Decodable>(_ type: Value.Type, from value: CBORValue) throws -> Value {
-        try ValueDecoder(value: value, codingPath: []).unbox(type)
+        try ValueDecoder(value: value, field: nil).unbox(type)
     }
 }
 
 private struct ValueDecoder: Decoder {
     let value: CBORValue
-    let codingPath: [any CodingKey]
+    /// The innermost field that it is in.
+    let field: String?
+    var codingPath: [any CodingKey] { field.map { [PlainKey(stringValue: $0)] } ?? [] }
     var userInfo: [CodingUserInfoKey: Any] { [:] }
 
     func container<Key: CodingKey>(keyedBy type: Key.Type) throws -> KeyedDecodingContainer<Key> {
         guard case .map(let entries) = value else { throw mismatch("a map") }
-        return KeyedDecodingContainer(
-            KeyedDecoding<Key>(entries: Dictionary(entries) { first, _ in first }, codingPath: codingPath))
+        return KeyedDecodingContainer(KeyedDecoding<Key>(entries))
     }
 
     func unkeyedContainer() throws -> any UnkeyedDecodingContainer {
         guard case .array(let items) = value else { throw mismatch("an array") }
-        return UnkeyedDecoding(items: items, codingPath: codingPath)
+        return UnkeyedDecoding(items: items, field: field)
     }
 
     func singleValueContainer() throws -> any SingleValueDecodingContainer { SingleDecoding(decoder: self) }
 
     func mismatch(_ expected: String) -> CallError {
-        let path = codingPath.map(\.stringValue).joined(separator: ".")
-        return CallError(
-            .invalidArgument,
-            "\(path.isEmpty ? "an argument" : "the field \(path.prefix(128))") is \(value.kind), not \(expected)")
+        let place: String = field.map { "the field \($0.prefix(128))" } ?? "an argument"
+        return CallError(.invalidArgument, "\(place) is \(value.kind), not \(expected)")
     }
 
     func unbox<Value: Decodable>(_ type: Value.Type) throws -> Value {
-        if type == [UInt8].self {
-            guard case .bytes(let bytes) = value, let bytes = bytes as? Value else { throw mismatch("bytes") }
-            return bytes
-        }
-        if let scalar = try scalar(type), let value = scalar as? Value { return value }
-        return try Value(from: self)
-    }
-
-    private func scalar(_ type: any Any.Type) throws -> Any? {
-        switch type {
-        case is Bool.Type:
+        // A dynamic cast costs more than all the rest.
+        @inline(__always) func same(_ scalar: some Any) -> Value { unsafeBitCast(scalar, to: type) }
+        switch ObjectIdentifier(type) {
+        case ObjectIdentifier(Int.self): return same(try integer(Int.self))
+        case ObjectIdentifier(Int64.self): return same(try integer(Int64.self))
+        case ObjectIdentifier(Int32.self): return same(try integer(Int32.self))
+        case ObjectIdentifier(Int16.self): return same(try integer(Int16.self))
+        case ObjectIdentifier(Int8.self): return same(try integer(Int8.self))
+        case ObjectIdentifier(UInt.self): return same(try integer(UInt.self))
+        case ObjectIdentifier(UInt64.self): return same(try integer(UInt64.self))
+        case ObjectIdentifier(UInt32.self): return same(try integer(UInt32.self))
+        case ObjectIdentifier(UInt16.self): return same(try integer(UInt16.self))
+        case ObjectIdentifier(UInt8.self): return same(try integer(UInt8.self))
+        case ObjectIdentifier(Int128.self): return same(try wide())
+        case ObjectIdentifier(Double.self): return same(try double())
+        case ObjectIdentifier(Float.self): return same(Float(try double()))
+        case ObjectIdentifier(Bool.self):
             guard case .boolean(let flag) = value else { throw mismatch("a boolean") }
-            return flag
-        case is String.Type:
+            return same(flag)
+        case ObjectIdentifier(String.self):
             guard case .text(let text) = value else { throw mismatch("a text") }
-            return text
-        case is Double.Type: return try double()
-        case is Float.Type: return Float(try double())
-        case is Int.Type: return try integer(Int.self)
-        case is Int64.Type: return try integer(Int64.self)
-        case is Int32.Type: return try integer(Int32.self)
-        case is Int16.Type: return try integer(Int16.self)
-        case is Int8.Type: return try integer(Int8.self)
-        case is UInt.Type: return try integer(UInt.self)
-        case is UInt64.Type: return try integer(UInt64.self)
-        case is UInt32.Type: return try integer(UInt32.self)
-        case is UInt16.Type: return try integer(UInt16.self)
-        case is UInt8.Type: return try integer(UInt8.self)
-        case is Int128.Type: return try wide()
-        default: return nil
+            return same(text)
+        case ObjectIdentifier([UInt8].self):
+            guard case .bytes(let bytes) = value else { throw mismatch("bytes") }
+            return same(bytes)
+        default: return try Value(from: self)
         }
     }
 
@@ -105,17 +100,31 @@ private struct ValueDecoder: Decoder {
 }
 
 private struct KeyedDecoding<Key: CodingKey>: KeyedDecodingContainerProtocol {
-    let entries: [String: CBORValue]
-    let codingPath: [any CodingKey]
-    var allKeys: [Key] { entries.keys.sorted().compactMap { Key(stringValue: $0) } }
+    private let entries: [(String, CBORValue)]
+    /// nil if there are few.
+    private let byKey: [String: CBORValue]?
+    var codingPath: [any CodingKey] { [] }
+    var allKeys: [Key] { entries.map(\.0).sorted().compactMap { Key(stringValue: $0) } }
 
-    func contains(_ key: Key) -> Bool { entries[key.stringValue] != nil }
+    init(_ entries: [(String, CBORValue)]) {
+        self.entries = entries
+        byKey = entries.count > CBORValue.searchedKeysMax ? Dictionary(entries) { first, _ in first } : nil
+    }
 
-    private func decoder(_ key: any CodingKey) throws -> ValueDecoder {
-        guard let value = entries[key.stringValue] else {
-            throw CallError(.invalidArgument, "the field \(key.stringValue) is missing")
+    private func value(_ name: String) -> CBORValue? {
+        if let byKey { return byKey[name] }
+        for place in entries.indices where entries[place].0.utf8.count == name.utf8.count && entries[place].0 == name {
+            return entries[place].1
         }
-        return ValueDecoder(value: value, codingPath: codingPath + [key])
+        return nil
+    }
+
+    func contains(_ key: Key) -> Bool { value(key.stringValue) != nil }
+
+    private func decoder(_ key: some CodingKey) throws -> ValueDecoder {
+        let name = key.stringValue
+        guard let value = value(name) else { throw CallError(.invalidArgument, "the field \(name) is missing") }
+        return ValueDecoder(value: value, field: name)
     }
 
     func decodeNil(forKey key: Key) throws -> Bool {
@@ -141,14 +150,15 @@ private struct KeyedDecoding<Key: CodingKey>: KeyedDecodingContainerProtocol {
 
 private struct UnkeyedDecoding: UnkeyedDecodingContainer {
     let items: [CBORValue]
-    let codingPath: [any CodingKey]
+    let field: String?
+    var codingPath: [any CodingKey] { [] }
     private(set) var currentIndex = 0
     var count: Int? { items.count }
     var isAtEnd: Bool { currentIndex == items.count }
 
-    init(items: [CBORValue], codingPath: [any CodingKey]) {
+    init(items: [CBORValue], field: String?) {
         self.items = items
-        self.codingPath = codingPath
+        self.field = field
     }
 
     private mutating func next() throws -> ValueDecoder {
@@ -156,7 +166,7 @@ private struct UnkeyedDecoding: UnkeyedDecodingContainer {
             throw CallError(.invalidArgument, "an array of \(items.count) elements is too short")
         }
         defer { currentIndex += 1 }
-        return ValueDecoder(value: items[currentIndex], codingPath: codingPath)
+        return ValueDecoder(value: items[currentIndex], field: field)
     }
 
     mutating func decodeNil() throws -> Bool {

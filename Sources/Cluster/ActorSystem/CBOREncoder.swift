@@ -15,39 +15,42 @@ package struct CBOREncoder {
     }
 
     /// The value as an item, before it is written.
-    package func item(_ value: some Encodable) throws -> CBORValue { try Self.box(value, depth: 0, limits: limits) }
+    package func item(_ value: some Encodable) throws -> CBORValue {
+        try Self.box(value, depth: 0, depthMax: limits.depthMax)
+    }
 
-    fileprivate static func box(_ value: some Encodable, depth: Int, limits: CBORValue.Limits) throws -> CBORValue {
-        // The type is checked, too, because an empty array can be cast to an array of any type.
-        if type(of: value) == [UInt8].self, let bytes = value as? [UInt8] { return .bytes(bytes) }
+    fileprivate static func box(_ value: some Encodable, depth: Int, depthMax: Int) throws -> CBORValue {
         if let scalar = scalar(of: value) { return scalar }
-        guard depth <= limits.depthMax else {
-            throw CallError(.invalidArgument, "an argument is nested deeper than \(limits.depthMax)")
+        guard depth <= depthMax else {
+            throw CallError(.invalidArgument, "an argument is nested deeper than \(depthMax)")
         }
         let node = EncodingNode()
-        try value.encode(to: NodeEncoder(node: node, codingPath: [], depth: depth, limits: limits))
+        try value.encode(to: NodeEncoder(node: node, depth: depth, depthMax: depthMax))
         return node.value
     }
 
-    private static func scalar(of value: some Encodable) -> CBORValue? {
-        switch value {
-        case let value as Bool: .boolean(value)
-        case let value as Int: CBORValue(Int64(value))
-        case let value as Int64: CBORValue(value)
-        case let value as Int32: CBORValue(Int64(value))
-        case let value as Int16: CBORValue(Int64(value))
-        case let value as Int8: CBORValue(Int64(value))
-        case let value as UInt: .unsigned(UInt64(value))
-        case let value as UInt64: .unsigned(value)
-        case let value as UInt32: .unsigned(UInt64(value))
-        case let value as UInt16: .unsigned(UInt64(value))
-        case let value as UInt8: .unsigned(UInt64(value))
-        case let value as Double: .double(value)
-        case let value as Float: .double(Double(value))
-        case let value as String: .text(value)
-        case let value as Int128: CBORValue(value)
-        default: nil
+    private static func scalar<Value>(of any: Value) -> CBORValue? {
+        // A failed `as?` costs more than all the rest.
+        @inline(__always) func exactly<Scalar>(_ type: Scalar.Type) -> Scalar? {
+            Value.self == type ? unsafeBitCast(any, to: type) : nil
         }
+        if let value = exactly(Int.self) { return CBORValue(Int64(value)) }
+        if let value = exactly(Int64.self) { return CBORValue(value) }
+        if let value = exactly(Int32.self) { return CBORValue(Int64(value)) }
+        if let value = exactly(Int16.self) { return CBORValue(Int64(value)) }
+        if let value = exactly(Int8.self) { return CBORValue(Int64(value)) }
+        if let value = exactly(String.self) { return .text(value) }
+        if let value = exactly(Bool.self) { return .boolean(value) }
+        if let value = exactly(UInt.self) { return .unsigned(UInt64(value)) }
+        if let value = exactly(UInt64.self) { return .unsigned(value) }
+        if let value = exactly(UInt32.self) { return .unsigned(UInt64(value)) }
+        if let value = exactly(UInt16.self) { return .unsigned(UInt64(value)) }
+        if let value = exactly(UInt8.self) { return .unsigned(UInt64(value)) }
+        if let value = exactly(Double.self) { return .double(value) }
+        if let value = exactly(Float.self) { return .double(Double(value)) }
+        if let value = exactly(Int128.self) { return CBORValue(value) }
+        if let value = exactly([UInt8].self) { return .bytes(value) }
+        return nil
     }
 }
 
@@ -96,9 +99,9 @@ private final class EncodingNode {
 
 private struct NodeEncoder: Encoder {
     let node: EncodingNode
-    let codingPath: [any CodingKey]
     let depth: Int
-    let limits: CBORValue.Limits
+    let depthMax: Int
+    var codingPath: [any CodingKey] { [] }
     var userInfo: [CodingUserInfoKey: Any] { [:] }
 
     func container<Key: CodingKey>(keyedBy type: Key.Type) -> KeyedEncodingContainer<Key> {
@@ -114,11 +117,11 @@ private struct NodeEncoder: Encoder {
     func singleValueContainer() -> any SingleValueEncodingContainer { SingleEncoding(encoder: self) }
 
     func box(_ value: some Encodable) throws -> EncodingNode {
-        EncodingNode(try CBOREncoder.box(value, depth: depth + 1, limits: limits))
+        EncodingNode(try CBOREncoder.box(value, depth: depth + 1, depthMax: depthMax))
     }
 
     func child(_ node: EncodingNode) -> NodeEncoder {
-        NodeEncoder(node: node, codingPath: codingPath, depth: depth + 1, limits: limits)
+        NodeEncoder(node: node, depth: depth + 1, depthMax: depthMax)
     }
 }
 

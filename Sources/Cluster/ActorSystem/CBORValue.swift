@@ -1,6 +1,6 @@
 /// A data item in the part of CBOR (RFC 8949) that control calls use: definite lengths, text keys, 64-bit floats, no
 /// tags.
-package indirect enum CBORValue: Sendable {
+package enum CBORValue: Sendable {
     case null
     case boolean(Bool)
     case unsigned(UInt64)
@@ -12,6 +12,9 @@ package indirect enum CBORValue: Sendable {
     case array([CBORValue])
     /// In the written order. Each key occurs once.
     case map([(String, CBORValue)])
+
+    /// With so few keys, searching a map costs less than hashing them.
+    static var searchedKeysMax: Int { 24 }
 
     /// The limits of a call's message.
     package struct Limits: Sendable {
@@ -98,14 +101,14 @@ private struct CBORReader {
         guard items <= limits.itemsMax else {
             throw CallError(.tooLarge, "a message has more than \(limits.itemsMax) items")
         }
-        let initial = try take(1)[0]
+        let initial = input[try take(1).lowerBound]
         let low = initial & 31
         if initial >> 5 == CBORWriter.Major.simple.rawValue { return try simple(low) }
         let argument = try argument(low)
         switch CBORWriter.Major(rawValue: initial >> 5) {
         case .unsigned: return .unsigned(argument)
         case .negative: return .negative(argument)
-        case .bytes: return .bytes(try take(argument))
+        case .bytes: return .bytes(Array(input[try take(argument)]))
         case .text: return .text(try text(argument))
         case .array:
             let count = try count(argument, bytesEach: 1)
@@ -120,14 +123,17 @@ private struct CBORReader {
     private mutating func map(_ argument: UInt64, depth: Int) throws(CallError) -> CBORValue {
         let count = try count(argument, bytesEach: 2)
         var entries: [(String, CBORValue)] = []
+        entries.reserveCapacity(min(count, CBORValue.searchedKeysMax))
         var seen: Set<String> = []
         for _ in 0..<count {
-            let initial = try take(1)[0]
+            let initial = input[try take(1).lowerBound]
             guard initial >> 5 == CBORWriter.Major.text.rawValue else {
                 throw CallError(.invalidArgument, "a message has a key that is not a text at byte \(position - 1)")
             }
             let key = try text(try self.argument(initial & 31))
-            guard seen.insert(key).inserted else {
+            let isNew =
+                count > CBORValue.searchedKeysMax ? seen.insert(key).inserted : !entries.contains { $0.0 == key }
+            guard isNew else {
                 throw CallError(.invalidArgument, "a message has the key \(key.prefix(64)) twice")
             }
             entries.append((key, try item(depth: depth + 1)))
@@ -157,11 +163,17 @@ private struct CBORReader {
     }
 
     private mutating func integer(_ size: UInt64) throws(CallError) -> UInt64 {
-        try take(size).reduce(0) { $0 << 8 | UInt64($1) }
+        try take(size).reduce(0) { $0 << 8 | UInt64(input[$1]) }
     }
 
     private mutating func text(_ count: UInt64) throws(CallError) -> String {
-        guard let text = String(validating: try take(count), as: UTF8.self) else {
+        let range = try take(count)
+        let text: String? = input.withUnsafeBufferPointer {
+            let bytes = UnsafeBufferPointer(rebasing: $0[range])
+            return bytes.allSatisfy { $0 < 0x80 }
+                ? String(decoding: bytes, as: UTF8.self) : String(validating: bytes, as: UTF8.self)
+        }
+        guard let text else {
             throw CallError(.invalidArgument, "a message has a text that is not UTF-8 before byte \(position)")
         }
         return text
@@ -176,12 +188,12 @@ private struct CBORReader {
         return Int(argument)
     }
 
-    private mutating func take(_ count: UInt64) throws(CallError) -> [UInt8] {
+    private mutating func take(_ count: UInt64) throws(CallError) -> Range<Int> {
         guard count <= UInt64(input.count - position) else {
             throw CallError(.invalidArgument, "a message of \(input.count) bytes ends within an item")
         }
         let end = position + Int(count)
         defer { position = end }
-        return Array(input[position..<end])
+        return position..<end
     }
 }

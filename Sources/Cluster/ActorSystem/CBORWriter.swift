@@ -17,7 +17,7 @@ struct CBORWriter {
         let high = major.rawValue << 5
         switch argument {
         case 0..<24: output.append(high | UInt8(argument))
-        case 24...0xff: output += [high | 24, UInt8(argument)]
+        case 24...0xff: bigEndian(high | 24, UInt8(argument))
         case 0x100...0xffff: bigEndian(high | 25, UInt16(argument))
         case 0x1_0000...0xffff_ffff: bigEndian(high | 26, UInt32(argument))
         default: bigEndian(high | 27, argument)
@@ -38,7 +38,8 @@ struct CBORWriter {
         case .double(let number): bigEndian(0xfb, number.bitPattern)
         case .text(let text):
             head(.text, UInt64(text.utf8.count))
-            output.append(contentsOf: text.utf8)
+            var text = text
+            text.withUTF8 { output.append(contentsOf: $0) }
         case .bytes(let bytes):
             head(.bytes, UInt64(bytes.count))
             output += bytes
@@ -48,8 +49,7 @@ struct CBORWriter {
         case .map(let entries):
             head(.map, UInt64(entries.count))
             for (key, value) in entries {
-                head(.text, UInt64(key.utf8.count))
-                output.append(contentsOf: key.utf8)
+                write(.text(key))
                 write(value)
             }
         }
