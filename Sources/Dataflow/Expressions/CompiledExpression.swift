@@ -13,6 +13,8 @@ package struct GraphError: Error, Equatable, CustomStringConvertible {
 /// literals as columns and remembers results of costly functions. So each operator needs its own.
 package final class CompiledExpression {
     package let type: DataType
+    /// The column, if the expression is just a column.
+    package let columnIndex: Int?
     private let root: Node
     /// The results of shared sub-expressions for the present batch.
     private var shared: [(result: Column, errors: [RowError])?]
@@ -65,16 +67,11 @@ package final class CompiledExpression {
     /// Looks up the functions. An unknown key is an error.
     package init(_ expression: Expression) throws(GraphError) {
         type = expression.type
+        columnIndex = if case .column(let index, _) = expression { index } else { nil }
         callsPlugins = !expression.pluginKeys.isEmpty
         var compiler = Compiler(expression)
         root = try compiler.compile(expression)
         shared = Array(repeating: nil, count: compiler.sharedCount)
-    }
-
-    /// The column, if the expression is just a column.
-    package var columnIndex: Int? {
-        if case .column(let index) = root { return index }
-        return nil
     }
 
     private struct Compiler {
@@ -165,6 +162,7 @@ package final class CompiledExpression {
     /// Evaluates a batch. `columns` and the result have `count` rows. Rows with an error are NULL, and are reported
     /// once each.
     package func evaluate(_ columns: [Column], count: Int, errors: inout [RowError]) -> Column {
+        if let columnIndex { return columns[columnIndex] }
         var found: [RowError] = []
         let result = evaluate(root, columns, count, &found)
         for number in shared.indices { shared[number] = nil }

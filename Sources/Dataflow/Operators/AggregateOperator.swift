@@ -37,7 +37,8 @@ final class AggregateOperator: Operator {
     private var journaled: [Int32] = []
     private var journaledSums: [Int32: Delta] = [:]
 
-    private struct Call {
+    /// A class, because copying it would count a reference for each of its parts.
+    private final class Call {
         let call: AggregateCall
         /// nil for `count(*)`, which is the group's row count.
         let state: AggregateState?
@@ -47,6 +48,14 @@ final class AggregateOperator: Operator {
         let columns: [Int]
         /// How many of the columns must not be NULL for a row to count.
         let checked: Int
+
+        init(_ call: AggregateCall, state: AggregateState?, isDistinct: Bool) {
+            self.call = call
+            self.state = state
+            self.isDistinct = isDistinct
+            columns = call.arguments + (call.function.isOrdered ? (call.orderBy ?? []).map(\.column) : [])
+            checked = min(call.function.argumentsChecked, call.arguments.count)
+        }
     }
 
     /// The calls that aggregate the distinct values of one argument.
@@ -87,11 +96,7 @@ final class AggregateOperator: Operator {
             let isFiltered =
                 call.isDistinct && call.arguments.count == 1 && call.function != .min && call.function != .max
                 && !call.function.isOrdered
-            calls.append(
-                Call(
-                    call: call, state: state, isDistinct: isFiltered,
-                    columns: call.arguments + (call.function.isOrdered ? (call.orderBy ?? []).map(\.column) : []),
-                    checked: min(call.function.argumentsChecked, call.arguments.count)))
+            calls.append(Call(call, state: state, isDistinct: isFiltered))
         }
         let (calls, groupsExpire) = (calls, spec.expiry != nil || spec.resultExpiry != nil)
         for column in Set(calls.filter(\.isDistinct).flatMap(\.columns)).sorted() {
@@ -124,7 +129,12 @@ final class AggregateOperator: Operator {
 
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
         withUnsafeTemporaryAllocation(of: Int32.self, capacity: delta.count) { memory in
-            findSlots(of: keyColumns(delta), memory)
+            if delta.isSmall, apart == nil, !spec.groupBy.isEmpty, let slots = memory.baseAddress {
+                keys.encoder.encode(spec.groupBy, of: delta, into: encoded)
+                keys.findOrInsert(encoded, slots)
+            } else {
+                findSlots(of: keyColumns(delta), memory)
+            }
             update(UnsafeBufferPointer(memory), delta)
         }
         if let expiry = spec.expiry {
@@ -294,9 +304,13 @@ final class AggregateOperator: Operator {
         before.append(Before(existed: existed, columns: columns, failures: failures, count: existed.count))
     }
 
-    private func outputs(_ slots: UnsafeBufferPointer<Int32>, _ failures: inout [RowError]) -> [Column] {
-        var columns = keys.decode(slots)
-        if apart != nil { columns.removeLast() }
+    private func outputs(
+        _ slots: UnsafeBufferPointer<Int32>, knownKeys: ArraySlice<Column> = [], _ failures: inout [RowError]
+    ) -> [Column] {
+        var columns: [Column] = knownKeys.isEmpty ? keys.decode(slots) : []
+        if apart != nil, knownKeys.isEmpty { columns.removeLast() }
+        columns.reserveCapacity(spec.groupBy.count + calls.count)
+        columns += knownKeys
         for (position, state) in shown { columns[position] = state.results(slots, &failures) }
         for call in calls { columns.append(call.state?.results(slots, &failures) ?? rowCounts(slots)) }
         return columns
@@ -358,28 +372,41 @@ final class AggregateOperator: Operator {
 
     private func emitRun(_ run: Before, _ range: Range<Int>, at position: Int, _ emit: (Delta) -> Void) {
         var failures: [RowError] = []
-        let slots = Array(touched[(position + range.lowerBound)..<(position + range.upperBound)])
-        let now = slots.withUnsafeBufferPointer { outputs($0, &failures) }
-        var failedNow = [Bool](repeating: false, count: range.count)
-        var failedBefore = failedNow
-        for failure in failures { failedNow[failure.row] = true }
-        for failure in run.failures where range.contains(failure.row) {
-            failedBefore[failure.row - range.lowerBound] = true
+        let slots: ArraySlice<Int32> = touched[(position + range.lowerBound)..<(position + range.upperBound)]
+        // The keys are as they were.
+        let known = range.count == run.count && shown.isEmpty ? run.columns.prefix(spec.groupBy.count) : []
+        let now = slots.withUnsafeBufferPointer { outputs($0, knownKeys: known, &failures) }
+        func exists(_ row: Int) -> Bool { rowCount(slots[slots.startIndex + row]) != 0 || keepsGlobalRow }
+        withUnsafeTemporaryAllocation(of: Bool.self, capacity: 3 * range.count) { flags in
+            let had = Flags(rebasing: flags[..<range.count])
+            let has = Flags(rebasing: flags[range.count..<2 * range.count])
+            let isSame = Flags(rebasing: flags[2 * range.count..<3 * range.count])
+            for row in 0..<range.count {
+                had[row] = run.existed[row + range.lowerBound]
+                has[row] = exists(row)
+            }
+            for failure in failures { has[failure.row] = false }
+            for failure in run.failures where range.contains(failure.row) {
+                had[failure.row - range.lowerBound] = false
+            }
+            for row in 0..<range.count { isSame[row] = had[row] && has[row] }
+            for column in known.count..<run.columns.count {
+                now[column].compareEncodings(with: run.columns[column], from: range.lowerBound, isSame)
+            }
+            withUnsafeTemporaryAllocation(of: Int32.self, capacity: 2 * range.count) { changes in
+                var count = 0
+                for row in 0..<range.count where !isSame[row] {
+                    changes[count] = ~Int32(row + range.lowerBound)
+                    if had[row] { count += 1 }
+                    changes[count] = Int32(row)
+                    if has[row] { count += 1 }
+                }
+                let old = Delta(columns: run.columns, count: run.count)
+                Delta(columns: now, count: range.count).emit(.init(rebasing: changes[..<count]), old: old, emit)
+            }
         }
-        var isSame = [Bool](repeating: run.existed[range].contains(true), count: range.count)
-        for (old, new) in zip(run.columns, now) { new.compareEncodings(with: old, from: range.lowerBound, &isSame) }
-        // Old rows have negative numbers.
-        var changes: [Int32] = []
-        changes.reserveCapacity(2 * range.count)
-        for row in 0..<range.count {
-            let hadRow = run.existed[row + range.lowerBound] && !failedBefore[row]
-            let hasRow = (rowCount(slots[row]) != 0 || keepsGlobalRow) && !failedNow[row]
-            if hadRow, hasRow, isSame[row] { continue }
-            if hadRow { changes.append(~Int32(row + range.lowerBound)) }
-            if hasRow { changes.append(Int32(row)) }
-        }
-        Delta(columns: now, count: range.count).emit(changes, old: Delta(columns: run.columns, count: run.count), emit)
-        reportGroups(run, range, now, failures.filter { rowCount(slots[$0.row]) != 0 || keepsGlobalRow })
+        if failures.isEmpty, run.failures.isEmpty { return }
+        reportGroups(run, range, now, failures.filter { exists($0.row) })
     }
 
     /// Errors of whole groups appear and disappear as rows do.
@@ -589,51 +616,5 @@ final class AggregateOperator: Operator {
         keys.byteCount + groups.byteCount
             + calls.reduce(0) { $0 + ($1.state?.byteCount ?? 0) } + distincts.reduce(0) { $0 + $1.filter.byteCount }
             + shown.reduce(journal?.byteCount ?? 0) { $0 + $1.state.byteCount }
-    }
-}
-
-extension Column {
-    /// Clears `isSame[row]` if the row prints differently from row `start + row` of `other`, which has the same type.
-    func compareEncodings(with other: Column, from start: Int, _ isSame: inout [Bool]) {
-        switch type.storage {
-        case .uint8: compare(UInt8.self, other, start, &isSame) { $0 == $1 }
-        case .int16: compare(Int16.self, other, start, &isSame) { $0 == $1 }
-        case .int32: compare(Int32.self, other, start, &isSame) { $0 == $1 }
-        case .int64: compare(Int64.self, other, start, &isSame) { $0 == $1 }
-        case .float32:
-            compare(Float.self, other, start, &isSame) { $0.bitPattern == $1.bitPattern || $0.isNaN && $1.isNaN }
-        case .float64:
-            compare(Double.self, other, start, &isSame) { $0.bitPattern == $1.bitPattern || $0.isNaN && $1.isNaN }
-        case .decimal: compare(Decimal.self, other, start, &isSame) { $0 == $1 }
-        case .interval: compare(Interval.self, other, start, &isSame) { $0 == $1 }
-        case .uuid: compare(UUIDValue.self, other, start, &isSame) { $0 == $1 }
-        case .bytes:
-            for row in 0..<count where isSame[row] {
-                isSame[row] = RowOrder.isSameText(self, row, other, start + row)
-            }
-        }
-    }
-
-    @inline(__always)
-    private func compare<Value: FixedWidthValue>(
-        _: Value.Type, _ other: Column, _ start: Int, _ isSame: inout [Bool], _ isEqual: (Value, Value) -> Bool
-    ) {
-        let hasNulls = validity != nil || other.validity != nil
-        withValues(as: Value.self) { mine in
-            other.withValues(as: Value.self) { theirs in
-                isSame.withUnsafeMutableBufferPointer { isSame in
-                    for row in 0..<count where isSame[row] {
-                        if hasNulls {
-                            let (a, b) = (isNull(row), other.isNull(start &+ row))
-                            if a || b {
-                                isSame[row] = a == b
-                                continue
-                            }
-                        }
-                        isSame[row] = isEqual(mine[row], theirs[start &+ row])
-                    }
-                }
-            }
-        }
     }
 }

@@ -107,7 +107,7 @@ final class BoundedTopNOperator: Operator {
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
         if let expiry = spec.expiry { pace.note(delta.columns[expiry.column]) }
         if let leadingKey, delta.columns[leadingKey.column].validity != nil { hasNullKeys = true }
-        keys.encoder.encode(spec.partitionBy.map { delta.columns[$0] }, count: delta.count, into: encoded)
+        keys.encoder.encode(spec.partitionBy, of: delta, into: encoded)
         withUnsafeTemporaryAllocation(of: Int32.self, capacity: delta.count * 3) { memory in
             let base = memory.baseAddress.unsafelyUnwrapped
             let (slots, chosen, numbers) = (base, base + delta.count, base + 2 * delta.count)

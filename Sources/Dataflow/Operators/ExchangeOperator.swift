@@ -1,4 +1,7 @@
-/// Sends each row to the worker that owns the vnode of its key. This worker's own rows pass on at once.
+/// Sends each row to the worker that owns the vnode of its key.
+///
+/// Each exchange splits its batches, so behind a few of them, rows would travel one by one. If an exchange has had several
+/// batches in its last epoch, small ones wait for the barrier and go on as one. Other rows pass on at once.
 final class ExchangeOperator: Operator {
     private let key: [Int]
     private let index: Int
@@ -11,6 +14,14 @@ final class ExchangeOperator: Operator {
     private let combiner: Combiner?
     /// The rows of other vnodes are dropped (``VNodeCut``). nil for none.
     var vnodes: Range<Int>?
+    private var held: [Delta] = []
+    private var heldBytes: Int = 0
+    /// How many batches have come for this worker in this epoch.
+    private var batches: Int = 0
+    private var joinsBatches: Bool = false
+
+    private static var heldBatchesMax: Int { 32 }
+    private static var heldBytesMax: Int { 64 << 10 }
 
     /// `send` sends a batch to another worker.
     init(
@@ -26,28 +37,55 @@ final class ExchangeOperator: Operator {
         combiner = combine.map { Combiner($0, types: types) }
     }
 
-    override var needsFlush: Bool { false }
+    override func beginEpoch(watermarks: [RelationID: Int64]) { joinsBatches = exchange(&batches, with: 0) > 1 }
+
+    override var needsFlush: Bool { !held.isEmpty }
+
+    override func flush(_ emit: (Delta) -> Void) {
+        guard !held.isEmpty else { return }
+        let rows = held.count == 1 ? held[0] : Delta(joining: held)
+        held.removeAll(keepingCapacity: true)
+        heldBytes = 0
+        emit(rows)
+    }
+
+    override func receive(_ delta: Delta, emit: (Delta) -> Void) {
+        batches += 1
+        guard joinsBatches, delta.isSmall, !UpsertOperator.isTruncation(delta), case let bytes = delta.byteCount,
+            heldBytes + bytes <= Self.heldBytesMax, held.count < Self.heldBatchesMax
+        else {
+            flush(emit)
+            return emit(delta)
+        }
+        held.append(delta)
+        heldBytes += bytes
+    }
 
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
-        var delta: Delta = delta
-        if let vnodes, !UpsertOperator.isTruncation(delta) {
-            delta = delta.kept(VNodeRows(columns: key, vnodes: vnodes))
-            guard delta.count > 0 else { return }
-        }
+        guard let vnodes, !UpsertOperator.isTruncation(delta) else { return spread(delta, emit) }
+        let kept = delta.kept(VNodeRows(columns: key, vnodes: vnodes))
+        if kept.count > 0 { spread(kept, emit) }
+    }
+
+    private func spread(_ delta: Delta, _ emit: (Delta) -> Void) {
         guard workerCount > 1 else { return emit(delta) }
         if UpsertOperator.isTruncation(delta) {
             for target in 0..<workerCount where target != index { send(target, delta) }
-            return emit(delta)
+            return receive(delta, emit: emit)
         }
-        encoder.encode(key.map { delta.columns[$0] }, count: delta.count, into: encoded)
-        if let made = combiner?.combined(delta, hashes: encoded.hashes) {
+        encoder.encode(key, of: delta, into: encoded)
+        if !delta.isSmall, let made = combiner?.combined(delta, hashes: encoded.hashes) {
             for part in made where part.count > 0 {
-                encoder.encode(key.map { part.columns[$0] }, count: part.count, into: encoded)
+                encoder.encode(key, of: part, into: encoded)
                 place(part, emit)
             }
         } else {
             place(delta, emit)
         }
+    }
+
+    private func pass(_ delta: Delta, to target: Int, _ emit: (Delta) -> Void) {
+        if target == index { receive(delta, emit: emit) } else { send(target, delta) }
     }
 
     /// Sends the rows whose keys were encoded last.
@@ -75,8 +113,8 @@ final class ExchangeOperator: Operator {
                     let part = UnsafeBufferPointer(rebasing: rows[start..<ends[target]])
                     start = ends[target]
                     guard !part.isEmpty else { continue }
-                    let batch = part.count == delta.count ? delta : delta.gather(part)
-                    if target == index { emit(batch) } else { send(target, batch) }
+                    if part.count == delta.count { return pass(delta, to: target, emit) }
+                    pass(delta.gather(part), to: target, emit)
                 }
             }
         }

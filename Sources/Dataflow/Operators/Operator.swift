@@ -36,6 +36,9 @@ package class Operator {
         preconditionFailure("\(Self.self) takes no input")
     }
 
+    /// An exchange takes rows that belong to this worker.
+    func receive(_ delta: Delta, emit: (Delta) -> Void) { emit(delta) }
+
     /// All inputs have reached the barrier.
     func flush(_ emit: (Delta) -> Void) {}
 

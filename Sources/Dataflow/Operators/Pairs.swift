@@ -27,8 +27,12 @@ struct Pairs {
     /// The columns of the batch come first if it is of port 0.
     func joined(to rows: Delta, port: Int, _ stop: StopFlag?) -> Delta {
         let own: Delta = batch.elementsEqual(0..<Int32(rows.count)) ? rows : rows.gather(batch)
-        let others: [Column] = (columns?.indices ?? store.types.indices).map(gather(column:))
-        var result = Delta(columns: port == 0 ? own.columns + others : others + own.columns, count: own.count)
+        let width: Int = columns?.count ?? store.types.count
+        var result = Delta(columns: [], count: own.count)
+        result.columns.reserveCapacity(own.columns.count + width)
+        if port == 0 { result.columns += own.columns }
+        for column in 0..<width { result.columns.append(gather(column: column)) }
+        if port != 0 { result.columns += own.columns }
         guard own.weights != nil || weights.contains(where: { $0 != 1 }) else { return result }
         var isTooMany: Bool = false
         result.weights = Column(type: .bigint, count: own.count) { (out: UnsafeMutableBufferPointer<Int64>) in

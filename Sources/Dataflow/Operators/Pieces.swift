@@ -46,6 +46,19 @@ extension RowStore {
 }
 
 extension Delta {
+    /// An operator spends more on starting such a batch than on its rows.
+    var isSmall: Bool { count <= 64 }
+
+    /// There must be at least one part.
+    package init(joining parts: [Delta]) {
+        let hasWeights: Bool = parts.contains { $0.weights != nil }
+        self.init(
+            columns: parts[0].columns.indices.map { index in Column.concatenating(parts.map { $0.columns[index] }) },
+            weights: hasWeights
+                ? .concatenating(parts.map { $0.weights ?? .bigints(Array(repeating: 1, count: $0.count)) }) : nil,
+            count: parts.reduce(0) { $0 + $1.count })
+    }
+
     /// Splits the rows into batches of at most ``Delta/rowsMax`` rows and a few megabytes.
     func forEachBatch(_ body: (Delta) -> Void) {
         let isSmall: Bool = count < 2 || byteCount <= 2 * Pieces.bytesMax

@@ -6,6 +6,7 @@ final class ProjectOperator: Operator {
     private let computes: [Bool]
     /// The columns that it passes on unchanged.
     private let chosen: [Int]
+    private let onlyChooses: Bool
     /// Whether the two rows of an update may become the same here.
     private var mayEmptyUpdates: Bool = false
     private var clock: (() -> Int64)?
@@ -18,6 +19,7 @@ final class ProjectOperator: Operator {
         self.expressions = compiled
         computes = expressions.map { !$0.children.isEmpty }
         chosen = compiled.compactMap(\.columnIndex)
+        onlyChooses = chosen.count == compiled.count
     }
 
     /// Says whether its input has updates, and how many columns.
@@ -30,7 +32,7 @@ final class ProjectOperator: Operator {
     }
 
     private func evaluate(_ delta: Delta, _ failures: inout [RowError]) -> [Column] {
-        if chosen.count == expressions.count { return chosen.map { delta.columns[$0] } }
+        if onlyChooses { return chosen.map { delta.columns[$0] } }
         var before: Int64 = clock?() ?? 0
         return expressions.indices.map { place in
             let column: Column = expressions[place].evaluate(delta.columns, count: delta.count, errors: &failures)

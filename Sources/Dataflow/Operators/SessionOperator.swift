@@ -94,7 +94,7 @@ final class SessionOperator: Operator {
 
     private func keep(_ delta: Delta) {
         if spec.expiry != nil { pace.note(delta.columns[spec.time]) }
-        keys.encoder.encode(spec.partitionBy.map { delta.columns[$0] }, count: delta.count, into: encoded)
+        keys.encoder.encode(spec.partitionBy, of: delta, into: encoded)
         var slots = [Int32](repeating: 0, count: delta.count)
         keys.findOrInsert(encoded, &slots)
         rows.lists.grow(to: Int(keys.slotEnd))

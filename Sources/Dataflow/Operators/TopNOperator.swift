@@ -57,7 +57,7 @@ final class TopNOperator: Operator {
 
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
         if let expiry: Expiry = spec.expiry { pace.note(delta.columns[expiry.column]) }
-        keys.encoder.encode(spec.partitionBy.map { delta.columns[$0] }, count: delta.count, into: encoded)
+        keys.encoder.encode(spec.partitionBy, of: delta, into: encoded)
         var slots = [Int32](repeating: 0, count: delta.count)
         keys.findOrInsert(encoded, &slots)
         rows.lists.grow(to: Int(keys.slotEnd))

@@ -21,32 +21,32 @@ extension Delta {
     /// most operators keep the order. This leaves out the updates whose two rows are the same. nil if no row is left.
     func withoutEmptyUpdates() -> Delta? {
         guard count > 1, let weights else { return self }
-        var isSame: [Bool] = weights.withValues(as: Int64.self) { weights in
-            (0..<count - 1).map { weights[$0] < 0 && weights[$0] == -weights[$0 + 1] }
+        return withUnsafeTemporaryAllocation(of: Bool.self, capacity: count - 1) { isSame in
+            weights.withValues(as: Int64.self) { weights in
+                for row in isSame.indices { isSame[row] = weights[row] < 0 && weights[row] == -weights[row + 1] }
+            }
+            for place in columns.indices {
+                guard isSame.contains(true) else { return self }
+                columns[place].compareEncodings(with: columns[place], from: 1, isSame)
+            }
+            let pairs = isSame.count { $0 }
+            if pairs == 0 { return self }
+            if 2 * pairs == count { return nil }
+            return kept { !($0 < count - 1 && isSame[$0] || $0 > 0 && isSame[$0 - 1]) }
         }
-        for column in columns {
-            guard isSame.contains(true) else { return self }
-            column.prefix(count - 1).compareEncodings(with: column, from: 1, &isSame)
-        }
-        let pairs = isSame.count { $0 }
-        if pairs == 0 { return self }
-        if 2 * pairs == count { return nil }
-        return kept { !($0 < count - 1 && isSame[$0] || $0 > 0 && isSame[$0 - 1]) }
     }
 
     /// Emits the rows with these numbers. For `~n` it takes row n of `old` back.
     ///
-    /// A few changes keep their order in one batch. That needs one more copy, so many come in two batches.
-    func emit(_ changes: [Int32], old: Delta, _ emit: (Delta) -> Void) {
+    /// A few changes keep their order in one batch. That copies value by value, so many come in two batches.
+    func emit(_ changes: UnsafeBufferPointer<Int32>, old: Delta, _ emit: (Delta) -> Void) {
         let retractions = changes.count { $0 < 0 }
         if retractions > 0, retractions < changes.count, old.count <= 256, old.byteCount + byteCount <= 1 << 16 {
-            var both = Delta(
-                columns: zip(old.columns, columns).map { .concatenating([$0, $1]) }, count: old.count + count)
-            if both.count > 2 {
-                both = changes.map { $0 < 0 ? ~$0 : $0 + Int32(old.count) }.withUnsafeBufferPointer(both.gather)
+            let weights = Column(type: .bigint, count: changes.count) { (out: UnsafeMutableBufferPointer<Int64>) in
+                for row in changes.indices { out[row] = changes[row] < 0 ? -1 : 1 }
             }
-            both.weights = Column.bigints(changes.map { $0 < 0 ? -1 : 1 })
-            return emit(both)
+            let both: [Column] = columns.indices.map { columns[$0].gather(changes, old: old.columns[$0]) }
+            return emit(Delta(columns: both, weights: weights, count: changes.count))
         }
         if retractions > 0 {
             emit(changes.compactMap { $0 < 0 ? ~$0 : nil }.withUnsafeBufferPointer(old.gather).negated())

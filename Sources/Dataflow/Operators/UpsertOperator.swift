@@ -61,7 +61,7 @@ final class UpsertOperator: Operator {
 
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
         if Self.isTruncation(delta) { return truncate(by: delta) }
-        keys.encoder.encode(key.map { delta.columns[$0] }, count: delta.count, into: encoded)
+        keys.encoder.encode(key, of: delta, into: encoded)
         withUnsafeTemporaryAllocation(of: Int32.self, capacity: delta.count * 3) { memory in
             let base = memory.baseAddress.unsafelyUnwrapped
             let (slots, indices, numbers) = (base, base + delta.count, base + 2 * delta.count)

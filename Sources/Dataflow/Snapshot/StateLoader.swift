@@ -259,7 +259,13 @@ package final class StateLoader {
 extension Delta {
     /// The rows for which `isKept` is true.
     package func kept(_ isKept: (Int) -> Bool) -> Delta {
-        let rows = (0..<Int32(count)).filter { isKept(Int($0)) }
-        return rows.count == count ? self : rows.withUnsafeBufferPointer { gather($0) }
+        withUnsafeTemporaryAllocation(of: Int32.self, capacity: count) { rows in
+            var found = 0
+            for row in 0..<count where isKept(row) {
+                rows[found] = Int32(row)
+                found += 1
+            }
+            return found == count ? self : gather(UnsafeBufferPointer(rebasing: rows[..<found]))
+        }
     }
 }

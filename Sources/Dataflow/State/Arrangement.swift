@@ -156,7 +156,7 @@ final class Arrangement {
 
     /// Encodes the key columns of a batch into ``encoded``.
     func encode(_ delta: Delta) {
-        keys.encoder.encode(key.map { delta.columns[$0] }, count: delta.count, into: encoded)
+        keys.encoder.encode(key, of: delta, into: encoded)
     }
 
     /// Finds the stored rows for each row of a batch, whose keys the other side has just encoded. Calls `body` with pairs

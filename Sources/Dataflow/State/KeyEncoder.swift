@@ -25,11 +25,13 @@ package struct KeyEncoder: Sendable {
     /// How many columns, from the left, make up the hash: rows that are equal in these have the same hash. nil means
     /// all columns.
     package let hashed: Int?
+    private let normalizes: Bool
 
     package init(types: [DataType], equality: Equality, hashed: Int? = nil) {
         self.types = types
         self.equality = equality
         self.hashed = hashed
+        normalizes = equality == .sql && types.contains { $0.storage == .bytes && $0.hasSeveralEncodings }
         stride = types.contains { $0.storage == .bytes } ? nil : types.reduce(0) { $0 + 1 + Self.width($1) }
     }
 
@@ -61,6 +63,15 @@ package struct KeyEncoder: Sendable {
     /// Like ``encode(_:count:)``, but reuses the memory of `keys`.
     package func encode(_ columns: [Column], count: Int, into keys: EncodedKeys) {
         precondition(columns.count == types.count)
+        encode(columns, at: nil, count: count, into: keys)
+    }
+
+    /// The same for the columns with these numbers.
+    func encode(_ places: [Int], of rows: Delta, into keys: EncodedKeys) {
+        encode(rows.columns, at: places, count: rows.count, into: keys)
+    }
+
+    private func encode(_ all: [Column], at places: [Int]?, count: Int, into keys: EncodedKeys) {
         // Equal values are brought to one form, which may create wide numbers.
         let scratch = DecimalScratch.count
         defer { DecimalScratch.release(to: scratch) }
@@ -70,18 +81,20 @@ package struct KeyEncoder: Sendable {
             let offsets = keys.offsets
             for row in 0...count { offsets[row] = row &* stride }
             var base = keys.bytes
-            for (column, type) in zip(columns, types) {
+            for (index, type) in types.enumerated() {
                 let start = base
-                write(column, type, count, keys) { row in start + row &* stride }
+                write(all[places?[index] ?? index], type, count, keys) { row in start + row &* stride }
                 base += 1 + Self.width(type)
             }
         } else {
-            let columns = equality == .sql ? columns.map { $0.normalized() } : columns
-            measure(columns, count, keys)
+            let columns = normalizes ? types.indices.map { all[places?[$0] ?? $0].normalized() } : all
+            let places = normalizes ? nil : places
+            measure(columns, at: places, count, keys)
             // Each row's write position moves on from column to column.
             let cursor = keys.cursors
             cursor.update(from: keys.offsets, count: count)
-            for (index, (column, type)) in zip(columns, types).enumerated() {
+            for (index, type) in types.enumerated() {
+                let column = columns[places?[index] ?? index]
                 if type.storage == .bytes {
                     writeText(column, count, keys.bytes, cursor)
                 } else {
@@ -117,11 +130,12 @@ package struct KeyEncoder: Sendable {
         }
     }
 
-    private func measure(_ columns: [Column], _ count: Int, _ keys: EncodedKeys) {
+    private func measure(_ columns: [Column], at places: [Int]?, _ count: Int, _ keys: EncodedKeys) {
         let fixed = types.reduce(0) { $0 + 1 + Self.width($1) }
         let (sizes, starts) = (keys.cursors, keys.offsets)
         sizes.update(repeating: fixed, count: count)
-        for column in columns where column.type.storage == .bytes {
+        for index in types.indices where types[index].storage == .bytes {
+            let column = columns[places?[index] ?? index]
             let hasNulls: Bool = column.validity != nil
             column.withText { offsets, _ in
                 for row in 0..<count where !hasNulls || !column.isNull(row) {

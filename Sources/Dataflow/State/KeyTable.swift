@@ -575,6 +575,7 @@ package final class KeyTable {
     }
 
     private func remember(_ slots: UnsafeBufferPointer<Int32>) {
+        if newSlots.isEmpty, slots.allSatisfy({ $0 < 0 || entries[Int($0)].undoBits == undoBits }) { return }
         let undos = undos
         for undo in undos { undo.slots += newSlots }
         newSlots.removeAll(keepingCapacity: true)

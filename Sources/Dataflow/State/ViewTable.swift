@@ -35,8 +35,7 @@ package final class ViewTable: ShardRows {
         /// One past the last slot at that time.
         var slotEnd: Int32
         var hashes: [UInt64]
-
-        var byteCount: Int { delta.byteCount + slots.count * 12 }
+        var byteCount: Int
     }
 
     package init(types: [DataType], key: [Int], in home: StateHome = .state) {
@@ -100,7 +99,7 @@ package final class ViewTable: ShardRows {
             }
             return cold.store.add(delta)
         }
-        rows.encoder.encode(order.map { delta.columns[$0] }, count: delta.count, into: encoded)
+        rows.encoder.encode(order, of: delta, into: encoded)
         withUnsafeTemporaryAllocation(of: Int32.self, capacity: delta.count) { memory in
             let slots = memory.baseAddress.unsafelyUnwrapped
             rows.findOrInsert(encoded, slots)
@@ -109,7 +108,8 @@ package final class ViewTable: ShardRows {
             if let epoch {
                 let change = Change(
                     epoch: epoch, delta: delta, slots: Array(memory), slotEnd: rows.slotEnd,
-                    hashes: Array(UnsafeBufferPointer(start: encoded.hashes, count: delta.count)))
+                    hashes: Array(UnsafeBufferPointer(start: encoded.hashes, count: delta.count)),
+                    byteCount: delta.byteCount + delta.count * 12)
                 history.append(change)
                 historyBytes += change.byteCount
             }
@@ -154,12 +154,12 @@ package final class ViewTable: ShardRows {
     /// No epoch before this one will be read again.
     package func forget(before epoch: Int64) {
         cold?.forget(before: epoch)
-        guard let first = history.first, first.epoch <= epoch else { return }
-        history.removeAll { change in
-            guard change.epoch <= epoch else { return false }
-            historyBytes -= change.byteCount
-            return true
+        var count = 0
+        while count < history.count, history[count].epoch <= epoch {
+            historyBytes -= history[count].byteCount
+            count += 1
         }
+        history.removeFirst(count)
     }
 
     /// The consolidated rows at the end of an epoch that has not been forgotten.

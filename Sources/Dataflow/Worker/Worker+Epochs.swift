@@ -47,6 +47,7 @@ extension Worker {
     /// Tells an operator of the epoch, when that first reaches it.
     private func begin(_ node: Node) {
         guard node.place == nil else { return }
+        node.prefetchParts()
         if node.role == .upsert { node.wasEmpty = node.isEmptyTable }
         schedule.activate(node)
         node.nanosecondsBefore = node.nanoseconds
@@ -103,7 +104,9 @@ extension Worker {
             }
             guard !node.stop.isSet else { return }
             node.rowsIn += Int64(delta.count)
-            emit(delta, from: node)
+            begin(node)
+            node.operation.receive(delta) { emit($0, from: node) }
+            schedule.enqueue(node)
         case .barrier(_, let next): if let stage = outbox.pass(next: next) { flush(through: stage) }
         }
     }
@@ -135,12 +138,26 @@ extension Worker {
     }
 
     func deliver(_ delta: Delta, to node: Node, port: Int) {
-        if node.stop.endsWork() { return }
-        let delta: Delta = node.sieves.isEmpty ? delta : node.sieves[port].rows(of: delta)
-        if delta.count == 0, !node.sieves.isEmpty { return }
+        if !delta.isSmall || working?.since ?? .max >= pausesAt {
+            if let working { pausesAt = working.since + Self.pauseInterval }
+            pause?()
+        }
+        guard !node.stop.isSet else { return }
+        guard !node.sieves.isEmpty else { return process(delta, in: node, port: port) }
+        let kept = node.sieves[port].rows(of: delta)
+        if kept.count > 0 { process(kept, in: node, port: port) }
+    }
+
+    /// In nanoseconds.
+    private static var pauseInterval: Int64 { 200_000 }
+
+    private func process(_ delta: Delta, in node: Node, port: Int) {
         begin(node)
         node.rowsIn += Int64(delta.count)
         WorkCount.add(delta.count)
+        if node.role == .relay, delta.isSmall {
+            return node.operation.process(delta, port: port) { emit($0, from: node) }
+        }
         if node.spill != nil, !node.hasRetractions || node.operation is UpsertOperator { node.spill.take()?() }
         if node.role == .expand { node.operation.visibleNeeds = demand(of: node).visibleNeeds }
         if node.role == .exchange { schedule.noteRows(into: node) }
@@ -176,9 +193,13 @@ extension Worker {
     /// If the rows are only updates, `changed` may name the columns in which they differ.
     func emit(_ delta: Delta, from node: Node, changed: ColumnSet = .all) {
         node.rowsOut += Int64(delta.count)
-        for tap in node.taps { tap.add(delta) }
+        for place in node.taps.indices { node.taps[place].add(delta) }
         node.isEmitting = true
         defer { node.isEmitting = false }
-        for edge in node.consumers where changed.concerns(edge.reads) { deliver(delta, to: edge.node, port: edge.port) }
+        let edges: [Edge] = node.consumers
+        for place in edges.indices where changed.concerns(edges[place].reads) { edges[place].prefetch() }
+        for place in edges.indices where changed.concerns(edges[place].reads) {
+            deliver(delta, to: edges[place].node, port: edges[place].port)
+        }
     }
 }

@@ -89,8 +89,8 @@ package final class WorkSign: Sendable {
     @inline(__always)
     func show(_ working: (node: Worker.Node, since: Int64)?) {
         since.store(working?.since ?? 0, ordering: .relaxed)
-        id.store(working?.node.spec.id.rawValue ?? -1, ordering: .relaxed)
-        ProcessMemory.charge(to: working?.node.spec.id)
+        id.store(working?.node.id.rawValue ?? -1, ordering: .relaxed)
+        ProcessMemory.charge(to: working?.node.id)
     }
 
     /// See ``Worker/relationsAtWork``.

@@ -1,3 +1,5 @@
+internal import CXXHash
+
 extension Worker {
     /// The way from a node to one of its consumers.
     struct Edge {
@@ -5,11 +7,13 @@ extension Worker {
         let port: Int
         /// The columns that are read behind it. Only nodes with a ``Demand`` know fewer than all.
         var reads: ColumnSet = .all
+
+        func prefetch() { prefetchObject(node) }
     }
 
     /// An installed node: its operator, and its progress in the current epoch.
     final class Node {
-        var spec: GraphNode
+        let id: OperatorID
         var operation: Operator
         /// The last clock time that the operator was told.
         var clock: Int64?
@@ -30,8 +34,6 @@ extension Worker {
         var wasEmpty: Bool = false
         /// The index that a lookup reads.
         var index: Node?
-        /// What is read of its rows, as it was last found.
-        var demand: Demand?
         /// Whether rows were taken back from it in this epoch.
         var hasRetractions: Bool = false
         /// It goes to disk before its next batch, if it can.
@@ -48,22 +50,29 @@ extension Worker {
         /// nil if the worker has no clock.
         var meter: Meter?
 
-        /// The types of the operator's inputs.
-        let inputs: [[DataType]]
         /// Set when the node's relations have been given up.
         let stop: StopFlag
         /// While it builds only a slice: what it takes on each input. Otherwise it is empty.
         var sieves: [SliceSieve] = []
-        /// The relations that need its rows, as ``Worker/route(errors:)`` last found them.
-        var readers: Set<RelationID> = []
         /// These get its rows for operators of other lanes.
         var taps: [TappedRows] = []
         let role: Role
         private let schedule: Schedule
 
+        // Epochs rarely read the rest, so it stays out of the cache.
+        var spec: GraphNode
+        /// What is read of its rows, as it was last found.
+        var demand: Demand?
+        /// The types of the operator's inputs.
+        let inputs: [[DataType]]
+        /// The relations that need its rows, as ``Worker/route(errors:)`` last found them.
+        var readers: Set<RelationID> = []
+
         /// The kinds of operators that an epoch treats apart. It is cheaper to read than the kind itself.
         enum Role {
             case exchange, expand, index, upsert, other
+            /// It only passes columns on. It has no state, cannot fail, and takes no time worth measuring.
+            case relay
         }
 
         init(_ spec: GraphNode, _ operation: Operator, inputs: [[DataType]], in worker: Worker) {
@@ -73,14 +82,24 @@ extension Worker {
                 case .expand: .expand
                 case .index: .index
                 case .upsert: .upsert
+                case .unionAll, .paths: .relay
+                case .project(let values) where values.allSatisfy({ if case .column = $0 { true } else { false } }):
+                    .relay
                 default: .other
                 }
+            id = spec.id
             schedule = worker.schedule
             self.spec = spec
             self.operation = operation
             self.inputs = inputs
             stop = StopFlag(common: worker.stop)
             operation.stop = stop
+        }
+
+        func prefetchParts() {
+            prefetchObject(operation)
+            if let meter { prefetchObject(meter) }
+            consumers.withUnsafeBytes { cache_prefetch($0.baseAddress) }
         }
 
         /// See ``Schedule``.
@@ -90,4 +109,11 @@ extension Worker {
         /// Whether it gets and gives no more rows in this epoch.
         var isDone: Bool { origins & schedule.origins == 0 || position < schedule.position }
     }
+}
+
+/// Between small epochs, the graph leaves the processor's cache. This asks for an object's first lines all at once.
+@inline(__always)
+private func prefetchObject(_ object: some AnyObject) {
+    let start = Unmanaged.passUnretained(object).toOpaque()
+    for line in 0..<4 { cache_prefetch(start + 64 * line) }
 }

@@ -36,7 +36,7 @@ package final class Worker {
     package let readers = OperatorReaders()
     let stop = StopFlag()
     let large = LargeBuffers()
-    /// Called before each batch that an operator gets and between the parts of long work. It may give relations up or ``end()`` the work, but
+    /// Called before the batches that operators get and between the parts of long work. It may give relations up or ``end()`` the work, but
     /// not change the graph.
     package var pause: (() -> Void)? {
         get { stop.pause }
@@ -54,6 +54,8 @@ package final class Worker {
         didSet { sign?.show(working) }
     }
     package var sign: WorkSign?
+    /// Before this time, small batches need no ``pause``.
+    var pausesAt: Int64 = .min
     /// A query's error has only its message.
     var showsFailedRows: Bool = true
     var phase: Phase = .complete

@@ -134,14 +134,5 @@ extension RecordSet {
 }
 
 extension Delta {
-    /// There must be at least one part.
-    init(joining parts: [Delta]) {
-        let hasWeights: Bool = parts.contains { $0.weights != nil }
-        self.init(
-            columns: parts[0].columns.indices.map { index in Column.concatenating(parts.map { $0.columns[index] }) },
-            weights: hasWeights ? Column.bigints(parts.flatMap { (0..<$0.count).map($0.weight) }) : nil,
-            count: parts.reduce(0) { $0 + $1.count })
-    }
-
     func gather(_ rows: [Int32]) -> Delta { rows.withUnsafeBufferPointer { gather($0) } }
 }

@@ -114,6 +114,35 @@ import Testing
         #expect(rig.cluster.rows("v").entries.values.map(\.row) == [[.bigint(2)]])
     }
 
+    /// The weights of the batches behind an exchange, in the second of two equal epochs.
+    private func batches(of weights: [[Int64]]) throws -> [[Int64]] {
+        let cluster = Cluster(workers: 2, seed: 1)
+        try cluster.install([
+            WorkerTests.node(1, .source(table: "t"), [], [.bigint], "t"),
+            WorkerTests.node(2, .exchange(key: [0]), [1], [.bigint], "v"),
+            WorkerTests.node(3, .view(.init(id: "v", key: [])), [2], [.bigint], "v"),
+        ])
+        let worker = cluster.workers[0]
+        for _ in 0..<2 {
+            worker.beginEpoch(watermarks: [:])
+            for batch in weights {
+                let rows = Values.delta(batch.map { _ in [.bigint(7)] }, [.bigint], weights: batch == [1] ? nil : batch)
+                worker.receive(.rows(edge: OperatorID(2), rows))
+            }
+            worker.finishSources()
+            worker.receive(.barrier(0, next: ExchangeMessage.lastStage))
+        }
+        let all: [Delta] = cluster.outlets[0].views["v"] ?? []
+        return all.dropFirst(weights.count).map { (0..<$0.count).map($0.weight) }
+    }
+
+    @Test func smallBatchesLeaveAnExchangeTogetherAndInOrder() throws {
+        #expect(try batches(of: [[1], [-1, 2], [3]]) == [[1, -1, 2, 3]])
+        for alone in [[UpsertWeight.truncation], Array(repeating: 5, count: 100)] {
+            #expect(try batches(of: [[1], [2], alone, [3], [4]]) == [[1, 2], alone, [3, 4]])
+        }
+    }
+
     /// Its error shows the whole row, so the update must reach it.
     @Test func anUpdateEndsAtTheOperatorThatMayFail() throws {
         let rig = try Rig()

@@ -37,7 +37,7 @@ final class OverOperator: Operator {
 
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
         if let expiry: Expiry = spec.anyExpiry { pace.note(delta.columns[expiry.column]) }
-        keys.encoder.encode(spec.partitionBy.map { delta.columns[$0] }, count: delta.count, into: encoded)
+        keys.encoder.encode(spec.partitionBy, of: delta, into: encoded)
         var slots = [Int32](repeating: 0, count: delta.count)
         keys.findOrInsert(encoded, &slots)
         rows.lists.grow(to: Int(keys.slotEnd))
