@@ -44,7 +44,11 @@ package struct AppendRequest: Sendable {
         self.control = control
         self.served = served
         self.generation = generation
-        control.accepted.listen(self) { $0.forgetTopics(after: $1) }
+        control.accepted.listen(self) { appends, accepted in
+            appends.forgetTopics(after: accepted)
+            // It may begin an erasure that another node carries out.
+            if case .change = accepted.record { context.log.recentBatches?.removeAll() }
+        }
     }
 
     /// Forgets the topics whose last table was dropped.

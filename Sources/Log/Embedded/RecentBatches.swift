@@ -3,7 +3,7 @@ import Synchronization
 /// The batches that this process has just committed, until a reader takes them. That spares it reading, checking and
 /// decompressing what was in memory a moment ago.
 ///
-/// Only an erasure changes a committed batch, and it empties this.
+/// Only an erasure changes a committed batch, and it empties this on every node.
 package final class RecentBatches: Sendable {
     private static let bytesMax: Int = 64 << 20
     /// After this many microseconds, an append may drop a batch. Its reader is probably in another process.
@@ -90,5 +90,5 @@ package final class RecentBatches: Sendable {
         state.withLock { $0.remove(Start(partition: partition, offset: offset)) }
     }
 
-    func removeAll() { state.withLock { $0 = State(addedCount: $0.addedCount) } }
+    package func removeAll() { state.withLock { $0 = State(addedCount: $0.addedCount) } }
 }
