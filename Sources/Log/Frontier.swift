@@ -14,7 +14,7 @@ package struct Frontier: Sendable, Hashable {
     /// The sum of all offsets.
     package private(set) var total: Int64 = 0
 
-    private static func group(of topic: String) -> Int { topic.hashValue & 63 }
+    private static func group(of topic: String) -> Int { topic.utf8.reduce(0) { $0 &* 31 &+ Int($1) } & 63 }
 
     package init(_ offsets: [TopicPartition: Int64] = [:]) { apply(offsets) }
 
@@ -49,8 +49,13 @@ package struct Frontier: Sendable, Hashable {
     /// The offsets that differ from those of `earlier`. A partition that only `earlier` has is there with 0.
     package func moved(since earlier: Frontier) -> [TopicPartition: Int64] {
         var moved: [TopicPartition: Int64] = [:]
+        var added = 0
+        forEach(differingFrom: earlier) { partition, own, theirs in
+            moved[partition] = own
+            if theirs == 0 { added += 1 }
+        }
+        guard count - added < earlier.count else { return moved }
         earlier.forEach(differingFrom: self) { partition, _, own in if own == 0 { moved[partition] = 0 } }
-        forEach(differingFrom: earlier) { partition, own, _ in moved[partition] = own }
         return moved
     }
 
@@ -135,7 +140,9 @@ extension Frontier: Codable {
     }
 
     /// The same text for offsets that may be 0, such as those of ``moved(since:)``.
-    package static func text(of offsets: some Sequence<(key: TopicPartition, value: Int64)>) -> String {
+    package static func text(of offsets: [TopicPartition: Int64]) -> String { text(of: ArraySlice(offsets)) }
+
+    package static func text(of offsets: ArraySlice<(key: TopicPartition, value: Int64)>) -> String {
         var text: String = "f1"
         var last: (topic: String, escaped: String) = ("", "")
         for (partition, offset) in offsets.sorted(by: { $0.key < $1.key }) {
@@ -162,18 +169,19 @@ extension Frontier: Codable {
     }
 
     private static func escape(_ topic: String) -> String {
-        var text = ""
+        var text: [UInt8] = []
+        text.reserveCapacity(topic.utf8.count)
         for byte in topic.utf8 {
             switch byte {
             case UInt8(ascii: "a")...UInt8(ascii: "z"), UInt8(ascii: "A")...UInt8(ascii: "Z"),
                 UInt8(ascii: "0")...UInt8(ascii: "9"), UInt8(ascii: "_"), UInt8(ascii: "-"):
-                text.unicodeScalars.append(Unicode.Scalar(byte))
+                text.append(byte)
             default:
                 let digits = String(byte, radix: 16, uppercase: true)
-                text += "*" + (digits.utf8.count == 1 ? "0" + digits : digits)
+                text += ((byte < 16 ? "*0" : "*") + digits).utf8
             }
         }
-        return text
+        return String(decoding: text, as: UTF8.self)
     }
 
     private static func unescape(_ text: Substring) -> String? {

@@ -71,6 +71,7 @@ struct MovedOffsetsTests {
         for epoch in 1...800 {
             history.step(topics: 5)
             epochs.append(record(epoch, history.frontier))
+            if epoch % 3 == 0 { epochs[epoch - 1].clock = Int64(epoch) }
             let append = try writer.append(epochs[epoch - 1])
             // An append that seemed to have failed is made again.
             for _ in 0..<(epoch % 50 == 0 ? 2 : 1) {

@@ -26,6 +26,8 @@ package struct EpochLog: Sendable {
 
     /// A record costs as much as so many offsets.
     private static let recordCost: Int = 16
+    /// With a small frontier, one in eight records is whole.
+    private static let wholeCostMin: Int = 128
     private static let offsetsPerRecord: Int = 2_048
     /// So many records stay at least. The newest may repeat one whose first append seemed to have failed.
     private static let keptMin: Int = 16
@@ -47,6 +49,20 @@ package struct EpochLog: Sendable {
         var isWhole: Bool?
         /// How many pieces come before it. nil for none.
         var pieces: Int?
+
+        /// The usual record is spelled out, because the encoder would take a twentieth of a small epoch.
+        func encoded() throws(CoordinationError) -> [UInt8] {
+            guard let epoch, pieces == nil, isWhole == nil, epoch.building == nil, epoch.holds == nil else {
+                return try ControlCodec.encodeValue(self)
+            }
+            let clock: String = epoch.clock.map { #""clock":\#($0),"# } ?? ""
+            let text = """
+                {"epoch":{\(clock)"controlVersion":\(epoch.controlVersion),"epoch":\(epoch.epoch),"frontier":"f1",\
+                "generation":\(epoch.generation),"term":\(epoch.term)},"kind":"\(kind)","offsets":"\(offsets)",\
+                "version":\(version)}
+                """
+            return Array(text.utf8)
+        }
     }
 
     package init() {}
@@ -146,13 +162,14 @@ package struct EpochLog: Sendable {
     {
         let moved: [TopicPartition: Int64] =
             last.map { record.frontier.moved(since: $0.frontier) } ?? record.frontier.offsets
-        let isWhole: Bool =
-            last == nil || cost + moved.count + Self.recordCost >= record.frontier.count
+        let wholeCost = max(record.frontier.count, Self.wholeCostMin)
+        let isWhole: Bool = last == nil || cost + moved.count + Self.recordCost >= wholeCost
         let records: RecordSet = try Self.encode(record, isWhole ? record.frontier.offsets : moved, isWhole: isWhole)
         // The oldest ones are of no use without the whole record before them.
         let named: Double = min(Self.keptMax, Self.keptBytes * recent.epochs / max(recent.bytes, 1))
-        let kept: Int = max(Self.keptMin, Int(named)) + record.frontier.count / Self.recordCost
-        let neededFrom: Int64 = min(end - Int64(kept), wholeOffset)
+        let kept: Int = max(Self.keptMin, Int(named)) + wholeCost / Self.recordCost
+        // Several go at a time, because each deletion writes pages of its own.
+        let neededFrom: Int64 = min(end - Int64(kept), wholeOffset) / 8 * 8
         note(record, moved: isWhole ? nil : moved.count, bytes: records.bytes.count)
         return PartitionAppend(partition: PlatformTopic.epochs, records: records, neededFrom: neededFrom)
     }
@@ -176,7 +193,7 @@ package struct EpochLog: Sendable {
             kind: ControlCodec.Kind.epoch.rawValue, offsets: Frontier.text(of: rest), epoch: record,
             isWhole: isWhole ? true : nil, pieces: records.count > 0 ? records.count : nil)
         stored.epoch?.frontier = Frontier()
-        records.append(key: EpochTopic.quickKey, value: try ControlCodec.encodeValue(stored))
+        records.append(key: EpochTopic.quickKey, value: try stored.encoded())
         return records
     }
 }

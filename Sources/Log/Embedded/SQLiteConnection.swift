@@ -6,9 +6,16 @@ final class SQLiteConnection {
     /// The path of the database.
     let path: String
     private var handle: OpaquePointer?
-    private var statements: [String: OpaquePointer] = [:]
+    private var statements: [Text: OpaquePointer] = [:]
     private let pages: UnsafeMutablePointer<Int32>
     private(set) lazy var pageBytes = readPageBytes()
+
+    /// There are few statements, and hashing a long one takes as long as running it.
+    private struct Text: Hashable {
+        let sql: String
+
+        func hash(into hasher: inout Hasher) { hasher.combine(sql.utf8.count) }
+    }
 
     /// Opens the database. If `isReader` is false, a missing database is created. The connection never copies the
     /// write-ahead log by itself: see ``Checkpoint``.
@@ -122,14 +129,14 @@ final class SQLiteConnection {
     }
 
     private func prepare(_ sql: String) throws(LogError) -> OpaquePointer {
-        if let statement = statements[sql] { return statement }
+        if let statement = statements[Text(sql: sql)] { return statement }
         var statement: OpaquePointer?
         guard sqlite3_prepare_v3(handle, sql, -1, UInt32(SQLITE_PREPARE_PERSISTENT), &statement, nil) == SQLITE_OK,
             let statement
         else {
             throw failure(sql)
         }
-        statements[sql] = statement
+        statements[Text(sql: sql)] = statement
         return statement
     }
 
