@@ -29,6 +29,8 @@ extension Reports {
     private static let (sampleShare, samplePause): (Int64, ClosedRange<Int64>) = (100, 1_000_000...60_000_000)
     /// The same once nothing has happened for so long that all rates are 0. There is no bound then.
     private static let idleShare: Int64 = 4_000
+    /// Fetching the counters costs too. So there are at least so many microseconds for each operator on each node.
+    private static let operatorPause: Int64 = 5_000
     /// An answer must not wait for a log that stands still, and calls must not pile up at it.
     private static let (logPatience, callsMax): (Duration, Int) = (.milliseconds(500), 8)
 
@@ -55,7 +57,8 @@ extension Reports {
             ageMemory.isAtRest
             ? own.last.work * Self.idleShare
             : min(own.last.work * Self.sampleShare, Self.samplePause.upperBound)
-        guard now - own.last.time >= pause else { return next }
+        let fetching = Int64(gauges.measures.operators.count * part.placement.members.count) * Self.operatorPause
+        guard now - own.last.time >= max(pause, min(fetching, Trend.window / 2)) else { return next }
         let work: Int64 = await sample(part)
         own.last = (now, work)
         context.news.announce(.status)
