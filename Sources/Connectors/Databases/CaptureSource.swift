@@ -174,6 +174,12 @@ private final class Capture {
             try lookForLostKeys(tables)
             let patience: Duration = keysSeen.offset == position.offset ? .milliseconds(100) : Self.keyInterval
             behindSince = try await stream.read(into: tables, patience: isCopying ? .milliseconds(2) : patience)
+            // MySQL's library cannot read without waiting.
+            guard tables.hasRecords, !isCopying, !isMySQL, behindSince == nil else { continue }
+            try await task.gather(tables.committedBytes) { () async throws(ConnectorError) in
+                behindSince = try await stream.read(into: tables, patience: .zero)
+                return behindSince == nil ? tables.committedBytes : .max
+            }
         }
     }
 

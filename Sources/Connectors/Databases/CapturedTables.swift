@@ -132,7 +132,7 @@ final class CapturedTables {
     let bytesMax: Int
     private var touched: [CapturedTable] = []
     /// Of the transactions that were read since ``take(into:)``.
-    private var committedBytes: Int = 0
+    private(set) var committedBytes: Int = 0
     /// It is replaced after each transaction that has used it.
     private var spool: RecordSpool = RecordSpool()
 

@@ -272,7 +272,8 @@ final class PostgresStream: ChangeStream {
 
     func read(into tables: CapturedTables, patience: Duration) async throws(ConnectorError) -> Int64? {
         guard let sender else { return nil }
-        let end: ContinuousClock.Instant = .now + patience
+        // Without any patience, it still reads for a while what is waiting.
+        let end: ContinuousClock.Instant = .now + (patience == .zero ? .milliseconds(20) : patience)
         var hasMoved: Bool = false
         while true {
             var buffer: UnsafeMutablePointer<CChar>?

@@ -1,4 +1,5 @@
 package import Dataflow
+internal import Glibc
 package import Log
 package import Reading
 internal import Synchronization
@@ -36,8 +37,7 @@ package final class SourceTask: Sendable {
         var synced: [@Sendable () -> Void] = []
         var waiters: [CheckedContinuation<ConnectorError?, Never>] = []
 
-        /// A larger append costs more for its bytes than for its sync.
-        var mayWait: Bool { waiters.isEmpty && size < 256 << 10 }
+        var mayWait: Bool { waiters.isEmpty && size < SourceTask.gatheredBytesMax }
     }
 
     private struct State {
@@ -46,8 +46,15 @@ package final class SourceTask: Sendable {
         var failure: ConnectorError?
         /// The offset of this task's last record among the positions.
         var last: Int64 = -1
+        var batching = Batching()
+        /// When records last went to the log, in nanoseconds.
+        var appendedAt: Int64 = 0
+        /// Whether the source lets its records wait before it submits them.
+        var gathersItself: Bool = false
     }
 
+    /// A larger append costs more for its bytes than for its sync.
+    private static let gatheredBytesMax: Int = 256 << 10
     /// If so many bytes wait for the log, ``submit(_:synced:)`` waits, too.
     private static let pendingBytesMax: Int = 8 << 20
 
@@ -261,19 +268,22 @@ package final class SourceTask: Sendable {
     /// Appends what waits, until that fails or the task is cancelled.
     private func write() async -> ConnectorError {
         var unread: Int = 0
-        var batching = Batching()
-        var appendedAt: Int64 = 0
         while true {
             await bell.wait()
             guard Task.isCancelled || state.withLock({ $0.pending.size > 0 || !$0.pending.mayWait }) else { continue }
-            if batching.isUseful { await gather(afterAppendAt: appendedAt, &batching) }
+            if let bytes: Int = state.withLock({ $0.pending.mayWait && !$0.gathersItself ? $0.pending.size : nil }) {
+                await waitForEpoch(with: bytes) { rest in
+                    await urgency.wait(atMost: rest)
+                    return state.withLock { $0.pending.mayWait ? $0.pending.size : .max }
+                }
+            }
             let pending: Pending = state.withLock { exchange(&$0.pending, with: Pending()) }
             var waiters: [CheckedContinuation<ConnectorError?, Never>] = pending.waiters
             do throws(ConnectorError) {
                 guard !Task.isCancelled else { throw .cancelled }
-                if !pending.appends.isEmpty { appendedAt = MonotonicClock.nanoseconds }
+                if !pending.appends.isEmpty { state.withLock { $0.appendedAt = MonotonicClock.nanoseconds } }
                 unread += try await write(pending)
-                if state.withLock({ !$0.pending.appends.isEmpty }) { batching.noteOverlap() }
+                state.withLock { if !$0.pending.appends.isEmpty { $0.batching.noteOverlap() } }
                 for synced in pending.synced { synced() }
                 for waiter in exchange(&waiters, with: []) { waiter.resume(returning: nil) }
                 guard unread > PositionLog.summaryBytes else { continue }
@@ -290,21 +300,40 @@ package final class SourceTask: Sendable {
         }
     }
 
-    /// Lets a few records wait for more, until the next epoch is due.
-    private func gather(afterAppendAt time: Int64, _ batching: inout Batching) async {
-        let before: Int = state.withLock { $0.pending.size }
+    /// For a source whose batches are costly: lets the `bytes` that it has read wait for more before they become one.
+    /// The thread sleeps meanwhile, so that no single record wakes it.
+    ///
+    /// - Parameter readMore: reads what has come without waiting, and returns how many bytes there are now.
+    package func gather(_ bytes: Int, readMore: () async throws(ConnectorError) -> Int) async throws(ConnectorError) {
+        try await waitForEpoch(with: bytes) { rest async throws(ConnectorError) in
+            // A backlog must not fill the socket's buffer meanwhile.
+            usleep(UInt32(min(rest, .milliseconds(25)) / .microseconds(1)) + 1)
+            return try await readMore()
+        }
+        state.withLock { state in
+            state.gathersItself = true
+            state.appendedAt = MonotonicClock.nanoseconds
+        }
+    }
+
+    /// Lets a few records wait for more, until the next epoch is due. `wait` returns how many bytes there are then.
+    private func waitForEpoch<Failure>(with before: Int, _ wait: (Duration) async throws(Failure) -> Int)
+        async throws(Failure)
+    {
+        guard let time: Int64 = state.withLock({ $0.batching.isUseful ? $0.appendedAt : nil }) else { return }
         var end: Int64 = host.pace.nextEpoch(afterAppendAt: time)
         // It is an estimate until the epoch of the last append has begun. Later epochs must not put it off for ever.
         var isEstimate: Bool = host.pace.nextEpoch(afterAppendAt: 0) < end
         guard MonotonicClock.nanoseconds < end else { return }
+        var bytes = before
         while case let rest = end - MonotonicClock.nanoseconds, rest > 0, !Task.isCancelled {
-            guard state.withLock({ $0.pending.mayWait }) else { return }
-            await urgency.wait(atMost: .nanoseconds(rest))
+            guard bytes < Self.gatheredBytesMax else { return }
+            bytes = try await wait(.nanoseconds(rest))
             if MonotonicClock.nanoseconds >= end, exchange(&isEstimate, with: false) {
                 end = host.pace.nextEpoch(afterAppendAt: time)
             }
         }
-        batching.noteWait(broughtMore: state.withLock { $0.pending.size } > before)
+        state.withLock { [bytes] in $0.batching.noteWait(broughtMore: bytes > before) }
     }
 
     /// Returns what its positions count as.
