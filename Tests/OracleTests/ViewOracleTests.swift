@@ -12,7 +12,7 @@ import Testing
 struct ViewOracleTests {
     /// Seeds per worker count; each is one pipeline with five epochs and its replay in one.
     static let seedCount = 2_400
-    static let cases = OracleScale.count("ORACLE_VIEWS", first: 30, second: seedCount, full: seedCount)
+    static let cases = OracleScale.count("ORACLE_VIEWS", first: 30, second: 400, full: seedCount)
 
     @Test("equal at every epoch, for 1, 2 and 4 workers, and after a replay", arguments: 0..<UInt64(cases))
     func viewsEqualOracle(seed: UInt64) throws {

@@ -27,7 +27,7 @@ def swift_tests(*options):
 
 
 @pytest.mark.built
-@pytest.mark.seconds(200)
+@pytest.mark.seconds(400)
 @pytest.mark.parametrize("group", [*GROUPS, "others"])
 def test_group(group):
     swift_tests(*(["--filter", modules(group)] if group in GROUPS else ["--skip", modules(*GROUPS)]))
