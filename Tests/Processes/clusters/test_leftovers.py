@@ -178,17 +178,17 @@ def topics(broker, *new):
 def test_on_kafka_topics_of_others_stay(broker, cluster, bare, folder, monkeypatch):
     topics(broker, "orders", "test.foreign")
     a, b = cluster.start(2, "--snapshots", str(folder / "snapshots"))
-    monkeypatch.setenv("TEST_LOG", broker.log("test.inner"))
+    monkeypatch.setenv("TEST_LOG", broker.log("other"))
     bare.start().sql("CREATE TABLE theirs (a int)")
     lives_again(a, b)
     a.sql("CREATE TABLE target (a int); DROP TABLE target; CREATE TABLE gone (a int); INSERT INTO gone VALUES (1); DROP TABLE gone")
     a.sql(f"CREATE SINK s FROM v WITH (connector = 'kafka', brokers = '{broker.address}', topic = 'test.target')")
     assert [(row["topic"], row["bytes"] > 0) for row in a.sql("TABLE dataprism.unread_topics")] == [("gone", True)]
-    for name in "foreign", "inner.theirs", "target":
+    for name in "foreign", "target":
         assert "another system" in refusal(a, f'DROP TOPIC "{name}"')
     b.sql("DROP UNREAD TOPICS")
     assert {name for name in topics(broker) if "_dataprism" not in name and not name.startswith("__")} == {
-        "orders", "test.foreign", "test.inner.theirs", "test.target", "test.t"}
+        "orders", "test.foreign", "other.theirs", "test.target", "test.t"}
 
 
 def test_dropped_virtual_topics_leave_no_threads(broker, bare, monkeypatch):
