@@ -12,7 +12,10 @@ from pathlib import Path
 # scripts/setup installs Debian's, so every machine tests with the same one.
 PYTHON: str = "/usr/bin/python3" if Path("/etc/debian_version").exists() else sys.executable
 # pip cannot tell sizes beforehand. These were measured, for the environments of the demos and of `make test`.
-MEGABYTES: dict[str, int] = {".build-pytest": 950, ".build-lint": 110, "kafka-venv": 40, "demo-connectors-venv": 40, "transport-venv": 15}
+MEGABYTES: dict[str, int] = {
+    ".build-pytest": 950, ".build-lint": 110, "kafka-venv": 40, "demo-connectors-venv": 40, "transport-venv": 15, ".build-chdb": 850, ".build-dbt": 130,
+    ".build-sail": 550, ".build-superset": 670, ".build-tickets": 5700, ".build-tools": 720, "bucket-venv": 100, "venv-openapi": 60,
+}
 
 
 def install(folder: str | Path, *packages: str) -> Path:
