@@ -268,6 +268,7 @@ void *realloc(void *block, size_t size) {
 }
 
 void *aligned_alloc(size_t alignment, size_t size) {
+    thread.allocations++;
     void *block = alignment > sizeof(header) || is_admitted(size) ? NULL : memory_overflow(size);
     return block ? block : HEAP.memalign(alignment, size);
 }

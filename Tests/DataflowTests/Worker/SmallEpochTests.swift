@@ -97,12 +97,13 @@ import Testing
         else {
             return print("allocations are not counted, because the engine is not optimised")
         }
+        print("an update allocates \(many.seen.allocations) to \(many.team.allocations) blocks")
         #expect(few == many)
         #if WORKING_BUILD
         print("allocations have no limit here, because this build inlines nothing across modules")
         #else
-        #expect((1...30).contains(many.seen.allocations))
-        #expect(many.team.allocations <= 44)
+        #expect((1...36).contains(many.seen.allocations))
+        #expect(many.team.allocations <= 52)
         #endif
     }
 
