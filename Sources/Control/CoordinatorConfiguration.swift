@@ -11,7 +11,7 @@ package struct CoordinatorConfiguration: Sendable {
     /// The most payload bytes per partition in one epoch, estimated from earlier records.
     package var epochBytesMax: Int64 = 256 << 20
     /// The longest that records wait for more, so that they share an epoch.
-    package var delayMax: Duration = .milliseconds(100)
+    package var delayMax: Duration = .milliseconds(150)
     /// How many bytes an exchange edge may hold before its sender stops reading sources.
     package var edgeBytesMax = 16 << 20
     /// The number of partitions of a stored topic if its table does not set one.

@@ -31,13 +31,16 @@ import Testing
     }
 
     /// Runs ten seconds of epochs that take `cost` microseconds. `end` gets the time and the records that are committed.
-    private func pace(cost: Int64, delayMax: Int64 = 100_000, end: (_ now: Int64, _ shown: Int64) -> Int64) -> (
+    private func pace(
+        cost: Int64, delayMax: Int64 = 250_000, nodes: Int = 1, end: (_ now: Int64, _ shown: Int64) -> Int64
+    ) -> (
         epochs: Int, rests: Int
     ) {
         var limits = EpochClock.Limits(recordsMax: 100_000, bytesMax: 1_000_000, tick: 20_000)
         limits.delayMax = delayMax
         var clock = EpochClock(limits: limits, epoch: 0, frontier: Frontier())
         var now: Int64 = 0
+        clock.nodeCount = nodes
         var epochs = 0
         var rests = 0
         while now < 10_000_000 {
@@ -57,10 +60,12 @@ import Testing
     }
 
     @Test(
-        arguments: [(1_000, 100_000, 1_000), (4_000, 100_000, 500), (1_000, 400_000, 500), (1_000, 0, 10_000)]
-            as [(Int64, Int64, Int)])
-    func frequentChangesArePacedByTheCostOfEpochs(cost: Int64, delayMax: Int64, epochs: Int) {
-        #expect(abs(pace(cost: cost, delayMax: delayMax) { now, _ in now / 500 }.epochs - epochs) <= 15)
+        arguments: [
+            (1_000, 250_000, 1, 1_270), (4_000, 250_000, 1, 450), (1_000, 500_000, 1, 640), (1_000, 0, 1, 10_000),
+            (3_000, 250_000, 3, 250), (3_000, 250_000, 30, 250), (90_000, 250_000, 3, 45),
+        ] as [(Int64, Int64, Int, Int)])
+    func frequentChangesArePacedByTheCostOfEpochs(cost: Int64, delayMax: Int64, nodes: Int, epochs: Int) {
+        #expect(abs(pace(cost: cost, delayMax: delayMax, nodes: nodes) { now, _ in now / 500 }.epochs - epochs) <= 25)
     }
 
     @Test func loneChangesAndBacklogsDoNotWait() {

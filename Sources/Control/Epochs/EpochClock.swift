@@ -8,7 +8,7 @@ package import Log
 /// more input. If only they have input, an epoch begins once per tick. Without input, nothing happens.
 ///
 /// An epoch has a fixed cost. So if small ones keep following each other, the clock rests between them. Their interval
-/// is √(cost × ``Limits/delayMax``): twice the cost buys 1.4 times the wait. See docs/decisions/0067-small-changes.md.
+/// grows with their cost, up to ``Limits/delayMax``. See docs/decisions/0067-small-changes.md.
 package struct EpochClock: Sendable, Equatable {
     package struct Limits: Sendable, Equatable {
         /// The limit for one partition in one epoch.
@@ -70,10 +70,20 @@ package struct EpochClock: Sendable, Equatable {
     /// After a quiet time, so many epochs need not wait.
     private static let burstMax: Int64 = 4
 
+    /// How many nodes run the epochs.
+    package var nodeCount: Int = 1
+
+    /// It grows a little slower than the cost, so a load near the limit still has short epochs. It reaches
+    /// ``Limits/delayMax`` at a cost of 100 ms. In a cluster, each node spends that time. Beyond three, the added cores pay.
+    private var interval: Int64 {
+        let share = min(1, Double(cost) * Double(min(nodeCount, 3)) / 100_000)
+        return Int64((share * share.squareRoot()).squareRoot() * Double(limits.delayMax))
+    }
+
     /// Microseconds from the beginning of the last epoch until the next is due. nil if it is due at once.
     var nextIn: Int64? {
         // Long epochs may never catch up with their times. Then the next one begins when this one ends.
-        let end: Int64 = cost > limits.delayMax / 4 ? max(due, begun + cost) : due
+        let end: Int64 = cost > interval / 2 ? max(due, begun + cost) : due
         return end > begun ? end - begun : nil
     }
 
@@ -129,7 +139,6 @@ package struct EpochClock: Sendable, Equatable {
         epoch += 1
         (frontier, before) = (next, frontier)
         begun = now
-        let interval = Int64((Double(cost) * Double(limits.delayMax)).squareRoot())
         due = min(max(due, now - Self.burstMax * interval), now) + interval
         isRunning = true
         return [.begin(epoch: epoch, frontier: next, limited: limited)]

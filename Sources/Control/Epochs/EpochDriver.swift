@@ -38,6 +38,7 @@ package struct EpochDriver: Sendable {
 
     package let generation: Generation
     private var term: Term = 0
+    private var nodeCount: Int = 1
     private var phase: Phase = .resting
     package private(set) var lane: MainLane
     private var recovery = Recovery()
@@ -95,6 +96,7 @@ package struct EpochDriver: Sendable {
     private mutating func proceed(_ event: Event, _ pass: inout Pass) {
         switch (event, phase) {
         case (.begin(let others), _):
+            nodeCount = others.count + 1
             pass.effects += others.map { .begin($0, after: 0) }
             gather(Dictionary(others.map { ($0, 0) }) { $1 }, until: pass.now + lane.settings.beginLimit, &pass)
         case (.began(let node), .gathering(var missing, let limit)):
@@ -189,7 +191,7 @@ package struct EpochDriver: Sendable {
 
     /// The workers have the state of the last recorded epoch. Epochs and changes follow.
     private mutating func recovered(_ reports: [StepReport], _ pass: inout Pass) {
-        lane.recovered(to: recovery.last)
+        lane.recovered(to: recovery.last, nodeCount: nodeCount)
         pipeline.review(recovery, reports, &lane, &pass)
         lane.isLive = true
         if !lane.isForced { lane.catchUp.check(lane.committed.frontier, &pass) }

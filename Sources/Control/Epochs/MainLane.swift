@@ -99,11 +99,12 @@ package struct MainLane: Sendable {
         install(setup, isNew: true, &pass)
     }
 
-    mutating func recovered(to last: EpochRecord?) {
+    mutating func recovered(to last: EpochRecord?, nodeCount: Int) {
         if let last {
             clock = EpochClock(limits: settings.limits, epoch: last.epoch, frontier: last.frontier)
             committed = EpochDriver.Committed(epoch: last.epoch, frontier: last.frontier, clock: time)
         }
+        clock.nodeCount = nodeCount
         for id in exchange(&recovering, with: []) { activeSince[id] = committed.epoch }
         // Constant rows and aggregates of nothing appear with the first epoch. What was detached leaves with it.
         isForced = !leaving.isEmpty || last == nil && !nodes.isEmpty

@@ -95,7 +95,7 @@ struct NodeFlags: ParsableArguments {
     @Option(
         parsing: .unconditional,
         help: ArgumentHelp(
-            "The longest that frequent small changes wait for more. Higher saves CPU, and 0 never waits (default: 100).",
+            "The longest that frequent small changes wait for more. Higher saves CPU, and 0 never waits (default: 150).",
             valueName: "milliseconds"))
     var maxDelay: Int?
 

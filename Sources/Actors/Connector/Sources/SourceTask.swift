@@ -306,8 +306,8 @@ package final class SourceTask: Sendable {
     /// - Parameter readMore: reads what has come without waiting, and returns how many bytes there are now.
     package func gather(_ bytes: Int, readMore: () async throws(ConnectorError) -> Int) async throws(ConnectorError) {
         try await waitForEpoch(with: bytes) { rest async throws(ConnectorError) in
-            // A backlog must not fill the socket's buffer meanwhile.
-            usleep(UInt32(min(rest, .milliseconds(25)) / .microseconds(1)) + 1)
+            // It waits for no socket. The time is short, so that a backlog cannot fill the source's buffer.
+            _ = try OwnThread.wait(for: -1, atMost: min(rest, .milliseconds(25)))
             return try await readMore()
         }
         state.withLock { state in
