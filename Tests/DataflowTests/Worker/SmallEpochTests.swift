@@ -90,8 +90,8 @@ import Testing
         _ = try costs(besides: 1)
         let few = try costs(besides: 1)
         let many = try costs(besides: 200)
-        #expect(many.seen.operators == 3, "the source, its exchange and the table")
-        #expect(many.team.operators <= 7 && many.team.batches <= 2 && many.team.barriers == 2)
+        #expect(many.seen.operators == 4, "the source, both ends of its exchange and the table")
+        #expect(many.team.operators <= 9 && many.team.batches <= 2 && many.team.barriers == 2)
         let folder = CommandLine.arguments[0].split(separator: "/", omittingEmptySubsequences: false).dropLast()
         guard folder.last != "debug", access(folder.joined(separator: "/") + "/Dataflow.build/unoptimised", F_OK) != 0
         else {
@@ -102,8 +102,8 @@ import Testing
         #if WORKING_BUILD
         print("allocations have no limit here, because this build inlines nothing across modules")
         #else
-        #expect((1...36).contains(many.seen.allocations))
-        #expect(many.team.allocations <= 52)
+        #expect((1...30).contains(many.seen.allocations))
+        #expect(many.team.allocations <= 44)
         #endif
     }
 
@@ -149,7 +149,7 @@ import Testing
         let rig = try Rig()
         try rig.addView(of: WorkerTests.quotient)
         rig.warmUp()
-        #expect(rig.set(team: 1, seen: 1).operators == 4)
+        #expect(rig.set(team: 1, seen: 1).operators == 5)
         rig.set(team: 0, seen: 1)
         rig.set(team: 0, seen: 2)
         #expect(rig.cluster.errors.entries.values.map(\.row[2]) == [.text("(7,0,2,1)")])
