@@ -33,6 +33,8 @@ struct ClusterNode: Sendable {
             connectEdges: { (_) async throws(CallError) in throw CallError(.unavailable, "there is no other node") })
         var configuration = CoordinatorConfiguration(workers: 2, connectors: .standard())
         configuration.viewTime = .ample
+        // Other tests of the process may keep the node from reading the log for a while.
+        configuration.node.life.lease = .max
         configure(&configuration)
         let coordinator = Coordinator(log: log, configuration: configuration, logger: Self.logger, cluster: seat)
         let port = actors.named(MemberPort.name) { coordinator.memberPort(in: $0) }
