@@ -1,5 +1,4 @@
 package import Dataflow
-internal import Glibc
 package import Log
 package import Reading
 internal import Synchronization
