@@ -73,13 +73,6 @@ package enum RowOrder {
         return x < y ? -1 : x > y ? 1 : 0
     }
 
-    /// Whether two rows are both NULL or have the same bytes. For types without a fixed size.
-    package static func isSameText(_ a: Column, _ i: Int, _ b: Column, _ j: Int) -> Bool {
-        let (firstNull, secondNull) = (a.isNull(i), b.isNull(j))
-        if firstNull || secondNull { return firstNull == secondNull }
-        return a.withRaw(i) { x in b.withRaw(j) { compareBytes(ValueBytes.text(x), ValueBytes.text($0)) == 0 } }
-    }
-
     /// Returns −1, 0 or 1 by the bytes. If one is the beginning of the other, it comes first.
     package static func compareBytes(_ a: UnsafeBufferPointer<UInt8>, _ b: UnsafeBufferPointer<UInt8>) -> Int {
         if let x = a.baseAddress, let y = b.baseAddress {
