@@ -18,7 +18,10 @@ final class ShardClock: @unchecked Sendable {
     func begin(epoch: Epoch, forgetBefore: Epoch) {
         self.epoch = epoch
         guard exchange(&self.forgetBefore, with: forgetBefore) != forgetBefore else { return }
-        changed = changed.filter { $0.value.shard?.assumeIsolated { $0.catchUp() } == true }
+        let done: [ObjectIdentifier] = changed.compactMap { id, entry in
+            entry.shard?.assumeIsolated { $0.catchUp() } == true ? nil : id
+        }
+        for id in done { changed[id] = nil }
     }
 
     func note(_ shard: ViewShard) { changed[ObjectIdentifier(shard)] = Weak(shard: shard) }

@@ -26,6 +26,8 @@ package final class CompiledExpression {
     private let callsPlugins: Bool
     /// These rows, while such an operand is evaluated. nil stands for all.
     private var reached: Validity?
+    /// Empty arrays, one for each depth of calls.
+    private var spareArguments: [[Column]] = []
 
     private indirect enum Node {
         case column(Int)
@@ -178,7 +180,12 @@ package final class CompiledExpression {
         case .column(let index): return columns[index]
         case .literal(let literal): return literal.column(count: count)
         case .call(let function, let operands, let known):
-            let arguments = operands.map { evaluate($0, columns, count, &errors) }
+            var arguments: [Column] = spareArguments.popLast() ?? []
+            defer {
+                arguments.removeAll(keepingCapacity: true)
+                spareArguments.append(arguments)
+            }
+            for operand in operands { arguments.append(evaluate(operand, columns, count, &errors)) }
             let before = errors.count
             var validity: Validity? = reached
             if function.isStrict {

@@ -9,6 +9,8 @@ final class ProjectOperator: Operator {
     private let onlyChooses: Bool
     /// Whether the two rows of an update may become the same here.
     private var mayEmptyUpdates: Bool = false
+    /// Empty between two batches.
+    private var output: [Column] = []
     private var clock: (() -> Int64)?
     /// The nanoseconds that each expression has taken. nil unless they are measured.
     private(set) var times: [Int64]?
@@ -32,24 +34,33 @@ final class ProjectOperator: Operator {
     }
 
     private func evaluate(_ delta: Delta, _ failures: inout [RowError]) -> [Column] {
-        if onlyChooses { return chosen.map { delta.columns[$0] } }
+        var columns: [Column] = exchange(&output, with: [])
+        columns.reserveCapacity(expressions.count)
+        if onlyChooses {
+            for index in chosen { columns.append(delta.columns[index]) }
+            return columns
+        }
         var before: Int64 = clock?() ?? 0
-        return expressions.indices.map { place in
+        for place in expressions.indices {
             let column: Column = expressions[place].evaluate(delta.columns, count: delta.count, errors: &failures)
             if computes[place], let now: Int64 = clock?() {
                 times?[place] += now - before
                 before = now
             }
-            return column
+            columns.append(column)
         }
+        return columns
     }
 
     override var needsFlush: Bool { false }
 
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
         var failures: [RowError] = []
-        let columns = evaluate(delta, &failures)
-        let result = Delta(columns: columns, weights: delta.weights, count: delta.count)
+        var result = Delta(columns: evaluate(delta, &failures), weights: delta.weights, count: delta.count)
+        defer {
+            result.columns.removeAll(keepingCapacity: true)
+            output = result.columns
+        }
         if failures.isEmpty {
             // Partial rows may differ in a column that a later error shows.
             guard mayEmptyUpdates, !holdsErrors || isReadWhole else { return emit(result) }

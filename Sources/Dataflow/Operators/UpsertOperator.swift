@@ -14,6 +14,9 @@ final class UpsertOperator: Operator {
     /// Slots touched in this epoch.
     private var touched: [Int32] = []
     private var partial: PartialRows = PartialRows()
+    /// Empty between two flushes.
+    private var keptNumbers: [Int32] = []
+    private var keptWeights: [Int64] = []
     /// Set if queries read the rows. It then decides when replaced rows go.
     weak var reader: TableRows?
     /// Queries read it after its worker has stopped, so it must not change again.
@@ -53,8 +56,9 @@ final class UpsertOperator: Operator {
     func flushedRows(of wanted: EncodedKeys) -> [Int32] {
         var found: [Int32] = Array(repeating: -1, count: wanted.count)
         keys.find(wanted, &found)
-        for (place, slot) in found.enumerated() where slot >= 0 {
-            found[place] = before[Int(slot)] == Self.untouched ? current[Int(slot)] : before[Int(slot)]
+        for place in found.indices where found[place] >= 0 {
+            let slot = Int(found[place])
+            found[place] = before[slot] == Self.untouched ? current[slot] : before[slot]
         }
         return found
     }
@@ -174,8 +178,14 @@ final class UpsertOperator: Operator {
 
     override func flushParts(_ body: ((_ needs: [Need]?) -> Delta) -> Void) {
         // New keys come last, so that batches with nothing else need no weights.
-        var numbers: [Int32] = []
-        var weights: [Int64] = []
+        var numbers: [Int32] = exchange(&keptNumbers, with: [])
+        var weights: [Int64] = exchange(&keptWeights, with: [])
+        defer {
+            numbers.removeAll(keepingCapacity: numbers.capacity <= Delta.rowsMax)
+            weights.removeAll(keepingCapacity: weights.capacity <= Delta.rowsMax)
+            keptNumbers = numbers
+            keptWeights = weights
+        }
         numbers.reserveCapacity(2 * touched.count)
         for slot in touched where before[Int(slot)] >= 0 {
             let (before, now) = (before[Int(slot)], current[Int(slot)])
@@ -193,7 +203,9 @@ final class UpsertOperator: Operator {
             body { needs in
                 var batch: Delta = partial.gather(numbers[piece], of: rows, needs)
                 guard piece.lowerBound < weights.count else { return batch }
-                batch.weights = Column.bigints(piece.map { $0 < weights.count ? weights[$0] : 1 })
+                batch.weights = Column(type: .bigint, count: piece.count) { (out: UnsafeMutableBufferPointer<Int64>) in
+                    for (row, place) in piece.enumerated() { out[row] = place < weights.count ? weights[place] : 1 }
+                }
                 return batch
             }
         }

@@ -35,7 +35,7 @@ package final class Worker {
     let outbox = Outbox()
     package let readers = OperatorReaders()
     let stop = StopFlag()
-    let large = LargeBuffers()
+    let large = LargeBuffers(small: KeptBuffers())
     /// Called before the batches that operators get and between the parts of long work. It may give relations up or ``end()`` the work, but
     /// not change the graph.
     package var pause: (() -> Void)? {

@@ -1,6 +1,7 @@
 extension Column {
     /// The rows at `indices`, in that order. An index may be repeated.
     package func gather(_ indices: UnsafeBufferPointer<Int32>) -> Column {
+        if isUnread(upTo: indices.count) { return prefix(indices.count) }
         let picked = validity.map { validity in
             Validity(count: indices.count) { validity.isValid(Int(indices[$0])) }
         }
@@ -61,10 +62,19 @@ extension Column {
         if columns.count == 1 { return columns[0] }
         let type = columns[0].type
         let count = columns.reduce(0) { $0 + $1.count }
+        if columns.allSatisfy({ $0.isUnread(upTo: count) }) { return columns[0].prefix(count) }
         var validity: Validity?
         if columns.contains(where: { $0.validity != nil }) {
-            let builder = columns.flatMap { column in (0..<column.count).map { !column.isNull($0) } }
-            validity = Validity(count: count) { builder[$0] }
+            validity = Validity(uninitialized: count) { words in
+                words.initialize(repeating: .max)
+                var first = 0
+                for column in columns {
+                    for row in first..<first + column.count where column.isNull(row - first) {
+                        words[row >> 6] &= ~(1 << UInt64(row & 63))
+                    }
+                    first += column.count
+                }
+            }
         }
         let stride = type.storage.stride
         if type.storage != .bytes {
@@ -118,7 +128,7 @@ extension Column {
 
     /// The first `count` rows. They share the same buffers.
     package func prefix(_ count: Int) -> Column {
-        precondition(count <= self.count)
+        precondition(count <= self.count || isUnread(upTo: count))
         let valid = validity.map { Validity(words: $0.words, count: count) }
         return Column(type: type, count: count, validity: valid, values: values, bytes: bytes, wides: wides)
     }

@@ -1,12 +1,14 @@
 /// A block of raw memory that columns share. It is aligned to 16 bytes, and to 64 unless it is small.
 ///
-/// Its creator fills it. Once a ``Column`` holds it, it never changes.
+/// Its creator fills it. While a ``Column`` holds it, it never changes.
 // SAFETY: the memory is written only before the buffer is shared (by the builder that made it) and is
 // immutable from then on, so that threads may read it at once.
-package final class ColumnBuffer: @unchecked Sendable {
+package final class ColumnBuffer: Reusable, @unchecked Sendable {
     package let base: UnsafeMutableRawPointer
-    /// How many bytes are allocated.
-    package let capacity: Int
+    /// How many bytes may be used.
+    @exclusivity(unchecked) package internal(set) var capacity: Int
+    /// In the buffers of an ``UnreadColumn``, for how many rows they suffice. Otherwise 0.
+    @exclusivity(unchecked) var unreadRows: Int = 0
     /// Whose memory it is. nil if it is its own.
     private let owner: AnyObject?
 
@@ -15,8 +17,14 @@ package final class ColumnBuffer: @unchecked Sendable {
         (base, self.capacity, self.owner) = (memory, capacity, owner)
     }
 
-    /// Allocates `capacity` bytes without initialising them.
-    package init(capacity: Int) {
+    /// Has `capacity` bytes that are not initialised.
+    @inline(never)
+    package convenience init(capacity: Int) {
+        let kept: KeptBuffers? = capacity <= KeptBuffers.bytesMax ? LargeBuffers.current?.small : nil
+        self.init(reusing: kept?.take(capacity) ?? ColumnBuffer(allocating: capacity))
+    }
+
+    init(allocating capacity: Int) {
         self.capacity = capacity
         owner = nil
         // The allocator has no fast path for wider alignments.

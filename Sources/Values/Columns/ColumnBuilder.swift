@@ -5,7 +5,7 @@ package final class ColumnBuilder {
     package let type: DataType
     package private(set) var count = 0
     private var capacity = 0
-    private var values = ColumnBuffer(capacity: 0)
+    private var values: ColumnBuffer
     private var bytes: ColumnBuffer?
     private var byteCount = 0
     private var nulls: [UInt64] = []
@@ -15,7 +15,8 @@ package final class ColumnBuilder {
 
     package init(type: DataType, capacity: Int = 0) {
         self.type = type
-        reserve(max(capacity, 16))
+        self.capacity = max(capacity, 16)
+        values = ColumnBuffer(capacity: (self.capacity + (type.storage == .bytes ? 1 : 0)) * type.storage.stride)
         if type.storage == .bytes {
             bytes = ColumnBuffer(capacity: 256)
             values.base.storeBytes(of: 0, as: UInt32.self)
@@ -173,9 +174,8 @@ package final class ColumnBuilder {
         count = 0
         capacity = 0
         byteCount = 0
-        nulls = []
+        nulls.removeAll(keepingCapacity: true)
         hasNulls = false
-        values = ColumnBuffer(capacity: 0)
         reserve(16)
         if type.storage == .bytes {
             bytes = ColumnBuffer(capacity: 256)

@@ -19,7 +19,15 @@ package final class LargeBuffers {
 
     private var entries: [Entry] = []
 
-    package init() {}
+    /// Where small buffers come from while it counts.
+    let small: KeptBuffers?
+
+    package init(small: KeptBuffers? = nil) { self.small = small }
+
+    /// The one that counts on this thread.
+    static var current: LargeBuffers? {
+        pthread_getspecific(key).map { Unmanaged.fromOpaque($0).takeUnretainedValue() }
+    }
 
     /// The bytes of those that still exist.
     package var byteCount: Int { entries.reduce(0) { $0 + ($1.buffer?.capacity ?? 0) } }
@@ -37,8 +45,7 @@ package final class LargeBuffers {
 
     @inline(never)
     package static func note(_ buffer: ColumnBuffer) {
-        guard let pointer = pthread_getspecific(key) else { return }
-        let counter = Unmanaged<LargeBuffers>.fromOpaque(pointer).takeUnretainedValue()
+        guard let counter: LargeBuffers = current else { return }
         counter.entries.removeAll { $0.buffer == nil }
         counter.entries.append(Entry(buffer: buffer))
     }

@@ -48,7 +48,7 @@ import Testing
             var cost = Cost()
             func counted(_ work: () -> Void) {
                 let before = WorkCount.allocations
-                work()
+                workers[0].countingBatches(work)
                 cost.allocations += WorkCount.allocations - before
             }
             for worker in workers { counted { worker.beginEpoch(watermarks: [:], changed: changed) } }
@@ -72,7 +72,9 @@ import Testing
         }
 
         /// Gives all buffers their size.
-        func warmUp() { for number: Int64 in [3, 2, 1, 2, 1] { set(team: number, seen: 0) } }
+        func warmUp() {
+            for number: Int64 in [3] + repeatElement([2, 1], count: 100).joined() { set(team: number, seen: 0) }
+        }
     }
 
     private static func column(_ index: Int) -> Expression { .column(index, type: .bigint) }

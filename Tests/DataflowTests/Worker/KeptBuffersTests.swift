@@ -1,0 +1,31 @@
+import Dataflow
+import Testing
+
+@Suite struct KeptBuffersTests {
+    @Test func aBufferIsUsedAgainOnlyWhenNoColumnHoldsIt() {
+        LargeBuffers(small: KeptBuffers()).counting {
+            var held: [Int64: Column] = [:]
+            for number: Int64 in 0..<3_000 {
+                let column = Column.bigints(Array(repeating: number, count: 1 + Int(number) % 40))
+                if number % 3 == 0 { held[number] = column }
+            }
+            for (number, column) in held {
+                #expect((0..<column.count).allSatisfy { column.datum(at: $0) == .bigint(number) })
+            }
+        }
+    }
+
+    @Test(arguments: [DataType.bigint, .text], [1, 20, 100])
+    func unreadColumnsStayNull(type: DataType, count: Int) {
+        var unread = UnreadColumn(type)
+        let nulls = unread.column(count: 2)
+        let gathered = [Int32](repeating: 1, count: count).withUnsafeBufferPointer { nulls.gather($0) }
+        #expect((gathered.values === nulls.values) == (count < 100))
+        let value: Datum = type == .text ? .text("a") : .bigint(7)
+        let all = Column.concatenating([
+            .concatenating([gathered, gathered]), .repeating(value, type: type, count: 1), nulls,
+        ])
+        let expected: [Datum] = Array(repeating: .null, count: 2 * count) + [value, .null, .null]
+        #expect((0..<all.count).map(all.datum(at:)) == expected)
+    }
+}
