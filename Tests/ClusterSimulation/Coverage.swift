@@ -4,7 +4,7 @@ package enum RareState: Int, Sendable, CaseIterable {
     case staleLeadRefused, leadMoved, leadTookOverAfterSilence
     case assignRefused, recordOfEndedAuthorRefused
     case duplicateJoinRefused, rejoinedAfterRemoval
-    case epochRecordRefused, epochOfEarlierTermAdopted
+    case epochRecordRefused, epochRecordedWithInput, epochOfEarlierTermAdopted
     case suspicionRefuted, deadMemberCameBack, nackMissed, stallNoticed
     case coordinatorYielded, unreportedRemoved
     case drained, leftGracefully

@@ -16,6 +16,8 @@ final class Drive {
     var isLooking = false
     /// An epoch's record that is not known to be durable.
     var record: EpochRecord?
+    /// The next epoch's record, which waits in the log for its input.
+    var offer: EpochRecord?
     /// Calls without an answer, by number.
     var calls: [Int: DriverCall] = [:]
     /// By lane, its last command's number and who has not carried it out.
@@ -53,6 +55,10 @@ final class Drive {
     var generation: Generation { driver.generation }
     var committed: EpochDriver.Committed { driver.committed }
     var isReady: Bool { driver.isCaughtUp }
+
+    func makeOffer(after last: EpochRecord?, _ fold: ControlState) {
+        offer = last.flatMap { driver.record(after: $0, fold) }
+    }
 
     func handle(_ event: EpochDriver.Event, fold: ControlState, now: Instant) -> [EpochDriver.Effect] {
         switch (mutant, event) {

@@ -60,6 +60,8 @@ package enum Remnant: Int, Sendable, CaseIterable {
 /// All that happens to a cluster from outside: a function of the seed.
 package struct Plan: Sendable {
     package var seed: UInt64
+    /// Whether input arrives on the driver's node, so that it shares a commit with its epoch.
+    var sharesSyncs: Bool { seed % 4 >= 2 }
     package var nodes: Int
     /// Microseconds; the first phase, then the second.
     package var safety: Int64 = 120_000_000

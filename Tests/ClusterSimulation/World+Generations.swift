@@ -213,7 +213,9 @@ extension World {
         case .begin(let node, let delay): step(index, .begin(node), in: delay)
         case .open: step(index, .open, in: 500 + logRandom.below(plan.logDelayMost))
         case .look(.none): look(index)
-        case .look: drive.isLooking = true
+        case .look:
+            drive.isLooking = true
+            if plan.sharesSyncs, let fold = machines[index].core?.state { drive.makeOffer(after: ledger.last, fold) }
         case .hurry: if drive.isLooking { look(index) }
         case .fix(let frontier, _): step(index, .event(.fixed(frontier, clock: nil)), in: 10)
         case .record(let record):
@@ -324,7 +326,7 @@ extension World {
         inputs += 100 + changeRandom.below(3_000 as Int64)
         for index in machines.indices where machines[index].isUp && !machines[index].isPaused {
             guard let drive = machines[index].drive else { continue }
-            if drive.isLooking { look(index) }
+            if drive.isLooking { takeInput(index, drive) }
             if drive.isReady, let state = machines[index].core?.state, let change = sinkChange(state, by: drive.own) {
                 sendToLog(.control(change), by: index)
             }
@@ -335,6 +337,21 @@ extension World {
                 sendToLog(.control(change), by: index)
             }
         }
+    }
+
+    /// Wakes a waiting driver. If it has left an offer, the input's commit also records the epoch.
+    private mutating func takeInput(_ index: Int, _ drive: Drive) {
+        guard var record = drive.offer.take(), drive.writer == epochWriter, machines[index].logCuts == 0 else {
+            return look(index)
+        }
+        record.frontier[Self.input] = inputs
+        if !record.follows(ledger.last) { fail("V3", "offered epoch \(record.epoch) does not follow the one before") }
+        ledger.append(record)
+        occurred(.epochRecordedWithInput)
+        drive.isLooking = false
+        var found = EpochDriver.Look(ends: [Self.input: inputs])
+        found.isRecorded = true
+        step(index, .event(.looked(found)), in: 200 + logRandom.below(plan.logDelayMost))
     }
 
     /// A change that the coordinator decides; nil for one that it refuses.
