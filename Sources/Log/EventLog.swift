@@ -155,6 +155,8 @@ package struct PartitionAppend: Sendable {
     package var neededFrom: Int64
     /// If it is there, it takes the place of ``records``, which are empty.
     package private(set) var packed: PackedRecords?
+    /// It is not stored. Only ``RecentBatches`` passes it on.
+    package var parsed: (any ParsedForm)?
 
     /// How many records it has.
     package var count: Int { packed?.count ?? records.count }

@@ -126,11 +126,18 @@ package struct RecordBatch: Sendable, Equatable {
     /// In microseconds since 1970. All records of the batch share it.
     package var appendTime: Int64
     package var records: RecordSet
+    /// Only batches from ``RecentBatches`` have it.
+    package let parsed: (any ParsedForm)?
 
-    package init(firstOffset: Int64, appendTime: Int64, records: RecordSet) {
+    package init(firstOffset: Int64, appendTime: Int64, records: RecordSet, parsed: (any ParsedForm)? = nil) {
         self.firstOffset = firstOffset
         self.appendTime = appendTime
         self.records = records
+        self.parsed = parsed
+    }
+
+    package static func == (a: RecordBatch, b: RecordBatch) -> Bool {
+        a.firstOffset == b.firstOffset && a.appendTime == b.appendTime && a.records == b.records
     }
 
     /// The offset after its last record.

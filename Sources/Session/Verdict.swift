@@ -1,4 +1,4 @@
-internal import Actors
+package import Actors
 package import Coordination
 package import Dataflow
 package import Log
@@ -58,16 +58,18 @@ package struct Verdict: Sendable {
     /// How many problems are listed. All of them are counted.
     package static let problemsMax = 100_000
 
-    package init(_ records: RecordSet, tables: [TableSchema], appendTime: Int64) {
+    package init(_ records: RecordSet, tables: [TableSchema], appendTime: Int64, parsed: ParsedPush? = nil) {
         recordCount = records.count
         tableCount = max(tables.count, 1)
         for (index, table) in tables.enumerated() {
             // A record is not refused if another table of the topic has accepted it.
             if index > 0, refusals.isEmpty, tables.allSatisfy({ $0.lateTime == nil }) { break }
+            let values: RecordValues? = parsed?.table == table.id ? parsed?.values : nil
+            if values != nil, table.eventTime == nil { continue }
             Self.decoders.use(for: records, of: table) {
                 Self.makeDecoder(table)
             } _: {
-                decode(records, as: table, with: $0, isFirst: index == 0, appendTime)
+                decode(records, values, as: table, with: $0, isFirst: index == 0, appendTime)
             }
         }
     }
@@ -90,13 +92,14 @@ package struct Verdict: Sendable {
     }
 
     private mutating func decode(
-        _ records: RecordSet, as table: TableSchema, with decoder: SourceDecoder, isFirst: Bool, _ appendTime: Int64
+        _ records: RecordSet, _ values: RecordValues?, as table: TableSchema, with decoder: SourceDecoder,
+        isFirst: Bool, _ appendTime: Int64
     ) {
         decoder.resume(with: Origins())
         var found: [Int64?] = Array(repeating: nil, count: table.lateTime == nil ? 0 : records.count)
         defer { if table.lateTime != nil { times.append((table, isFirst, found)) } }
         records.forEachBatch(from: 0, appendTime: appendTime) { raw in
-            let batch: SourceBatch = decoder.decode(raw)
+            let batch: SourceBatch = decoder.decode(raw, values: values)
             add(batch.dead, isFirst: isFirst)
             guard let column: Int = table.lateTime?.column else { return }
             // The offset, which is the record's number, follows the partition.

@@ -33,58 +33,56 @@ package final class KeyPlacement {
 
     private static let kept = TableTools<KeyPlacement>()
 
-    /// ``place(_:from:)`` for callers that keep no placement.
-    package static func place(_ records: RecordSet, from first: Int = 0, of schema: TableSchema, partitionCount: Int)
+    /// ``place(_:from:parsed:)`` for callers that keep no placement.
+    package static func place(
+        _ records: RecordSet, from first: Int = 0, parsed: ParsedPush? = nil, of schema: TableSchema,
+        partitionCount: Int
+    )
         -> PlacedRecords
     {
         kept.use(for: records, of: schema) {
             KeyPlacement(schema, partitionCount: partitionCount)
         } _: { placement in
             placement.partitionCount = partitionCount
-            return placement.place(records, from: first)
+            return placement.place(records, from: first, parsed: parsed)
         }
     }
 
     private static func decoder(ofKey schema: TableSchema) -> SourceDecoder {
-        var timeless: TableSchema = schema
-        timeless.eventTime = nil
-        let decoder: SourceDecoder = SourceDecoder(schema: timeless, partition: 0)
-        decoder.needs = timeless.sourceColumns.indices.map { schema.primaryKey.contains($0) ? .whole : .nothing }
+        let decoder = SourceDecoder(timeless: schema)
+        decoder.needs = decoder.schema.sourceColumns.indices.map { schema.primaryKey.contains($0) ? .whole : .nothing }
         return decoder
     }
 
     /// The partition of each record.
-    package func partitions(of records: RecordSet) -> [Int] {
+    package func partitions(of records: RecordSet, parsed: ParsedPush? = nil) -> [Int] {
         guard partitionCount > 1 else { return Array(repeating: 0, count: records.count) }
-        return hashes(of: records).map { Int($0 % UInt64(partitionCount)) }
+        return hashes(of: records, parsed: parsed).map { Int($0 % UInt64(partitionCount)) }
     }
 
     /// The hash of each record's key. 0 if that cannot be read.
-    package func hashes(of records: RecordSet) -> [UInt64] {
+    package func hashes(of records: RecordSet, parsed: ParsedPush? = nil) -> [UInt64] {
         var hashes: [UInt64] = Array(repeating: 0, count: records.count)
         guard records.count > 0 else { return hashes }
-        if hash(records, by: keyDecoder, in: &hashes) < records.count {
+        if let parsed {
+            let keys: EncodedKeys = Self.keys(schema.primaryKey, of: parsed.values.columns)
+            for row in hashes.indices { hashes[row] = keys.hash(at: row) }
+        } else if hash(records, by: keyDecoder, in: &hashes) < records.count {
             _ = hash(records, by: tableDecoder, in: &hashes)
         }
         if let firstKeyDecoder { _ = hash(records, by: firstKeyDecoder, in: &hashes) }
         return hashes
     }
 
+    private static func keys(_ primaryKey: [Int], of columns: [Column]) -> EncodedKeys {
+        let key: [Column] = primaryKey.map { columns[$0] }
+        return KeyEncoder(types: key.map(\.type), equality: .sql).encode(key, count: key[0].count)
+    }
+
     /// Sets the hashes of the records that the decoder accepts. Returns their number.
     private func hash(_ records: RecordSet, by decoder: SourceDecoder, in hashes: inout [UInt64]) -> Int {
-        let batch = records.lengths.withUnsafeBytes { lengths in
-            records.bytes.withUnsafeBytes { bytes -> SourceBatch? in
-                guard let lengthBase = lengths.baseAddress else { return nil }
-                return decoder.decode(
-                    RawRecords(
-                        bytes: bytes.baseAddress ?? lengthBase, lengths: lengthBase, count: records.count,
-                        firstOffset: 0,
-                        appendTime: 0))
-            }
-        }
-        guard let rows = batch?.rows, rows.count > 0 else { return 0 }
-        let key: [Column] = decoder.schema.primaryKey.map { rows.columns[$0] }
-        let encoded = KeyEncoder(types: key.map(\.type), equality: .sql).encode(key, count: rows.count)
+        guard let rows: Delta = decoder.decode(records)?.rows, rows.count > 0 else { return 0 }
+        let encoded: EncodedKeys = Self.keys(decoder.schema.primaryKey, of: rows.columns)
         // The offset, which is the record's number, follows the partition.
         rows.columns[decoder.schema.columns.count + 1].withValues(as: Int64.self) { numbers in
             for row in 0..<rows.count {
@@ -96,8 +94,9 @@ package final class KeyPlacement {
 
     /// The records of each partition, in order, and the index of each record's set. `first` is the place of the first
     /// record in its append, if that is made of several parts. Every partition gets a copy of a truncation.
-    package func place(_ records: RecordSet, from first: Int = 0) -> PlacedRecords {
-        var (records, partitions): (RecordSet, [Int]) = (records, partitions(of: records))
+    package func place(_ records: RecordSet, from first: Int = 0, parsed: ParsedPush? = nil) -> PlacedRecords {
+        var records: RecordSet = records
+        var partitions: [Int] = partitions(of: records, parsed: parsed)
         if records.hasTruncation {
             var own: IndexingIterator<[Int]> = exchange(&partitions, with: []).makeIterator()
             exchange(&records, with: RecordSet()).forEachRecord { key, value in
@@ -120,6 +119,8 @@ package struct PlacedRecords: Sendable {
     package private(set) var sets: [RecordSet] = []
     /// For each record, the index of its partition and set above.
     package private(set) var slots: [UInt16] = []
+    /// Of all records.
+    package var parsed: ParsedPush?
 
     /// Puts all records into one partition.
     package init(_ records: RecordSet, partition: Int) {
@@ -141,6 +142,11 @@ package struct PlacedRecords: Sendable {
     }
 
     package func appends(to topic: String) -> [PartitionAppend] {
-        zip(partitions, sets).map { PartitionAppend(partition: TopicPartition(topic, $0), records: $1) }
+        let parts: [ParsedPush]? = parsed?.split(by: slots, into: sets.count)
+        return sets.indices.map { slot in
+            var append = PartitionAppend(partition: TopicPartition(topic, partitions[slot]), records: sets[slot])
+            append.parsed = parts?[slot]
+            return append
+        }
     }
 }

@@ -46,13 +46,14 @@ final class StoredFeed: SourceFeed {
             if table.schema.lateTime != nil { map = table.known?.map ?? TimeMap(knowsStart: table.known == nil) }
         }
 
-        func decode(_ records: RawRecords, into worker: Worker) {
+        func decode(_ records: RawRecords, parsed: ParsedPush?, into worker: Worker) {
             let began: Int64 = MonotonicClock.nanoseconds
             let isSample: Bool = began >= samplesAt
             decoder.needs = isSample ? nil : worker.needs(of: table.node)
             decoder.addsWatermarks = !decoder.schema.primaryKey.isEmpty && worker.readsRecords(of: table.node)
             map?.begin(at: records.firstOffset, decoder.origins)
-            let batch = decoder.decode(records)
+            let batch: SourceBatch = decoder.decode(
+                records, values: parsed.flatMap { $0.form == form ? $0.values : nil })
             let took: Int64 = MonotonicClock.nanoseconds - began
             // A thread that was held up must not stop the samples for long.
             if isSample { samplesAt = began + min(took * StoredFeed.sampleShare, 2_000_000_000) }
@@ -253,6 +254,7 @@ final class StoredFeed: SourceFeed {
     private func decode(
         _ batch: RecordBatch, first: Int, count: Int, into worker: Worker
     ) -> Int {
+        let push: ParsedPush? = count == batch.records.count ? batch.parsed as? ParsedPush : nil
         var length = 0
         batch.records.lengths.withUnsafeBytes { lengths in
             let lengths = UnsafeRawBufferPointer(rebasing: lengths[(first * 8)...])
@@ -266,7 +268,9 @@ final class StoredFeed: SourceFeed {
                         bytes: base + headBytes, lengths: lengthBase,
                         places: places.isEmpty ? nil : places.baseAddress.map { $0 + first }, count: count,
                         firstOffset: batch.firstOffset + Int64(first), appendTime: batch.appendTime)
-                    for input in inputs where input.start <= position { input.decode(records, into: worker) }
+                    for input in inputs where input.start <= position {
+                        input.decode(records, parsed: push, into: worker)
+                    }
                     for input in inputs {
                         if let rows: Delta = input.reporter?.decode(records).rows {
                             worker.reportErrors(in: rows, source: input.table.node)

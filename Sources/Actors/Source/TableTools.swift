@@ -14,7 +14,7 @@ package final class TableTools<Tool: AnyObject>: Sendable {
 
     private static var tablesMax: Int { 64 }
     /// A tool keeps buffers as large as its last records.
-    private static var recordBytesMax: Int { 16 << 10 }
+    static var recordBytesMax: Int { 16 << 10 }
 
     package init() {}
 

@@ -1,4 +1,4 @@
-internal import Actors
+package import Actors
 package import Log
 
 /// The result of an append: where each record is.
@@ -12,6 +12,8 @@ package struct AppendReceipt: Sendable, Equatable {
     package var isRepeated: Bool
     /// Microseconds since 1970. nil if an earlier request made the append, or if there was nothing to append.
     package var appendTime: Int64?
+    /// The values of all records, if they were parsed on the way.
+    package var parsed: ParsedPush?
 
     package struct Location: Sendable, Hashable, BitwiseCopyable {
         package var partition: Int

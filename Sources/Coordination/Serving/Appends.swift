@@ -126,7 +126,7 @@ package struct AppendRequest: Sendable {
         if let idempotency, let answer = try await storedAnswer(name, idempotency, target) { return answer }
         guard records.count > 0 else { return AppendReceipt(topic: name, tag: target.tag, locations: []) }
         // This runs on the caller's executor, so that large requests do not hold up the coordinator.
-        let placed = target.place(records)
+        let placed = target.place(records, parses: true)
         let stored = idempotency.map { idempotency in
             Idempotency(topic: name, key: idempotency.key, bodyHash: idempotency.bodyHash) { result in
                 AppendAnswer.encode(RecordPlaces(placed, result))
@@ -146,7 +146,8 @@ package struct AppendRequest: Sendable {
             throw CoordinationError(error)
         }
         let locations: [AppendReceipt.Location] = RecordPlaces(placed, result).locations
-        let receipt = AppendReceipt(topic: name, tag: target.tag, locations: locations, appendTime: result.appendTime)
+        var receipt = AppendReceipt(topic: name, tag: target.tag, locations: locations, appendTime: result.appendTime)
+        receipt.parsed = placed.parsed
         await note(receipt.frontier, records.count, of: name, start: start)
         return receipt
     }
@@ -157,6 +158,8 @@ package struct AppendRequest: Sendable {
         var partitionCount: Int
         /// The table whose key decides the partition. nil if the partition is fixed.
         var keyed: TableSchema?
+        /// The topic's first table, if the partition is fixed.
+        var unkeyed: TableSchema?
         var partition: Int
         var requests: [AppendRequest]
         /// Whether requests without an origin go to one partition after the other.
@@ -166,14 +169,25 @@ package struct AppendRequest: Sendable {
         /// See ``AppendReceipt/tag``.
         var tag: String?
 
+        private var hasOrigins: Bool { requests.contains { $0.origin != nil } }
+
         /// `first` is the place of the first record in its append.
-        func place(_ records: RecordSet, from first: Int = 0) -> PlacedRecords {
-            let hasOrigins: Bool = requests.contains { $0.origin != nil }
+        func place(_ records: RecordSet, from first: Int = 0, parses: Bool = false) -> PlacedRecords {
             let named: RecordSet = renaming.map(records.renamed) ?? records
             let records: RecordSet =
                 hasOrigins
                 ? named.marked(only: requests.flatMap { repeatElement($0.origin, count: $0.count) }) : named
-            if let keyed { return KeyPlacement.place(records, from: first, of: keyed, partitionCount: partitionCount) }
+            let parsed: ParsedPush? = parses ? (keyed ?? unkeyed).flatMap { ParsedPush.parse(records, as: $0) } : nil
+            var placed: PlacedRecords =
+                keyed.map {
+                    KeyPlacement.place(records, from: first, parsed: parsed, of: $0, partitionCount: partitionCount)
+                }
+                ?? placeByRequest(records)
+            placed.parsed = parsed
+            return placed
+        }
+
+        private func placeByRequest(_ records: RecordSet) -> PlacedRecords {
             guard spreads || hasOrigins else { return PlacedRecords(records, partition: partition) }
             var next: Int = partition
             let partitions: [Int] = requests.flatMap { request in
@@ -205,6 +219,7 @@ package struct AppendRequest: Sendable {
             target.keyed = table.schema
             return target
         }
+        target.unkeyed = topic.tables.first?.schema
         // Requests that come together make one batch, unless that could make some of them late.
         target.spreads = requests.count > 1 && topic.tables.contains { $0.schema.eventTime != nil }
         target.partition = nextPartition[name] ?? 0

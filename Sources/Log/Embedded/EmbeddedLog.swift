@@ -337,7 +337,7 @@ package final class EmbeddedLog: EventLog {
             try AppendTransaction(connection: connection, now: now()).run(sealed, idempotency, writer, epoch)
         } committed: { [recent] written in
             for (append, place) in zip(appends, written.places) {
-                recent.add(append.records, of: append.partition, at: place)
+                recent.add(append, at: place)
             }
         }.result
     }

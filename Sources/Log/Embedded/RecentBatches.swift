@@ -1,5 +1,10 @@
 import Synchronization
 
+/// What a writer has already made of its records, for a reader in the same process.
+package protocol ParsedForm: AnyObject, Sendable {
+    var byteCount: Int { get }
+}
+
 /// The batches that this process has just committed, until a reader takes them. That spares it reading, checking and
 /// decompressing what was in memory a moment ago.
 ///
@@ -19,9 +24,10 @@ package final class RecentBatches: Sendable {
     private struct Entry {
         let place: BatchCodec.Place
         let records: RecordSet
+        let parsed: (any ParsedForm)?
         let number: Int
 
-        var bytes: Int { records.bytes.capacity + 12 * records.count + 256 }
+        var bytes: Int { records.bytes.capacity + 12 * records.count + (parsed?.byteCount ?? 0) + 256 }
     }
 
     private struct State {
@@ -39,18 +45,18 @@ package final class RecentBatches: Sendable {
     package var addedCount: Int { state.withLock { $0.addedCount } }
 
     /// If the readers are behind, new batches are passed over: the older ones are needed first.
-    func add(_ records: RecordSet, of partition: TopicPartition, at place: BatchCodec.Place) {
+    func add(_ append: PartitionAppend, at place: BatchCodec.Place) {
         state.withLock { state in
             if abs(place.appendTime - state.sweptAt) > Self.ageMax / 2 {
                 state.sweptAt = place.appendTime
                 let old = state.entries.filter { abs(place.appendTime - $0.value.place.appendTime) > Self.ageMax }
                 for start in old.keys { state.remove(start) }
             }
-            let entry = Entry(place: place, records: records, number: state.addedCount)
-            guard records.count > 0, state.bytes + entry.bytes <= Self.bytesMax,
-                !partition.topic.hasPrefix(LogCopy.ownPrefix)
+            let entry = Entry(place: place, records: append.records, parsed: append.parsed, number: state.addedCount)
+            guard append.records.count > 0, state.bytes + entry.bytes <= Self.bytesMax,
+                !append.partition.topic.hasPrefix(LogCopy.ownPrefix)
             else { return }
-            let start = Start(partition: partition, offset: place.firstOffset)
+            let start = Start(partition: append.partition, offset: place.firstOffset)
             state.remove(start)
             state.entries[start] = entry
             state.bytes += entry.bytes
@@ -73,7 +79,9 @@ package final class RecentBatches: Sendable {
                 guard let entry = state.entries[start], entry.number >= first else { break }
                 state.remove(start)
                 batches.append(
-                    RecordBatch(firstOffset: start.offset, appendTime: entry.place.appendTime, records: entry.records))
+                    RecordBatch(
+                        firstOffset: start.offset, appendTime: entry.place.appendTime, records: entry.records,
+                        parsed: entry.parsed))
             }
             return batches
         }

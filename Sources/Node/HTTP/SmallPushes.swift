@@ -116,7 +116,7 @@ final class SmallPushes: Sendable {
         _ tables: [TableSchema], _ foresee: (Verdict) -> Verdict.Outlook
     ) {
         let time: Int64 = receipt.appendTime ?? WallClock.microseconds
-        let all: Verdict = Verdict(records, tables: tables, appendTime: time)
+        let all = Verdict(records, tables: tables, appendTime: time, parsed: receipt.parsed)
         let outlook: Verdict.Outlook = foresee(all)
         var rest: ArraySlice<AppendReceipt.Location> = receipt.locations[...]
         send(

@@ -25,6 +25,18 @@ package struct RawRecords {
     }
 }
 
+/// What a table's parser has made of valid records: one row for each, with all declared columns.
+package struct RecordValues: Sendable {
+    package var columns: [Column]
+    /// See ``SourceDecoder/unknownFields``.
+    package var unknownFields: [String: Int64]
+
+    package init(columns: [Column], unknownFields: [String: Int64]) {
+        self.columns = columns
+        self.unknownFields = unknownFields
+    }
+}
+
 /// The result of decoding a batch for a table. Always, read = applied + late + skewed + malformed + skipped.
 package struct SourceBatch: Sendable {
     /// The accepted records, with the columns ``TableSchema/sourceColumns``. There are weights only if there are

@@ -9,6 +9,7 @@ package final class SourceDecoder {
     package let schema: TableSchema
     package let partition: Int
     private let parser: any RecordParser
+    private let textParser: TextRecordParser?
     /// For the records that former versions of the table have written, oldest first.
     private let eras: [EraReader]
     private let isLenient: Bool
@@ -58,7 +59,7 @@ package final class SourceDecoder {
     package private(set) var quickCount: Int = 0
 
     /// Before the first record: it reads as on a processor without AVX2. Tests compare that too.
-    package func useNarrowVectors() { (parser as? TextRecordParser)?.useNarrowVectors() }
+    package func useNarrowVectors() { textParser?.useNarrowVectors() }
 
     /// The record's copy in a dead letter is cut to this many bytes.
     package static let deadRecordBytesMax = 4096
@@ -89,13 +90,19 @@ package final class SourceDecoder {
         isLenient = schema.rules >= ReadingRules.lenient
         self.explainsSkew = explainsSkew || isLenient
         parser = schema.logForm.parser(for: schema)
+        textParser = parser as? TextRecordParser
         eras = (schema.lineage?.eras ?? []).compactMap { era in
             era.ends?[partition].map { EraReader(era, of: schema, end: $0) }
         }
     }
 
     /// Fields of records that match no column, and how many records had each.
-    package var unknownFields: [String: Int64] { (parser as? TextRecordParser)?.unknownFields ?? [:] }
+    package var unknownFields: [String: Int64] {
+        givenFields.merging(textParser?.unknownFields ?? [:], uniquingKeysWith: +)
+    }
+    /// Those of the records whose values it was given.
+    private var givenFields: [String: Int64] = [:]
+    private static let givenFieldsMax: Int = 32
 
     /// Goes on behind records that it has not seen.
     package func resume(with origins: Origins) { self.origins = origins }
@@ -106,13 +113,15 @@ package final class SourceDecoder {
             ? "the record deletes a row, but the table has no primary key" : "the record has neither key nor value"
     }
 
-    package func decode(_ records: RawRecords) -> SourceBatch {
+    /// - Parameter values: those of just these records, as the table's present version reads them. Then they are only judged.
+    package func decode(_ records: RawRecords, values: RecordValues? = nil) -> SourceBatch {
         let scratch = DecimalScratch.count
         defer { DecimalScratch.release(to: scratch) }
         let dead = DeadLetters(schema.name, partition, records)
         let era: EraReader? = eras.first { records.firstOffset < $0.end }
         let parser: any RecordParser = era?.parser ?? parser
-        parser.begin(appendTime: records.appendTime)
+        let values: RecordValues? = era == nil ? values : nil
+        if values == nil { parser.begin(appendTime: records.appendTime) }
         numbers.removeAll(keepingCapacity: true)
         tombstones.removeAll(keepingCapacity: true)
         let total = findMarks(records)
@@ -123,7 +132,8 @@ package final class SourceDecoder {
         var hasTombstones = false
         var index: Int = 0
         (originsBefore, passed) = (origins, (0, 0))
-        while true {
+        if let values { take(values, count: records.count) }
+        while values == nil {
             let taken: Int = isQuick ? parser.addOrdinary(records, from: index, size: total, position: &position) : 0
             numbers.append(contentsOf: Int32(index)..<Int32(index + taken))
             tombstones.append(contentsOf: repeatElement(false, count: taken))
@@ -190,7 +200,7 @@ package final class SourceDecoder {
                 hasTombstones = hasTombstones || isTombstone
             }
         }
-        var columns = parser.finish()
+        var columns: [Column] = values?.columns ?? parser.finish()
         if !bases.isEmpty { keeping += weightsOfBases() }
         if let era { convert(&columns, &keeping, by: era, records, dead) }
         let parsed = numbers.count
@@ -219,6 +229,15 @@ package final class SourceDecoder {
             applied: rows.count + truncations.count, late: dead.late, skewed: dead.skewed,
             malformed: malformed + dead.withoutEventTime, skipped: skipped,
             parts: truncations.isEmpty ? nil : parts(of: rows, between: truncations, records))
+    }
+
+    private func take(_ values: RecordValues, count: Int) {
+        numbers.append(contentsOf: 0..<Int32(count))
+        tombstones.append(contentsOf: repeatElement(false, count: count))
+        for (name, records) in values.unknownFields
+        where givenFields.count < Self.givenFieldsMax || givenFields[name] != nil {
+            givenFields[name, default: 0] += records
+        }
     }
 
     /// Makes the parsed rows those of the table, and leaves out those that do not fit.
@@ -469,7 +488,7 @@ package final class SourceDecoder {
 /// For the archive, which keeps the values of records, so that they are parsed once.
 extension SourceDecoder {
     /// From now on, a value of jsonb may be its text. Its first byte tells.
-    package func keepDocumentsAsWritten() { (parser as? TextRecordParser)?.keepDocumentsAsWritten() }
+    package func keepDocumentsAsWritten() { textParser?.keepDocumentsAsWritten() }
 
     package func admits(anyOf offsets: Range<Int64>) -> Bool { amendments?.admits(anyOf: offsets) == true }
 

@@ -135,3 +135,24 @@ def test_names_that_look_like_values_are_a_header(node):
         answer = json.loads(node.request("POST", f"/topics/t{number}/records", text.encode(), {"Content-Type": "text/csv"})[2])
         names = ", ".join(column.split()[0] for column in columns.split(", "))
         assert node.sql(f"SELECT concat_ws(' ', {names}) AS line FROM t{number}", after=answer["token"]) == [{"line": expected}], text
+
+
+def test_small_pushes_have_the_rows_that_a_replay_of_their_records_finds(node):
+    """Workers get a small push's values from the thread that has parsed it. A replay parses the stored bytes."""
+    node.deploy("""
+        CREATE TABLE plain (id bigint, name text DEFAULT 'none');
+        CREATE TABLE keyed (id bigint PRIMARY KEY, name char(5));
+        CREATE TABLE stamped (id bigint, name text, at timestamptz DEFAULT now());
+        CREATE TABLE other (name varchar(2), id text) WITH (topic = 'plain');""")
+    tables = ["plain", "keyed", "stamped", "other"]
+    for table in tables:
+        node.sql(f"CREATE MATERIALIZED VIEW live_{table} AS SELECT * FROM {table}")
+    for table in tables[:3]:
+        # The large push is placed by a parser of keys alone.
+        for count in (300, 1, 2, 20):
+            node.append(table, [{"id": number} | ({"name": str(count)} if number % 3 else {}) for number in range(count)])
+        node.sql(f"INSERT INTO {table} (id) VALUES (-1)")
+        until("the last row", lambda table=table: node.sql(f"SELECT id FROM live_{table} WHERE id = -1"))
+    for table in tables:
+        assert node.sql(f"SELECT * FROM live_{table} t ORDER BY t::text") == node.sql(f"SELECT * FROM {table} t ORDER BY t::text")
+    assert len(node.sql("SELECT id FROM live_keyed WHERE name = '20'")) == 13

@@ -74,7 +74,9 @@ struct RecordRoutes {
         } catch {
             throw Failure(error)
         }
-        var verdict = Verdict(ingest.records, tables: tables, appendTime: receipt.appendTime ?? WallClock.microseconds)
+        var verdict = Verdict(
+            ingest.records, tables: tables, appendTime: receipt.appendTime ?? WallClock.microseconds,
+            parsed: receipt.parsed)
         let outlook: Verdict.Outlook = verdict.outlook(coordinator.lateForecast, receipt, requests)
         var notice: JSON = [:]
         if isJudged {

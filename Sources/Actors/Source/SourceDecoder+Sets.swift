@@ -1,10 +1,10 @@
-internal import Dataflow
-internal import Log
-internal import Reading
+package import Dataflow
+package import Log
+package import Reading
 
 extension SourceDecoder {
     /// For objects with these fields.
-    convenience init(ofJSON columns: [ColumnSchema]) {
+    package convenience init(ofJSON columns: [ColumnSchema]) {
         self.init(
             schema: TableSchema(
                 name: "", topic: "", columns: columns, format: .json, connector: "", rules: ReadingRules.newest),
@@ -12,27 +12,27 @@ extension SourceDecoder {
     }
 
     /// For a table's input as it is now, whatever its times are.
-    convenience init(timeless table: TableSchema) {
+    package convenience init(timeless table: TableSchema) {
         var schema: TableSchema = table.present
         schema.eventTime = nil
         self.init(schema: schema, partition: 0)
     }
 
     /// Each row has its record's number as its offset. nil for no records.
-    func decode(_ records: RecordSet) -> SourceBatch? {
+    package func decode(_ records: RecordSet, values: RecordValues? = nil) -> SourceBatch? {
         records.lengths.withUnsafeBytes { lengths in
             records.bytes.withUnsafeBytes { bytes in
                 guard records.count > 0, let sizes: UnsafeRawPointer = lengths.baseAddress else { return nil }
                 return decode(
                     RawRecords(
                         bytes: bytes.baseAddress ?? sizes, lengths: sizes, count: records.count, firstOffset: 0,
-                        appendTime: 0))
+                        appendTime: 0), values: values)
             }
         }
     }
 
     /// The first columns of the rows that it accepts, with the weights that an upsert table gets.
-    func rows(of records: RecordSet, columns: Int) -> [Delta] {
+    package func rows(of records: RecordSet, columns: Int) -> [Delta] {
         guard let batch: SourceBatch = decode(records) else { return [] }
         return (batch.parts ?? [batch.rows]).filter { $0.count > 0 }.map {
             Delta(columns: Array($0.columns.prefix(columns)), weights: $0.weights, count: $0.count)
