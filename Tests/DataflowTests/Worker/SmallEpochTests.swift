@@ -104,8 +104,8 @@ import Testing
         #if WORKING_BUILD
         print("allocations have no limit here, because this build inlines nothing across modules")
         #else
-        #expect((1...30).contains(many.seen.allocations))
-        #expect(many.team.allocations <= 44)
+        #expect((1...24).contains(many.seen.allocations))
+        #expect(many.team.allocations <= 30)
         #endif
     }
 
