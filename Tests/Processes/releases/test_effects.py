@@ -218,3 +218,12 @@ def test_each_step_changes_what_its_plan_said(bare: Bare, folder: Path, seed: in
             assert observed(admin) == world and all(row in present for row in rows if row["id"] in team.ids)
         for sink in team.parts["sinks"]:
             until(f"the rows of {sink}", lambda sink=sink, team=team: written(folder / sink) == team.ids)
+
+
+def test_a_rollback_keeps_a_renamed_field_in_any_letter_case(bare: Bare) -> None:
+    bare.start().sql("CREATE TABLE people (id int PRIMARY KEY, email text)")
+    bare.sql("ALTER TABLE people RENAME email TO mail")
+    pushed = bare.append("people", [{"id": 1, "mail": "a"}, {"id": 2, "Mail": "b"}, {"id": 3, "mail": "c", "MAIL": "other"}])
+    assert [row["mail"] for row in bare.sql("TABLE people ORDER BY id", after=pushed["token"])] == ["a", "b", "c"]
+    bare.command("release", "rollback")
+    assert [row["email"] for row in bare.sql("TABLE people ORDER BY id")] == ["a", "b", "c"]

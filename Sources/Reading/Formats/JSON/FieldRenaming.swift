@@ -2,6 +2,8 @@
 package struct FieldRenaming: Sendable {
     /// As they stand between quotes: the present names, and the former ones.
     private var names: [[UInt8]: [UInt8]] = [:]
+    /// The present names that may also come in another letter case, by their lower case.
+    private var looseNames: [[UInt8]: [UInt8]] = [:]
 
     /// nil if the table has renamed no column whose former name it still reads.
     package init?(_ table: TableSchema) {
@@ -12,8 +14,22 @@ package struct FieldRenaming: Sendable {
         }
         for (old, new) in table.lineage?.renamed ?? [:] where table.lineage?.fields.aliases[old] == new {
             names[written(new)] = written(old)
+            let lower: [UInt8] = Self.lowercased(written(new))
+            let isUnique: Bool = table.columns.count { Self.lowercased(written($0.name)) == lower } == 1
+            if isUnique, table.rules >= ReadingRules.lenient { looseNames[lower] = written(new) }
         }
         if names.isEmpty { return nil }
+    }
+
+    private static func lowercased(_ name: some Sequence<UInt8>) -> [UInt8] {
+        name.map { (UInt8(ascii: "A")...UInt8(ascii: "Z")).contains($0) ? $0 | 0x20 : $0 }
+    }
+
+    /// A field with the exact name counts before one in another letter case.
+    private func formerName(of name: [UInt8], among fields: JSONFields) -> [UInt8]? {
+        if let former: [UInt8] = names[name] { return former }
+        guard let exact: [UInt8] = looseNames[Self.lowercased(name)] else { return nil }
+        return fields.fields.contains { $0.name.elementsEqual(exact) } ? nil : names[exact]
     }
 
     /// nil if the record stays as it is.
@@ -23,11 +39,19 @@ package struct FieldRenaming: Sendable {
         guard fields.read(object), let base: UnsafeRawPointer = record.baseAddress else { return nil }
         var (text, done): ([UInt8], Int) = ([], 0)
         for field in fields.fields {
-            guard let former: [UInt8] = names[Array(field.name)], let start = field.name.baseAddress,
+            guard let former: [UInt8] = formerName(of: Array(field.name), among: fields),
+                let start = field.name.baseAddress,
                 !fields.fields.contains(where: { $0.name.elementsEqual(former) })
             else { continue }
             text += record[done..<start - base]
             text += former
+            let lower: [UInt8] = Self.lowercased(field.name)
+            if fields.fields.contains(where: {
+                $0.name.count == lower.count && !$0.name.elementsEqual(field.name) && Self.lowercased($0.name) == lower
+            }) {
+                // Only the exact name decides between them, so the field comes under both names.
+                text += [Array("\":".utf8), Array(field.value), Array(",\"".utf8), Array(field.name)].joined()
+            }
             done = start - base + field.name.count
         }
         return done == 0 ? nil : text + record[done...]
