@@ -39,7 +39,7 @@ struct MovedOffsetsTests {
         EpochRecord(epoch: Epoch(Int64(epoch)), frontier: frontier, controlVersion: 1, generation: 1, term: 1)
     }
 
-    @Test(arguments: 0..<5)
+    @Test(arguments: 0..<TestTier.size(1, 5))
     func aFrontierIsItsOffsets(seed: Int) {
         var history = History(seed: UInt64(seed))
         var (before, plainBefore) = (Frontier(), history.plain)

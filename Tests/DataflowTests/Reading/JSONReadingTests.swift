@@ -29,7 +29,8 @@ import Dataflow
         func number(_ most: Int) -> String { rng.pick(["", "", "-"]) + digits(most) }
         let plain = #""x":1,"c0":1,"c1":1,"c2":1,"c3":1,"c4":"a","c5":1700000000000}"#
         var lines: [String] = []
-        for _ in 0..<3000 {
+        let count = TestTier.size(600, 3000)
+        for _ in 0..<count {
             let time = rng.pick([number(16), #""2026-02-2\#(digits(1))T10:00:00.5Z""#])
             var line = Array(
                 #""x":\#(number(3)),"c0": \#(number(5)),"c1":\#(number(20)),"c2":\#(number(9)).\#(digits(9)), "c3":\#(number(4)).\#(digits(3)),"c4":"a}b","c5":\#(time)}"#
@@ -41,7 +42,7 @@ import Dataflow
         let general = try table.read(lines.map { "{\t" + $0 + "\n" }.joined())
         #expect(zip(flat.rows, general.rows).first { $0 != $1 } == nil)
         #expect(flat.rows.count == general.rows.count && flat.refused.count == general.refused.count)
-        #expect(flat.rows.count > 3500 && flat.refused.count > 500)
+        #expect(flat.rows.count > count + count / 6 && flat.refused.count > count / 6)
     }
 
     @Test func aFieldMatchesWhateverItsCaseIfOnlyOneDoes() throws {

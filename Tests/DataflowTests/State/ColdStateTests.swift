@@ -29,13 +29,13 @@ struct ColdStateTests {
     }
 
     @Test("each operator gives the rows and errors that it gives in memory", arguments: StateCases.all)
-    func operators(item: StateCases.Case) throws { try compare(item, epochs: 6, size: 100) }
+    func operators(item: StateCases.Case) throws { try compare(item, epochs: 6, size: TestTier.size(50, 100)) }
 
     @Test(
         "the same with memory for hot keys", arguments: StateCases.all, [1 << 20, 64 << 20].prefix(TestTier.size(1, 2)))
     func hotKeys(item: StateCases.Case, memory: Int) throws {
         let disk = ColdDisk(folder: "/tmp", memoryMax: memory, diskMax: .max / 2) { preconditionFailure("\($0)") }
-        try compare(item, epochs: 10, size: 60, disk: disk)
+        try compare(item, epochs: TestTier.size(5, 10), size: 60, disk: disk)
     }
 
     private func pairs(_ deltas: [Delta]) -> [Int64: Int64] {

@@ -24,7 +24,7 @@ import Testing
         return if case .index(let scan) = RowAccess(fragment, key: []).path { scan } else { nil }
     }
 
-    @Test(arguments: DataType.allCases.enumerated().map { ($0, $1) })
+    @Test(arguments: DataType.allCases.enumerated().filter { TestTier.isSecond || $0.offset % 5 == 2 }.map { ($0, $1) })
     func hasTheOrderOfOneThatGotItsRowsSingly(seed: Int, type: DataType) throws {
         var rng: EngineRandom = EngineRandom(seed: UInt64(seed))
         let types: [DataType] = [type, [.text, .bigint, .numeric, .uuid][seed % 4], .bigint]
