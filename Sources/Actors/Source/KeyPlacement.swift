@@ -119,7 +119,7 @@ package struct PlacedRecords: Sendable {
     package private(set) var sets: [RecordSet] = []
     /// For each record, the index of its partition and set above.
     package private(set) var slots: [UInt16] = []
-    /// Of all records.
+    /// The values of all records, if they were parsed.
     package var parsed: ParsedPush?
 
     /// Puts all records into one partition.

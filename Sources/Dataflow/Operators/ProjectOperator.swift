@@ -9,7 +9,7 @@ final class ProjectOperator: Operator {
     private let onlyChooses: Bool
     /// Whether the two rows of an update may become the same here.
     private var mayEmptyUpdates: Bool = false
-    /// Empty between two batches.
+    /// The array for the next batch's columns. It is empty, but keeps its room.
     private var output: [Column] = []
     private var clock: (() -> Int64)?
     /// The nanoseconds that each expression has taken. nil unless they are measured.

@@ -14,7 +14,7 @@ final class UpsertOperator: Operator {
     /// Slots touched in this epoch.
     private var touched: [Int32] = []
     private var partial: PartialRows = PartialRows()
-    /// Empty between two flushes.
+    /// The arrays for the next flush. They are empty, but keep their room.
     private var keptNumbers: [Int32] = []
     private var keptWeights: [Int64] = []
     /// Set if queries read the rows. It then decides when replaced rows go.

@@ -1,8 +1,8 @@
 /// A block of raw memory that columns share. It is aligned to 16 bytes, and to 64 unless it is small.
 ///
 /// Its creator fills it. While a ``Column`` holds it, it never changes.
-// SAFETY: the memory is written only before the buffer is shared (by the builder that made it) and is
-// immutable from then on, so that threads may read it at once.
+// SAFETY: only its creator writes the memory and the properties, before the buffer is shared. So threads may read it at
+// once. `KeptBuffers` hands it to the next creator only when nobody else has a reference.
 package final class ColumnBuffer: Reusable, @unchecked Sendable {
     package let base: UnsafeMutableRawPointer
     /// How many bytes may be used.

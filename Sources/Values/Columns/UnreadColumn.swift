@@ -6,7 +6,7 @@ package struct UnreadColumn {
 
     package mutating func column(count: Int) -> Column {
         if nulls.count < count {
-            // With room for small batches that are joined.
+            // The buffers have room for small batches that are joined.
             nulls = Column(nulls: max(count, 32), of: nulls.type)
             nulls.values.unreadRows = nulls.count
             nulls.validity?.words.unreadRows = nulls.count
