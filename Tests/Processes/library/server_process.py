@@ -1,5 +1,6 @@
 """The process of a database's server, which a test can crash, and put back to a copy of its files."""
 
+import math
 import shutil
 import signal
 import subprocess
@@ -20,7 +21,8 @@ class ServerProcess:
 
     def start(self) -> None:
         self.process = subprocess.Popen(self.command, **self.options)
-        until("the database's server", self.is_ready)
+        # A server in Java can take minutes on a busy machine. The test's own limit ends the wait.
+        until("the database's server", self.is_ready, math.inf)
 
     def kill(self) -> None:
         self.process.send_signal(self.ending)

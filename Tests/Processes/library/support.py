@@ -27,7 +27,7 @@ def seeds(count: int) -> range:
     return range(SEED * count, (SEED + 1) * count)
 
 
-def until(what: str, test: Callable[[], Found]) -> Found:
+def until(what: str, test: Callable[[], Found], seconds: float = PATIENCE_SECONDS) -> Found:
     """The one way to wait: asks until `test` returns something true, and returns that.
 
     A node that does not answer, or refuses, is asked again. Tests never sleep. It asks less and less often,
@@ -35,7 +35,7 @@ def until(what: str, test: Callable[[], Found]) -> Found:
     """
     __tracebackhide__ = True
     try:
-        return cluster.until(what, PATIENCE_SECONDS, test)
+        return cluster.until(what, seconds, test)
     except SystemExit as failure:
         reason = str(failure).removeprefix("cluster: ")
     pytest.fail(reason)
