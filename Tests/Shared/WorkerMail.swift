@@ -20,7 +20,7 @@ struct WorkerMail {
     func senders(to receiver: Int) -> [Int] { (0..<count).filter { !queues[$0 * count + receiver].isEmpty } }
 
     mutating func collect(from worker: Worker) {
-        for outbound in worker.takeOutbox() {
+        worker.drainOutbox { outbound in
             precondition(outbound.target != worker.index, "a worker sent rows to itself")
             for target in 0..<count where [target, OutboundMessage.everyone].contains(outbound.target) {
                 queues[worker.index * count + target].append(outbound.message)

@@ -464,7 +464,8 @@ final class Lane {
     /// Sends the worker's rows for others, one batch of messages per receiver. Unless `isWhole`, a few rows wait for
     /// more.
     func flush(isWhole: Bool) {
-        for var entry in worker.takeOutbox() {
+        worker.drainOutbox { given in
+            var entry: OutboundMessage = given
             if case .rows(let edge, let delta) = entry.message, let kept: Delta = cold.outbound?.keep(delta) {
                 entry.message = .rows(edge: edge, kept)
             }
@@ -472,9 +473,11 @@ final class Lane {
             waiting.append(entry)
         }
         guard !waiting.isEmpty, isWhole || waitingBytes >= Self.sentBytesMin else { return }
-        let outbox = waiting
-        (waiting, waitingBytes) = ([], 0)
+        var outbox: [OutboundMessage] = exchange(&waiting, with: [])
+        waitingBytes = 0
         fabric.send(outbox, lane: id, step: step, from: index)
+        outbox.removeAll(keepingCapacity: true)
+        if waiting.isEmpty { waiting = outbox }
     }
 
     func finish(_ plan: StepPlan) -> StepReport {

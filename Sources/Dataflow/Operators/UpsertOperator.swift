@@ -17,6 +17,8 @@ final class UpsertOperator: Operator {
     /// The arrays for the next flush. They are empty, but keep their room.
     private var keptNumbers: [Int32] = []
     private var keptWeights: [Int64] = []
+    /// One that the reader has forgotten. Its arrays are used again.
+    var spentChange: TableRows.Change?
     /// Set if queries read the rows. It then decides when replaced rows go.
     weak var reader: TableRows?
     /// Queries read it after its worker has stopped, so it must not change again.
@@ -209,19 +211,23 @@ final class UpsertOperator: Operator {
                 return batch
             }
         }
-        var (added, removed, hashes): ([Int32], [Int32], [UInt64]) = ([], [], [])
+        var change: TableRows.Change = spentChange.take() ?? TableRows.Change()
+        change.added.removeAll(keepingCapacity: true)
+        change.removed.removeAll(keepingCapacity: true)
+        change.hashes.removeAll(keepingCapacity: true)
         for slot in touched {
             let (before, now) = (exchange(&self.before[Int(slot)], with: Self.untouched), current[Int(slot)])
-            if now >= 0, now != before { added.append(now) }
+            if now >= 0, now != before { change.added.append(now) }
             if before >= 0, before != now {
-                removed.append(before)
-                hashes.append(keys.hash(of: slot))
+                change.removed.append(before)
+                change.hashes.append(keys.hash(of: slot))
             }
             if now < 0 { keys.remove(slot) }
         }
         touched.removeAll(keepingCapacity: true)
-        guard let reader else { return rows.remove(all: removed) }
-        if !added.isEmpty || !removed.isEmpty { reader.note(added: added, removed: removed, hashes: hashes) }
+        guard let reader else { return rows.remove(all: change.removed) }
+        guard !change.added.isEmpty || !change.removed.isEmpty else { return }
+        reader.note(added: change.added, removed: change.removed, hashes: change.hashes)
     }
 
     /// Between two epochs: the next one emits all rows as new ones.

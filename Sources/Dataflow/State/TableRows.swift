@@ -38,12 +38,12 @@ package final class TableRows: ShardRows {
         var changed: Int64 = .min
     }
 
-    private struct Change {
-        var epoch: Int64
-        var added: [Int32]
-        var removed: [Int32]
+    struct Change {
+        var epoch: Int64 = 0
+        var added: [Int32] = []
+        var removed: [Int32] = []
         /// Of the keys of the removed rows.
-        var hashes: [UInt64]
+        var hashes: [UInt64] = []
     }
 
     init(_ upsert: UpsertOperator) {
@@ -120,6 +120,7 @@ package final class TableRows: ShardRows {
             store.remove(all: change.removed)
             indexes.remove(change.removed)
         }
+        if count > 0, history[0].added.capacity + history[0].removed.capacity <= 512 { upsert.spentChange = history[0] }
         history.removeFirst(count)
     }
 

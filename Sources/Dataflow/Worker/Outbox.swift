@@ -20,17 +20,30 @@ final class Outbox {
     }
 
     func sendBarrier(next: Int) {
-        for number in exchanges?.takeStage() ?? [nextBarrier] {
-            let message = ExchangeMessage.barrier(number, next: exchanges == nil ? next : ExchangeMessage.lastStage)
-            messages.append(OutboundMessage(target: OutboundMessage.everyone, message: message, barrier: number))
+        if let numbers: [Int] = exchanges?.takeStage() {
+            for number in numbers { sendBarrier(number, next: ExchangeMessage.lastStage) }
+        } else {
+            sendBarrier(nextBarrier, next: next)
         }
         nextBarrier += 1
+    }
+
+    private func sendBarrier(_ number: Int, next: Int) {
+        messages.append(
+            OutboundMessage(target: OutboundMessage.everyone, message: .barrier(number, next: next), barrier: number))
     }
 
     /// All workers have reached a barrier. Returns the stage up to which this one may go on, or nil if it must wait for more.
     func pass(next: Int) -> Int? { exchanges == nil ? next : exchanges?.pass() }
 
-    func take() -> [OutboundMessage] { exchange(&messages, with: []) }
+    /// `body` may add messages. They wait for the next call.
+    func drain(_ body: (OutboundMessage) -> Void) {
+        guard !messages.isEmpty else { return }
+        var taken: [OutboundMessage] = exchange(&messages, with: [])
+        taken.forEach(body)
+        taken.removeAll(keepingCapacity: true)
+        if messages.isEmpty { messages = taken }
+    }
 }
 
 /// The barriers that workers of wire version 11 wait for: one for each exchange that an epoch could reach, numbered by

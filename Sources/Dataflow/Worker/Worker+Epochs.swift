@@ -20,7 +20,8 @@ extension Worker {
         let moved: [RelationID] = watermarks.compactMap { lastWatermarks[$0.key] == $0.value ? nil : $0.key }
         lastWatermarks = watermarks
         lastClock = clock
-        let fed: [Node] = changed?.compactMap { nodes[$0] } ?? []
+        for id in changed ?? [] { if let node: Node = nodes[id] { fed.append(node) } }
+        defer { fed.removeAll(keepingCapacity: true) }
         var meets = changed == nil || !triggers.due.isEmpty
         var started: [Node] = triggers.take(clock: clock)
         if hasStages {
@@ -31,9 +32,11 @@ extension Worker {
             outbox.begin(ExchangeBarriers(behind: workerCount > 1 ? first : []))
         }
         for table in moved { started += triggers.expiring[table] ?? [] }
-        schedule.origins = changed == nil || !hasStages ? .max : [fed, started].joined().reduce(0) { $0 | $1.origins }
+        fed += started
+        schedule.origins = changed == nil || !hasStages ? .max : fed.reduce(0) { $0 | $1.origins }
         started += triggers.watchers(reachedFrom: schedule.origins) { sources[$0].flatMap { nodes[$0] } }
-        for node in [fed, started].joined() {
+        fed += started
+        for node in fed {
             schedule.origins |= node.origins
             if node.feedsExchange || node.role == .exchange { meets = true }
         }
@@ -117,8 +120,8 @@ extension Worker {
         return nodes[edge]?.rank ?? 0 > node.rank
     }
 
-    /// Returns the messages for other workers, in order, and empties the outbox.
-    package func takeOutbox() -> [OutboundMessage] { outbox.take() }
+    /// Passes on the messages for other workers, in order, and empties the outbox.
+    package func drainOutbox(_ body: (OutboundMessage) -> Void) { outbox.drain(body) }
 
     /// Flushes the operators up to the end of a stage. Then it sends a barrier, or ends the epoch.
     private func flush(through stage: Int) {

@@ -33,6 +33,8 @@ package final class Worker {
     private var addedCount: Int = 0
     private var originCount: Int = 0
     let outbox = Outbox()
+    /// The nodes at which an epoch begins. Otherwise it is empty, but keeps its room.
+    var fed: [Node] = []
     package let readers = OperatorReaders()
     let stop = StopFlag()
     let large = LargeBuffers(small: KeptBuffers())

@@ -56,7 +56,9 @@ import Testing
             for worker in workers { counted { worker.finishSources() } }
             while !workers[0].isEpochComplete {
                 var next = Int.max
-                for sent in workers.flatMap({ $0.takeOutbox() }) {
+                var mail: [OutboundMessage] = []
+                for worker in workers { worker.drainOutbox { mail.append($0) } }
+                for sent in mail {
                     if case .barrier(_, let stage) = sent.message {
                         next = min(next, stage)
                     } else {
