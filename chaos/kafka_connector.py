@@ -129,12 +129,6 @@ def main():
             handle.write(PIPELINE.format(brokers=broker.address, prefix=prefix))
         node = Node(os.path.join(folder, "data"), path).start()
         people, count, places = {}, 0, {}
-        try:
-            node.sql(f"CREATE SOURCE lost (id bigint) WITH (connector = 'kafka', brokers = '{broker.address}', topic = '{prefix}names_out', storage = 'virtual')")
-            sys.exit("kafka_connector: a virtual source reads a topic that deletes records")
-        except Refused as error:
-            if "retention.ms=" not in str(error):
-                raise
         for key, body in [("a", b"not JSON"), ("b", b"{}"), ("a", b"\"newer\""), ("c", b""), ("b", None)]:
             producer.produce(prefix + "notes", key=key, value=body)
         for batch in range(4):

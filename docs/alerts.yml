@@ -46,6 +46,13 @@ groups:
         annotations:
           summary: "The settings of a topic in Kafka can lose records of the log. The status of {{ $labels.instance }} says which."
 
+      - alert: DataprismRecordsExpiring
+        expr: dataprism_records_expiring == 1
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "Kafka will soon delete records that no snapshot covers. The status of {{ $labels.instance }} says why."
+
       - alert: DataprismArchiveFails
         expr: dataprism_archive_failing == 1
         for: 10m

@@ -9,5 +9,8 @@ package struct SinkOrders: Hashable, Sendable, Codable {
     /// For a source: the same for the last time that it was told to try again after it had stopped.
     package var retriedAt: Int64?
 
+    /// For ``resetAt``, from a statement that does not know the version.
+    package static let withThisChange: Int64 = .max
+
     package init() {}
 }

@@ -176,11 +176,10 @@ package import Logging
     }
 
     private func watchLog() async {
-        let embedded = context.stored as? EmbeddedLog
         var seen: Int64?
         for await _ in context.log.changes() {
             generation.bell.ring()
-            let stamp: Int64? = embedded?.controlStamp
+            let stamp: Int64? = context.stored?.controlStamp
             if stamp == nil || exchange(&seen, with: stamp) != stamp { control.bell.ring() }
             context.news.announce(.log)
         }

@@ -44,6 +44,9 @@ package protocol EventLog: Sendable {
     /// mark. If the log cannot tell which these are, the ends are nil: ask for the bounds of all.
     func ends(since mark: AppendMark) async throws(LogError) -> (ends: [TopicPartition: Int64]?, mark: AppendMark)
 
+    /// Takes the ends that an epoch has, so that it need not ask for them again.
+    func note(ends: [TopicPartition: Int64])
+
     /// Makes sure that the partition's next bounds cover all appends that any process has finished. Otherwise they may
     /// come from a server that is behind.
     func confirmEnd(of partition: TopicPartition) async throws(LogError)
@@ -85,6 +88,8 @@ extension EventLog {
     package var topicBytesMax: Int { TopicConfiguration.nameBytesMax }
 
     package var recentBatches: RecentBatches? { nil }
+
+    package func note(ends: [TopicPartition: Int64]) {}
 
     package func openAppender(_ id: String) async throws(LogError) -> any LogWriter { try await openWriter(id) }
 

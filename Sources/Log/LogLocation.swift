@@ -5,6 +5,9 @@ package protocol StoredLog: EventLog {
     /// Identifies this log. A log that was deleted and created again has another identity.
     func identity() async throws(LogError) -> String
 
+    /// It stays the same while no process appends to the control log. In Kafka, `_dataprism.home` counts too.
+    var controlStamp: Int64 { get }
+
     /// The topics that this log has made for tables, by name. Those of other systems and other logs are left out.
     func tableTopics() async throws(LogError) -> [TopicDescription]
 

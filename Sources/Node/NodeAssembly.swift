@@ -122,7 +122,10 @@ struct NodeAssembly {
         var orders: [JobOrder] = NodeCertificates(settings)?.orders(logger) ?? []
         services.append(BodyService { await assembly.sessions.runJobs() })
         if isHeld || settings.log.directory == nil {
-            orders.append(JobOrder("holds and moves", Routine<LogHome?>(nil) { try await assembly.followHolds(&$0) }))
+            orders.append(
+                JobOrder(
+                    "holds and moves",
+                    Routine<(home: LogHome?, stamp: Int64?)>((nil, nil)) { try await assembly.followHolds(&$0) }))
         }
         services.append(BodyService { [orders] in await assembly.coordinator.jobs.run { orders } })
         services.append(
@@ -157,8 +160,10 @@ struct NodeAssembly {
 
 extension NodeAssembly {
     /// Acts on what `backup resume`, `log move` and `standby promote` have changed in the log.
-    private func followHolds(_ known: inout LogHome?) async throws -> Wake {
-        guard known == nil || known?.held != nil || settings.log.directory == nil,
+    private func followHolds(_ seen: inout (home: LogHome?, stamp: Int64?)) async throws -> Wake {
+        let known: LogHome? = seen.home
+        let stamp: Int64 = log.controlStamp
+        guard known == nil || known?.held != nil || settings.log.directory == nil && stamp != seen.stamp,
             let home: LogHome = known == nil ? try await .read(log) : try await .last(in: log)
         else { return .after(LogHome.interval) }
         if let place: String = home.movedTo {
@@ -166,7 +171,8 @@ extension NodeAssembly {
             _exit(1)
         }
         if home.asksForNodes == true { try await LogHome.change(in: log) { $0.asksForNodes = nil } }
-        if exchange(&known, with: home) != home { await coordinator.release(to: home.holds(settings.log)) }
+        seen = (home, stamp)
+        if known != home { await coordinator.release(to: home.holds(settings.log)) }
         return .after(home.held == nil ? LogHome.interval : .seconds(1))
     }
 

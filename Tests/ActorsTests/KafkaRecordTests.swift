@@ -92,13 +92,13 @@ import Testing
         #expect(batches(0..<0, to: 12) == [RecordBatch(firstOffset: 2, appendTime: 0, records: RecordSet())])
     }
 
-    @Test func aVirtualTopicKeepsAllRecords() {
+    @Test func aVirtualTopicIsNotCompacted() {
         func loss(_ policy: String, _ age: String, _ bytes: String) -> String? {
             KafkaTopicEnds.loss(["cleanup.policy": policy, "retention.ms": age, "retention.bytes": bytes])
         }
         #expect(loss("delete", "-1", "-1") == nil)
-        #expect(loss("delete", "604800000", "-1")?.contains("retention.ms=604800000") == true)
-        #expect(loss("delete", "-1", "1000")?.contains("retention.bytes=1000") == true)
+        #expect(loss("delete", "604800000", "-1") == nil)
+        #expect(loss("delete", "-1", "1000") == nil)
         #expect(loss("compact,delete", "-1", "-1")?.contains("is compacted") == true)
         #expect(KafkaTopicEnds.loss([:])?.contains("DescribeConfigs") == true)
     }

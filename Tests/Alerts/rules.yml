@@ -67,6 +67,7 @@ tests:
     input_series:
       - {series: 'up{job="dataprism",instance="a"}', values: '0x60'}
       - {series: 'dataprism_topics_unsafe{job="dataprism",instance="a"}', values: '1x60'}
+      - {series: 'dataprism_records_expiring{job="dataprism",instance="a"}', values: '1x60'}
       - {series: 'dataprism_archive_failing{job="dataprism",instance="a"}', values: '1x60'}
       - {series: 'dataprism_snapshot_failing{job="dataprism",instance="a"}', values: '1x60'}
       - {series: 'dataprism_ready{job="dataprism",instance="a"}', values: '0x60'}
@@ -98,6 +99,7 @@ tests:
           - {labels: '{alertname="DataprismTableUnusual"}', value: 1}
           - {labels: '{alertname="DataprismDown"}', value: 1}
           - {labels: '{alertname="DataprismTopicsUnsafe"}', value: 1}
+          - {labels: '{alertname="DataprismRecordsExpiring"}', value: 1}
           - {labels: '{alertname="DataprismArchiveFails"}', value: 1}
           - {labels: '{alertname="DataprismSnapshotsFail"}', value: 1}
           - {labels: '{alertname="DataprismNotReady"}', value: 1}

@@ -17,7 +17,7 @@ extension LogConformanceTests {
             await other.close()
         }
 
-        private func append(_ values: [UInt8], key: [UInt8]? = EpochTopic.quickKey, by writer: any LogWriter)
+        private func append(_ values: [UInt8], key: [UInt8]? = QuickRecord.quickKey, by writer: any LogWriter)
             async throws
         {
             for value in values {
@@ -44,7 +44,7 @@ extension LogConformanceTests {
                 try await append([4, 5, 6], by: new)
                 let records = try await stored(other)
                 #expect(records.flatMap { $0.value ?? [] } == before + [4, 5, 6])
-                #expect(records.contains { $0.key != EpochTopic.quickKey }, "some needed no transaction")
+                #expect(records.contains { $0.key != QuickRecord.quickKey }, "some needed no transaction")
             }
         }
 

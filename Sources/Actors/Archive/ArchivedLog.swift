@@ -244,6 +244,8 @@ package final class ArchivedLog: EventLog {
     package func lendRoom(toSnapshotsIn folder: String?) async { await recent.lendRoom(toSnapshotsIn: folder) }
     package var recentBatches: RecentBatches? { recent.recentBatches }
 
+    package func note(ends: [TopicPartition: Int64]) { recent.note(ends: ends) }
+
     package func changes() -> AsyncStream<Void> { recent.changes() }
     package func close() async { await recent.close() }
 }

@@ -8,15 +8,25 @@ package import Log
 package protocol ConnectorSource: SplitSource {
     /// Runs until all records are appended, an error occurs or the task is cancelled.
     func run(_ writer: ConnectorWriter) async throws(ConnectorError)
+
+    /// Its position after a reset. By default, it has none.
+    func restart(from old: WholePosition?) async throws(ConnectorError) -> WholePosition?
 }
 
 extension ConnectorSource {
+    package func restart(from old: WholePosition?) -> WholePosition? { nil }
+
     package func run(_ task: SourceTask) async throws(ConnectorError) {
         try await run(ConnectorWriter(task, task.tables[0], isWhole: task.count == 1))
     }
 
     package func reset(_ table: FedTable, _ task: SourceTask) async throws(ConnectorError) {
-        try await ConnectorWriter(task, table, isWhole: true).forget()
+        let writer = try await ConnectorWriter(task, table, isWhole: true)
+        if let new: WholePosition = try await restart(from: writer.whole) {
+            try await writer.append([], position: new.bytes, identity: new.identity)
+        } else {
+            try await writer.forget()
+        }
         try await task.removePositions()
     }
 }
@@ -75,6 +85,9 @@ package actor ConnectorWriter {
     private let appended: @Sendable (_ records: Int, _ bytes: Int) -> Void
     private let noted: @Sendable (String) -> Void
     private let reported: @Sendable (SourceLag) -> Void
+    /// See ``SourceTask/show(_:of:isFailure:)``.
+    package nonisolated let show: @Sendable (String?) -> Void
+    package nonisolated let pace: EpochPace
     /// The task, if it keeps its own copy of the position (``DividedSource``).
     private let task: SourceTask?
 
@@ -90,8 +103,11 @@ package actor ConnectorWriter {
     package init(
         log: any EventLog, topic: String, partitionCount: Int, appended: @escaping @Sendable (Int, Int) -> Void,
         noted: @escaping @Sendable (String) -> Void = { _ in },
-        reported: @escaping @Sendable (SourceLag) -> Void = { _ in }
+        reported: @escaping @Sendable (SourceLag) -> Void = { _ in },
+        show: @escaping @Sendable (String?) -> Void = { _ in }, pace: EpochPace = EpochPace()
     ) async throws(ConnectorError) {
+        self.show = show
+        self.pace = pace
         self.topic = topic
         self.partitionCount = partitionCount
         self.appended = appended
@@ -115,6 +131,8 @@ package actor ConnectorWriter {
         reported = { meter.report($0) }
         self.task = isWhole ? nil : task
         noted = { meter.note($0) }
+        show = { task.show($0, of: table) }
+        pace = task.host.pace
         positions = TopicPartition(log.ownTopic(Self.positionTopic(topic)), 0)
         do throws(LogError) {
             try await log.createTopic(positions.topic, TopicConfiguration(partitions: 1))

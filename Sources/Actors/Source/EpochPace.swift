@@ -5,7 +5,16 @@ internal import Synchronization
 package final class EpochPace: Sendable {
     private let state = Mutex<(began: Int64, interval: Int64)>((0, 0))
 
-    package init() {}
+    private let delayMax: Duration
+
+    package init(delayMax: Duration = .zero) { self.delayMax = delayMax }
+
+    /// For sources in Kafka: lets records gather after a batch that began at this time. Each batch costs the brokers a transaction or two, which
+    /// no epoch measures.
+    package func gather(since began: ContinuousClock.Instant) async {
+        let rest: Duration = began + delayMax / 2 - .now
+        if rest > .zero { await Doorbell().wait(atMost: rest) }
+    }
 
     package func begin(_ plan: StepPlan) {
         guard plan.lane == .main else { return }

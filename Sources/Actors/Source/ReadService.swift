@@ -55,6 +55,11 @@ package final class ReadService: Sendable {
         offset < archive?.state[partition.topic]?.stretches[partition.partition]?.last?.offsets.upperBound ?? 0
     }
 
+    /// The driver may know ends that the log's servers do not show yet.
+    package func begin(_ plan: StepPlan) {
+        if plan.lane == .main { log.note(ends: plan.bounds.mapValues(\.end)) }
+    }
+
     /// The errors of reads that are being repeated.
     package var lastErrors: [TopicPartition: String] { state.withLock { $0.lastErrors } }
 

@@ -64,6 +64,28 @@ package protocol OutsideTopic: VirtualTopic {
     func reader(name: String) -> any TopicReader
 }
 
+/// An outside topic whose keeper may delete its first records.
+package protocol ExpiringTopic: OutsideTopic {
+    /// The keeper's offset of each partition's first record. The topic's own offsets count from there.
+    var starts: [Int64] { get }
+
+    func expiry() async throws(ConnectorError) -> TopicExpiry
+}
+
+/// For each partition, how many of its first records are gone, and how many have less than half of their time left.
+package struct TopicExpiry: Sendable {
+    package let gone: [Int64]
+    package let aging: [Int64]
+    /// When to ask again.
+    package let pause: Duration
+
+    package init(gone: [Int64], aging: [Int64], pause: Duration) {
+        self.gone = gone
+        self.aging = aging
+        self.pause = pause
+    }
+}
+
 /// Reads an outside topic. Several calls may run at a time.
 package protocol TopicReader: Sendable {
     /// The records of a partition from `offset` on, about `bytesMax` bytes, in the log's form. There are some.
@@ -95,7 +117,7 @@ package protocol TopicWatcher: Sendable {
     func look(covered: [Int64]) async -> TopicLook
 
     /// Does the slow work, such as asking a server, until it is closed or cancelled. It calls `changed` when a look is due.
-    func follow(changed: @escaping @Sendable () -> Void) async
+    func follow(_ pace: EpochPace, changed: @escaping @Sendable () -> Void) async
 
     /// Whether it has a ``memo()``.
     var keepsMemo: Bool { get }
@@ -108,7 +130,7 @@ package protocol TopicWatcher: Sendable {
 
 extension TopicWatcher {
     package func prepare(memo: [UInt8]?, wasRead: Bool) -> TopicOpening? { nil }
-    package func follow(changed: @escaping @Sendable () -> Void) {}
+    package func follow(_ pace: EpochPace, changed: @escaping @Sendable () -> Void) {}
     package var keepsMemo: Bool { false }
     package func memo() -> [UInt8]? { nil }
     package func close() {}

@@ -93,13 +93,6 @@ struct BrokerAccess: Sendable {
     func file(_ option: String) throws(ConnectorError) -> SecretFile? {
         try secret(option).map { (text) throws(ConnectorError) in try SecretFile(text) }
     }
-
-    /// The file with the system's authorities.
-    static var systemAuthorities: String {
-        if let named: UnsafeMutablePointer<CChar> = getenv("SSL_CERT_FILE") { return String(cString: named) }
-        let usual: [String] = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"]
-        return usual.first { access($0, R_OK) == 0 } ?? usual[0]
-    }
 }
 
 /// A secret as a file in memory. It has no name that another user could open, and lasts as long as this object.

@@ -70,6 +70,16 @@ struct KafkaAccess: Sendable {
         (self.reach, isLimited) = (reach, options.text(Connection.option) != nil)
     }
 
+    @Sendable static func check(_ options: [String: String]) throws(OptionProblem) {
+        var given: [String: String] = [:]
+        for option in properties { given[option.name.replacing("_", with: ".")] = options[option.name] }
+        guard let idle = KafkaSettings.idleProperty(among: given) else { return }
+        let name: String = idle.name.replacing(".", with: "_")
+        throw OptionProblem(
+            "option \"\(name)\" would have no effect unless \(idle.needs.replacing(".", with: "_")) is \(idle.values)",
+            option: name)
+    }
+
     /// With the secrets as they are now.
     func settings() async throws(LogError) -> KafkaSettings {
         if isLimited { try await checkBrokers() }

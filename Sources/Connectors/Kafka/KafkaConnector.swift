@@ -16,7 +16,7 @@ struct KafkaConnector: ConnectorKind {
             KafkaAccess.brokers,
             ConnectorOption(
                 "start", .text,
-                "Where a new table begins to read: `earliest`, `latest`, or a time.",
+                "Where to read from: `earliest`, `latest`, a time, `group:NAME`, or offsets such as `0:120,1:98`. `ALTER SOURCE … SET` moves a source there.",
                 standard: "earliest"),
             ConnectorOption(
                 "on_gap", .oneOf(["stop", "continue"]),
@@ -26,6 +26,12 @@ struct KafkaConnector: ConnectorKind {
                 "kafka_topic", .text,
                 "Its name in Kafka, if `topic` is only its name in the log. It is set for you if another source has that name."
             ),
+            ConnectorOption(
+                "group_id", .text,
+                "A consumer group to which it reports its offsets, for monitors of lag. It does not join the group."),
+            ConnectorOption(
+                "key_format", .oneOf(KafkaKeyReader.formats),
+                "How keys are written. `java` is for Java's numbers. By default, each key's first bytes tell."),
             .tasks(),
         ] + KafkaPart.allCases.map(\.option) + KafkaAccess.properties,
         storages: [.stored, .virtual], columnOptions: KafkaPart.allCases.map(\.name), rules: ReadingRules.messages,
@@ -43,28 +49,23 @@ struct KafkaConnector: ConnectorKind {
                     "delivery", .oneOf(["exactly_once", "at_least_once"]),
                     "`exactly_once` needs readers of committed records. It creates the topic `_dataprism.sinks`.",
                     standard: "exactly_once"),
-                .interval("100 milliseconds"), .onError, .sinkTasks,
-            ] + KafkaAccess.writing + KafkaAccess.properties),
+                .interval("50 milliseconds"), .onError, .sinkTasks,
+            ] + KafkaEnvelopes.options + KafkaAccess.writing + KafkaAccess.properties,
+            check: KafkaAccess.check, checkColumns: KafkaEnvelopes.check),
         connection: [KafkaAccess.brokers] + KafkaAccess.properties)
 
     @Sendable private static func complete(_ options: inout [String: String], _ table: String) throws(OptionProblem) {
-        if let start = options["start"], start != "earliest", start != "latest", OptionType.time(start) == nil {
+        if let start = options["start"], KafkaStart(start) == nil {
             throw OptionProblem(
-                "option \"start\" is \"\(start)\", but must be earliest, latest or a timestamp", option: "start")
+                "option \"start\" is \"\(start)\", but must be earliest, latest or a timestamp",
+                hint: "It can also be group:NAME, or partitions with their offsets, such as 0:120,1:98.",
+                option: "start")
         }
+        try KafkaAccess.check(options)
         if options["storage"] == "virtual", options["on_gap"] != nil {
             throw OptionProblem(
-                "option \"on_gap\" is for stored topics", hint: "The topic of an external table keeps all its records.",
+                "option \"on_gap\" is for stored topics", hint: "An external table always stops at a gap.",
                 option: "on_gap")
-        }
-    }
-
-    /// Where a new table begins to read.
-    static func start(_ options: OptionValues) throws(OptionError) -> KafkaConsumer.Position {
-        switch options.text("start") {
-        case nil, "earliest": .earliest
-        case "latest": .end
-        default: .time(try options.time("start") ?? 0)
         }
     }
 
@@ -73,26 +74,23 @@ struct KafkaConnector: ConnectorKind {
         var taken: [String] = []
         for part in KafkaPart.allCases {
             guard let name = schema.options[part.name] else { continue }
-            guard let column = schema.columns.first(where: { $0.name == name }) else {
-                throw OptionProblem("column \"\(name)\" of option \"\(part.name)\" does not exist", option: part.name)
-            }
-            if let types = part.types, !types.contains(column.type) {
-                throw OptionProblem(
-                    "column \"\(name)\" is of type \(column.type.name), but option \"\(part.name)\" needs \(types.map(\.name).joined(separator: " or "))",
-                    option: part.name)
-            }
+            try part.check(schema.options, schema.columns, types: part.types)
             guard !taken.contains(name) else {
                 throw OptionProblem("two options name the column \"\(name)\"", option: part.name)
             }
             taken.append(name)
         }
+        let hasOne: Bool = schema.options[KafkaPart.key.name] != nil || schema.primaryKey.count == 1
+        try KafkaKeyReader.check(schema.options, keyWidth: hasOne ? 1 : nil, naming: KafkaPart.key.name)
         // Only then are all records of a row in one partition, and so in order.
         if schema.options["storage"] == "virtual", !schema.primaryKey.isEmpty,
+            schema.options["key_format"] == nil || schema.options[KafkaPart.key.name] != nil,
             schema.primaryKey.map({ schema.columns[$0].name }) != [schema.options[KafkaPart.key.name]]
         {
             throw OptionProblem(
                 "the primary key of an external table must be the record's key",
-                hint: "Name its column with key_column, or leave out storage = 'virtual'.", option: "storage")
+                hint: "Name its column with key_column, give its key_format, or leave out storage = 'virtual'.",
+                option: "storage")
         }
     }
 

@@ -20,6 +20,18 @@ enum KafkaPart: String, CaseIterable {
         }
     }
 
+    /// Its column must be there, and of one of these types.
+    func check(_ options: [String: String], _ columns: [ColumnSchema], types: [DataType]?) throws(OptionProblem) {
+        guard let given: String = options[name] else { return }
+        guard let column = columns.first(where: { $0.name == given }) else {
+            throw OptionProblem("column \"\(given)\" of option \"\(name)\" does not exist", option: name)
+        }
+        guard let types, !types.contains(column.type) else { return }
+        throw OptionProblem(
+            "column \"\(given)\" is of type \(column.type.name), but option \"\(name)\" needs \(types.map(\.name).joined(separator: " or "))",
+            option: name)
+    }
+
     /// The types that its column may have; nil for all.
     var types: [DataType]? {
         switch self {
@@ -40,6 +52,7 @@ package final class KafkaMessages {
     /// The part for each of the input's given columns.
     private let parts: [KafkaPart]
     private let escapesHeaders: Bool
+    private var keys: KafkaKeyReader
 
     package init(_ schema: TableSchema, _ format: any RecordFormat) {
         let named = KafkaPart.allCases.compactMap { part in
@@ -49,13 +62,16 @@ package final class KafkaMessages {
             messagesOf: schema, given: named.map(\.column), keyColumn: schema.options[KafkaPart.key.name])
         reader = format.reader(input)
         parts = named.map(\.part)
+        keys = KafkaKeyReader(schema)
         escapesHeaders = schema.rules >= ReadingRules.messages
     }
 
     var hasHeaders: Bool { parts.contains(.headers) }
 
     /// Fetches the schemas that these records need.
-    func prepare(for found: KafkaRecords) async throws(ConnectorError) { try await reader.prepare(for: found.records) }
+    func prepare(for found: KafkaRecords) async throws(ConnectorError) {
+        if reader is any FetchingReader { try await reader.prepare(for: keys.withReadableKeys(found.records)) }
+    }
 
     /// See ``SchemaReader/note``.
     var note: String? { (reader as? SchemaReader)?.note }
@@ -69,20 +85,31 @@ package final class KafkaMessages {
         builder.bytes.reserveCapacity(found.records.bytes.count)
         lengths.reserveCapacity(found.records.count)
         let (reader, parts) = (reader, parts)
-        found.records.bytes.withUnsafeBytes { all in
+        let records: RecordSet = keys.withReadableKeys(found.records)
+        let completesRows: Bool = keys.completesRows
+        let schemas = reader as? SchemaReader
+        records.bytes.withUnsafeBytes { all in
             var position = 0
             func take(_ length: Int32) -> UnsafeRawBufferPointer? {
                 guard length >= 0 else { return nil }
                 defer { position += Int(length) }
                 return UnsafeRawBufferPointer(rebasing: all[position..<position + Int(length)])
             }
-            for (number, length) in found.records.lengths.enumerated() {
+            for (number, length) in records.lengths.enumerated() {
                 let key = take(length.key)
                 let value = take(length.value)
                 for index in parts.indices {
                     set(&builder.given[index], to: parts[index], of: number, in: found, key: key, partition: partition)
                 }
-                lengths.append(RecordSet.Lengths(reading: value, key: key, with: reader, into: &builder))
+                let start: Int = builder.bytes.count
+                var own = RecordSet.Lengths(reading: value, key: key, with: reader, into: &builder)
+                if completesRows, let key, value != nil {
+                    let added: Int = (schemas?.key ?? []).withUnsafeBytes {
+                        keys.complete(&builder.bytes, from: start, with: $0.isEmpty ? key : $0)
+                    }
+                    if own.value < 0 { own.key += Int32(added) } else { own.value += Int32(added) }
+                }
+                lengths.append(own)
             }
         }
         return RecordSet(bytes: builder.bytes, lengths: lengths)

@@ -15,16 +15,16 @@ package protocol KafkaOutput: Sendable {
     /// Where the next mark will lie, or below.
     func marksEnd() async throws(LogError) -> Int64
 
-    /// The value of the newest committed mark with a key between two offsets; nil if there is none.
+    /// The value of the newest committed mark with a key between two offsets. nil if there is none, and empty if it was deleted.
     func mark(of key: String, from start: Int64, to end: Int64) async throws(LogError) -> [UInt8]?
 
     /// Makes the producer of the next appends. Its transactions have that id; with nil it has none.
     func begin(_ id: String?) async throws(LogError)
 
-    /// Appends rows and marks, all or nothing; where the marks end.
+    /// Appends rows and marks, all or nothing; where the marks end. An envelope's partition counts modulo those of the topic.
     ///
     /// After an error nobody knows whether it has, and nothing more is appended before ``begin(_:)``.
-    func append(_ rows: RecordSet, marks: RecordSet) async throws(LogError) -> Int64
+    func append(_ rows: RecordSet, in envelopes: [KafkaEnvelope], marks: RecordSet) async throws(LogError) -> Int64
 }
 
 extension KafkaOutput {
@@ -37,9 +37,14 @@ actor KafkaTopicOutput: KafkaOutput {
     private let topic: String
     private var producer: KafkaProducer?
     private var found: [String] = []
+    private var partitionCount: Int = 1
 
     /// Of all sinks that write to the cluster. A producer's newest mark stands for its older ones.
     private static let marks = TopicPartition("_dataprism.sinks", 0)
+    /// A deleted mark stays known for a year, because a backup may still name its producer.
+    private static let settingsOfMarks: [String: String] = [
+        "cleanup.policy": "compact", "delete.retention.ms": "31536000000",
+    ]
     /// How long reading the marks may stand still, because a transaction is open. Brokers end it after ten seconds.
     private static let patience = Duration.seconds(30)
     /// How late the end of the marks is told.
@@ -59,6 +64,7 @@ actor KafkaTopicOutput: KafkaOutput {
             guard let state = try await consumer.state(of: topic) else {
                 throw LogError(.topicUnknown, "there is no topic \"\(topic)\": create it there")
             }
+            partitionCount = max(1, state.partitions.count)
             guard hasMarks else { return [] }
             // All sinks of the cluster need it, whatever their own topics have.
             let (marks, brokers) = (Self.marks.topic, try await consumer.addresses().count)
@@ -71,7 +77,7 @@ actor KafkaTopicOutput: KafkaOutput {
             }
             do throws(LogError) {
                 try await consumer.createTopic(
-                    marks, partitions: 1, replicas: replicas, configuration: ["cleanup.policy": "compact"])
+                    marks, partitions: 1, replicas: replicas, configuration: Self.settingsOfMarks)
                 return []
             } catch  where error.code == .topicExists {
                 return []
@@ -135,7 +141,7 @@ actor KafkaTopicOutput: KafkaOutput {
                         )
                     }
                     let next = try await cursor.next(bytesMax: 1 << 20)
-                    for record in next.records.records where record.key == key { found = record.value }
+                    for record in next.records.records where record.key == key { found = record.value ?? [] }
                 }
             } catch {
                 await consumer.end(cursor)
@@ -164,10 +170,13 @@ actor KafkaTopicOutput: KafkaOutput {
         self.producer = producer
     }
 
-    func append(_ rows: RecordSet, marks: RecordSet) async throws(LogError) -> Int64 {
+    func append(_ rows: RecordSet, in envelopes: [KafkaEnvelope], marks: RecordSet) async throws(LogError) -> Int64 {
         guard let producer else { throw LogError(.closed, "no producer has begun") }
+        var own = KafkaAppend(topic: topic, partition: nil, records: rows)
+        own.envelopes = envelopes
+        for place in envelopes.indices { own.envelopes[place].partition? %= partitionCount }
         let appends = [
-            KafkaAppend(topic: topic, partition: nil, records: rows),
+            own,
             KafkaAppend(topic: Self.marks.topic, partition: Self.marks.partition, records: marks),
         ].filter { $0.records.count > 0 }
         guard !appends.isEmpty else { return 0 }

@@ -50,10 +50,19 @@ package struct KafkaPosition: Equatable, Sendable {
     }
 
     /// The same for some partitions, all of which it has.
-    mutating func move(to cursors: [KafkaCursor]) {
+    mutating func move(to cursors: [KafkaCursor], before merge: KafkaMerge) {
         var read: [KafkaPlace] = places
-        for cursor in cursors { read[cursor.partition] = cursor.place }
+        for cursor in cursors {
+            read[cursor.partition] =
+                merge.firstOffset(in: cursor.partition).map { KafkaPlace(next: $0) } ?? cursor.place
+        }
         move(to: read)
+    }
+
+    /// Goes on in a topic with the same records, but other leaders.
+    mutating func follow(_ state: KafkaTopicState) {
+        if state.isOther(than: id) { for partition in places.indices { places[partition].landmark?.epoch = -1 } }
+        id = state.id ?? id
     }
 
     /// Says what was lost, with the partition. A topic that was made anew is told once.

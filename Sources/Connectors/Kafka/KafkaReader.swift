@@ -28,6 +28,12 @@ final class KafkaReader: TopicReader {
             (found, end) = try await connected().read(
                 partition, from: start + offset, bytesMax: bytesMax, withHeaders: messages.hasHeaders)
         } catch {
+            guard error.code != .offsetOutOfRange else {
+                throw ConnectorError(
+                    "partition \(partition) of \"\(topic.table.kafkaTopic)\" no longer has the records from offset \(start + offset) on: "
+                        + "they were deleted before they were read, or before a snapshot covered them. If this lasts, create the source anew",
+                    isFinal: true)
+            }
             let passing: [LogError.Code] = [.busy, .storage, .diskFull, .indefinite, .recordTooLarge, .fenced]
             throw ConnectorError(error.description, isFinal: !passing.contains(error.code))
         }

@@ -95,6 +95,10 @@ package actor KafkaSink: SinkTarget {
             progress = Progress(
                 epoch: last.to.epoch, slices: note.slices, arrived: arrived?.arrived ?? note.arrived,
                 rows: arrived?.rows ?? note.rows)
+            // Only after a restore: the producer, or the one behind it, has gone on beyond this batch.
+            if let mark, mark.isEmpty || KafkaSinkMark(mark)?.epoch ?? .min > last.to.epoch {
+                progress.arrived = progress.slices
+            }
             progress.reach(last.part)
             if progress.arrived == progress.slices { kept = nil }
             // One that never got a record through leaves nothing, however often that happens.
@@ -136,7 +140,10 @@ package actor KafkaSink: SinkTarget {
         guard let producer else { throw ConnectorError("Kafka: a batch was not prepared") }
         let kept: KeptText =
             kept?.ifValid(for: batch)
-            ?? KeptText(SinkText(batch, of: sink, format, slices: progress.slices, isMessages: true), of: batch)
+            ?? KeptText(
+                SinkText(
+                    batch, of: sink, format, slices: progress.slices, isMessages: true, hasTombstones: !sink.key.isEmpty
+                ), of: batch)
         self.kept = kept
         let (hasKey, part): (Bool, Range<Int>?) = (!sink.key.isEmpty, batch.record.part?.rows)
         while progress.arrived < progress.slices {
@@ -144,12 +151,14 @@ package actor KafkaSink: SinkTarget {
             // The first rows may take minutes. Whoever writes the sink next goes on behind the last mark.
             guard !Task.isCancelled else { throw ConnectorError("Kafka: the sink has stopped") }
             var (rows, next) = (RecordSet(), progress.arrived)
+            var envelopes = KafkaEnvelopes(sink)
             // The slices that have rows.
             var filled: [Int] = []
             repeat {
                 let before: Int = rows.count
-                kept.rows(ofSlice: next).forEach(in: part) { key, line, isRemoved in
-                    rows.append(key: hasKey ? key : nil, value: isRemoved && hasKey ? nil : line)
+                kept.text.forEach(of: kept.rows(ofSlice: next), in: part) { key, line, changes, row in
+                    rows.append(key: key, value: hasKey && changes.weight(at: row) < 0 ? nil : line)
+                    envelopes.add(changes, row: row, hasKey: key != nil)
                 }
                 if rows.count > before { filled.append(next) }
                 next += 1
@@ -162,7 +171,7 @@ package actor KafkaSink: SinkTarget {
                 marks.append(key: Array(producer.utf8), value: Array(mark.text.utf8))
             }
             do throws(LogError) {
-                let end = try await output.append(rows, marks: marks)
+                let end = try await output.append(rows, in: envelopes.all, marks: marks)
                 if isExact { (marksEnd, former, hasMarks) = (end, [], true) }
                 transactionBytes = min(transactionBytes + transactionBytesMax / 64, transactionBytesMax)
             } catch {

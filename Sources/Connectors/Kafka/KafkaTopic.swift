@@ -5,11 +5,11 @@ internal import Reading
 
 /// A virtual topic in Kafka: it is read in place, and again for each replay.
 ///
-/// An epoch's record fixes how far the epoch reads. Kafka keeps the records, so nothing else needs to be recorded.
-struct KafkaTopic: OutsideTopic {
+/// An epoch's record fixes how far the epoch reads. Snapshots cover what the brokers delete.
+struct KafkaTopic: ExpiringTopic {
     /// With the columns and options that all tables of the topic share.
     let table: TableSchema
-    /// The offset in Kafka of each partition's first record. The topic's own offsets count from there.
+
     let starts: [Int64]
     let format: any RecordFormat
     let access: KafkaAccess
@@ -36,6 +36,8 @@ struct KafkaTopic: OutsideTopic {
         return starts.map { "\($0)" }
     }
 
+    func expiry() async throws(ConnectorError) -> TopicExpiry { try await KafkaTopicEnds(self).expiry() }
+
     func watcher(name: String, created: Int64) -> any TopicWatcher {
         KafkaWatcher(KafkaTopicEnds(self), partitions: starts.count)
     }
@@ -43,7 +45,7 @@ struct KafkaTopic: OutsideTopic {
     func reader(name: String) -> any TopicReader { KafkaReader(self) }
 }
 
-/// Asks a Kafka cluster again and again how many records a topic has.
+/// Asks a Kafka cluster how many records a topic has: again and again while they come, and else when the next one arrives.
 private actor KafkaWatcher: TopicWatcher {
     private let ends: KafkaTopicEnds
     private var last: TopicLook
@@ -53,8 +55,6 @@ private actor KafkaWatcher: TopicWatcher {
     private var isUnknown = false
     private var isClosed = false
 
-    /// How often to ask for new records.
-    private static let interval = Duration.milliseconds(50)
     /// How long a start waits for a topic that is missing, and for brokers that do not answer.
     private static let (patience, outagePatience) = (Duration.seconds(60), Duration.seconds(10))
 
@@ -100,20 +100,29 @@ private actor KafkaWatcher: TopicWatcher {
         return look
     }
 
-    func follow(changed: @escaping @Sendable () -> Void) async {
+    func follow(_ pace: EpochPace, changed: @escaping @Sendable () -> Void) async {
         var backoff = Backoff(first: .milliseconds(100), most: .seconds(2))
         while !isClosed, last.stop == nil {
             let before = last
+            let began: ContinuousClock.Instant = .now
             do throws(ConnectorError) {
                 last.ends = try await ends.counts(covered: covered)
+                last.notes = [ends.group?.problem].compactMap(\.self)
                 (last.outage, isUnknown) = (nil, false)
                 backoff.reset()
             } catch {
                 if error.isFinal { last.stop = TopicStop(error.message, isLost: await ends.isReplaced) }
                 (last.outage, last.hadOutage) = (error.message, true)
             }
-            if last.ends != before.ends || last.outage != before.outage { changed() }
-            guard await pause(last.outage == nil ? Self.interval : backoff.next()) else { break }
+            if last.ends != before.ends || last.outage != before.outage || last.notes != before.notes { changed() }
+            guard !Task.isCancelled else { break }
+            if last.outage != nil {
+                _ = await pause(backoff.next())
+            } else if last.ends == before.ends {
+                await ends.waitForRecords()
+            } else {
+                await pace.gather(since: began)
+            }
         }
         await ends.close()
     }

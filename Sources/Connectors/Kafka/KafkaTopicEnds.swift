@@ -6,6 +6,10 @@ internal import Log
 package actor KafkaTopicEnds {
     private let source: KafkaTopic
     private var consumer: KafkaConsumer?
+    nonisolated let group: KafkaGroup?
+    /// While no record comes, its cursors wait at the ends.
+    private var listener: KafkaConsumer?
+    private var cursors: [KafkaCursor] = []
     /// When the topic itself was last checked.
     private var checked: ContinuousClock.Instant?
     /// The highest ends that were seen or read, and by what to know the topic again.
@@ -14,6 +18,7 @@ package actor KafkaTopicEnds {
     private var isCompared = false
     /// Whether other records may have the offsets of those that were read.
     private(set) var isReplaced = false
+    private var hasGrown: Bool = false
     private var lastMemo: [UInt8]?
     /// The ends below which landmarks were last looked for.
     private var marked: [Int: (end: Int64, time: ContinuousClock.Instant)] = [:]
@@ -24,6 +29,7 @@ package actor KafkaTopicEnds {
 
     init(_ source: KafkaTopic) {
         self.source = source
+        group = KafkaGroup(of: source.table)
         position = KafkaPosition(places: source.starts.map { KafkaPlace(next: $0) })
     }
 
@@ -46,37 +52,83 @@ package actor KafkaTopicEnds {
 
     /// Where a new source begins in each partition.
     ///
-    /// A replay must find the same records again, so a topic that deletes any is refused.
+    /// A replay must find the same records again, so a compacted topic is refused.
     func starts() async throws(ConnectorError) -> [Int64] {
         try await asking { (consumer) async throws(LogError) in
             guard let count = try await consumer.partitionCount(of: topic) else { throw missing }
             let settings = try await consumer.configurations(of: [topic])[topic] ?? [:]
             if let reason = Self.loss(settings) {
                 throw LogError(
-                    .nameInvalid, "an external table needs a topic that keeps all records, but \"\(topic)\" \(reason)")
+                    .nameInvalid,
+                    "an external table needs a topic that deletes only its oldest records, but \"\(topic)\" \(reason)")
             }
-            let position: KafkaConsumer.Position
-            do throws(OptionError) {
-                position = try KafkaConnector.start(OptionValues(source.table, KafkaConnector.tables))
-            } catch {
-                throw LogError(.nameInvalid, error.description)
+            if !source.table.primaryKey.isEmpty,
+                let found: String = try await consumer.partitionsWithOneKey(of: topic, partitions: count)
+            {
+                throw LogError(.nameInvalid, found + ". Leave out storage = 'virtual': a copy orders them by time")
             }
-            let offsets = try await consumer.offsets((0..<count).map { TopicPartition(topic, $0) }, at: position)
-            return (0..<count).map { offsets[TopicPartition(topic, $0)] ?? 0 }
+            return try await KafkaStart(of: source.table).find(in: topic, partitions: count, consumer)
         }
     }
 
-    /// Why a topic with these settings may lose records. nil if it keeps them all.
+    func expiry() async throws(ConnectorError) -> TopicExpiry {
+        try await asking { (consumer) async throws(LogError) in
+            func count(_ position: KafkaConsumer.Position) async throws(LogError) -> [Int64] {
+                let offsets: [Int64] = try await KafkaStart.position(position).find(
+                    in: topic, partitions: source.starts.count, consumer)
+                return zip(offsets, source.starts).map { $0 - $1 }
+            }
+            let settings: [String: String] = try await consumer.configurations(of: [topic])[topic] ?? [:]
+            let life: Int64? = settings["retention.ms"].flatMap { Int64($0) }.flatMap(KafkaTime.microseconds)
+            let gone: [Int64] = try await count(.earliest)
+            var aging: [Int64] = gone
+            if let life { aging = try await count(.time(WallClock.microseconds - life / 2)) }
+            // Nobody can tell when so many bytes will have come. So the older half counts.
+            if settings["retention.bytes"] ?? "-1" != "-1" {
+                aging = zip(aging, zip(gone, try await count(.end))).map { max($0, ($1.0 + $1.1) / 2) }
+            }
+            return TopicExpiry(
+                gone: gone, aging: aging,
+                pause: min(max(.microseconds((life ?? .max) / 10), .seconds(1)), Self.checkInterval))
+        }
+    }
+
+    /// Returns when a record or the end of a transaction may have come, or after a second.
+    func waitForRecords() async {
+        let deadline: ContinuousClock.Instant = .now + .seconds(1)
+        do throws(LogError) {
+            if listener == nil {
+                listener = try KafkaConsumer(
+                    try await source.access.settings(), wait: .milliseconds(200), aheadBytes: 16 << 10)
+            }
+            guard let listener else { return }
+            for (partition, place) in position.places.enumerated().dropFirst(cursors.count) {
+                cursors.append(try await listener.cursor(topic, partition, from: place.next))
+            }
+            while .now < deadline, !Task.isCancelled {
+                for cursor in cursors {
+                    while cursor.hasNews, cursor.position <= position.places[cursor.partition].next {
+                        _ = try await cursor.next(bytesMax: 1 << 20, atMost: .zero)
+                    }
+                }
+                if cursors.contains(where: { $0.position > position.places[$0.partition].next }) { return }
+                await listener.waitForArrival(atMost: deadline - .now)
+            }
+        } catch {
+            // The next count finds out what is wrong.
+            await stopListening()
+            await Doorbell().wait(atMost: .milliseconds(100))
+        }
+    }
+
+    private func stopListening() async { for cursor in exchange(&cursors, with: []) { await listener?.end(cursor) } }
+
+    /// Why a topic with these settings may lose other records than its oldest. nil if it does not.
     package static func loss(_ settings: [String: String]) -> String? {
         guard let policy = settings["cleanup.policy"] else {
             return "does not show its settings: that takes the right DescribeConfigs"
         }
-        if policy.contains("compact") { return "is compacted. Leave out storage = 'virtual' to copy it" }
-        for name in ["retention.ms", "retention.bytes"] where settings[name] != "-1" {
-            return
-                "has \(name)=\(settings[name] ?? "?"). Set it to -1 there, or leave out storage = 'virtual' to copy it"
-        }
-        return nil
+        return policy.contains("compact") ? "is compacted. Leave out storage = 'virtual' to copy it" : nil
     }
 
     /// How many records each partition has. It is never less than before, or than what epochs have `covered`.
@@ -101,6 +153,10 @@ package actor KafkaTopicEnds {
             position.move(to: zip(ends, before).map { KafkaPlace(next: max($0, $1)) })
             try await findLandmarks(consumer)
             if isDue { checked = .now }
+            // The listener would fetch a stream of records a second time.
+            if exchange(&hasGrown, with: ends != before), hasGrown { await stopListening() }
+            group?.report(
+                Dictionary(uniqueKeysWithValues: zip(0..., zip(source.starts, covered).map { $0 + $1 })), consumer)
             return zip(position.places, source.starts).map { $0.next - $1 }
         }
     }
@@ -108,12 +164,14 @@ package actor KafkaTopicEnds {
     /// Fails if the topic no longer has all that it had.
     private func compare(_ consumer: KafkaConsumer) async throws(LogError) {
         let (state, losses) = try await consumer.losses(of: topic, id: position.id, at: position.places)
-        let gaps = position.gaps(losses)
+        // Only the readers know whether anybody still needs deleted records.
+        let gaps = position.gaps(losses.filter { if case .deleted = $0.value { false } else { true } })
         guard gaps.isEmpty else {
-            isReplaced = losses.values.contains { if case .deleted = $0 { false } else { true } }
+            isReplaced = true
             throw LogError(.offsetOutOfRange, gaps.map(\.text).joined(separator: "; ") + ". Create the source anew")
         }
-        (position.id, isCompared) = (state.id ?? position.id, true)
+        position.follow(state)
+        isCompared = true
     }
 
     /// Notes a recent record of the partitions that have grown.
@@ -128,6 +186,8 @@ package actor KafkaTopicEnds {
             offsets[TopicPartition(topic, partition)] = max(start, place.next - 2)
             marked[partition] = (place.next, .now)
         }
+        let earliest: [TopicPartition: Int64] = try await consumer.offsets(Array(offsets.keys), at: .earliest)
+        offsets.merge(earliest, uniquingKeysWith: max)
         let found = try await consumer.landmarks(from: offsets)
         // Only a new leader can have lost records, and then the old landmark is the evidence.
         let isLeaderNew = found.contains { partition, new in
@@ -145,13 +205,6 @@ package actor KafkaTopicEnds {
                 count > partitions.count ? .offsetOutOfRange : .busy,
                 "topic \"\(topic)\" has \(count) partitions, and had \(partitions.count) when the source was created. Create it anew"
             )
-        }
-        let earliest = try await consumer.offsets(partitions, at: .earliest)
-        for (partition, start) in zip(partitions, source.starts) {
-            guard let first = earliest[partition], first > start else { continue }
-            throw LogError(
-                .offsetOutOfRange,
-                "the records \(start) to \(first - 1) of \(partition) were deleted, so a replay would miss them")
         }
     }
 
@@ -180,5 +233,8 @@ package actor KafkaTopicEnds {
         let open = consumer
         (consumer, checked, isCompared) = (nil, nil, false)
         await open?.close()
+        await stopListening()
+        let waiting: KafkaConsumer? = listener.take()
+        await waiting?.close()
     }
 }

@@ -1,4 +1,5 @@
 internal import Actors
+internal import Log
 internal import CMariaDB
 internal import Dataflow
 internal import Glibc
@@ -80,7 +81,7 @@ final class MySQLSession: DatabaseSession {
         let usesTLS: Bool = usesTLS ?? (access.security != .disable)
         if usesTLS {
             let authorities: String? =
-                access.security == .verify ? files[0]?.path ?? BrokerAccess.systemAuthorities : nil
+                access.security == .verify ? files[0]?.path ?? Authorities.system : nil
             mysql_ssl_set(handle, files[2]?.path, files[1]?.path, authorities, nil, nil)
         }
         _ = withUnsafePointer(to: CChar(access.security == .verify ? 1 : 0)) {

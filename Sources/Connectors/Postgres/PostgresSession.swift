@@ -1,4 +1,5 @@
 internal import Actors
+internal import Log
 internal import CPQ
 internal import Dataflow
 internal import Glibc
@@ -36,7 +37,7 @@ final class PostgresSession: DatabaseSession {
         ]
         defer { withExtendedLifetime(files) {} }
         let password: String = try access.secret("password") ?? ""
-        let authorities: String = access.security == .verify ? BrokerAccess.systemAuthorities : Self.nowhere
+        let authorities: String = access.security == .verify ? Authorities.system : Self.nowhere
         let settings: [(String, String)] = [
             ("host", hosts.map { _ in access.host }.joined(separator: ",")),
             ("hostaddr", hosts == [access.host] ? "" : hosts.joined(separator: ",")),

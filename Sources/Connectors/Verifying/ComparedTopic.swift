@@ -24,7 +24,12 @@ extension KafkaConnector: ComparingConnector {
     func counterpart(of sink: SinkDefinition, _ options: OptionValues, _ registry: ConnectorRegistry)
         async throws(ConnectorError) -> any Counterpart
     {
-        let (table, format) = sink.reader(registry)
+        guard Set(sink.messageKey + sink.messageValue).count == sink.columns.count else {
+            throw ConnectorError("its records lack some columns", isFinal: true)
+        }
+        var (table, format) = sink.reader(registry)
+        for part in KafkaPart.allCases { table.options[part.name] = nil }
+        table.options["key_format"] = sink.keyFormat?.rawValue
         var side: ScannedSide = try await side(table, format, options, columns: table.columns.count)
         var mender: SinkDefinition = sink
         mender.options["delivery"] = "at_least_once"
@@ -40,7 +45,9 @@ extension KafkaConnector: ComparingConnector {
             try await Self.using(access) { try await Self.scan(table, format, columns: columns, $0, visit) }
         }
         try await Self.using(access) { consumer in
-            guard try await consumer.configurations(of: [table.topic])[table.topic]?["cleanup.policy"] != "compact"
+            guard
+                try await consumer.configurations(of: [table.kafkaTopic])[table.kafkaTopic]?["cleanup.policy"]
+                    != "compact"
             else { return }
             side.mayLack = "the topic may delete old records, so only its keys count"
         }
@@ -66,10 +73,10 @@ extension KafkaConnector: ComparingConnector {
         _ table: TableSchema, _ format: any RecordFormat, columns: Int, _ consumer: KafkaConsumer,
         _ visit: ScannedSide.Visit
     ) async throws {
-        guard let count: Int = try await consumer.partitionCount(of: table.topic) else {
-            throw ConnectorError("there is no topic \"\(table.topic)\"")
+        guard let count: Int = try await consumer.partitionCount(of: table.kafkaTopic) else {
+            throw ConnectorError("there is no topic \"\(table.kafkaTopic)\"")
         }
-        let partitions: [TopicPartition] = (0..<count).map { TopicPartition(table.topic, $0) }
+        let partitions: [TopicPartition] = (0..<count).map { TopicPartition(table.kafkaTopic, $0) }
         let (starts, ends) = (
             try await consumer.offsets(partitions, at: .earliest), try await consumer.offsets(partitions, at: .end)
         )
@@ -77,7 +84,7 @@ extension KafkaConnector: ComparingConnector {
             KafkaMessages(table, format), SourceDecoder(timeless: table)
         )
         for (index, partition) in partitions.enumerated() where starts[partition] != ends[partition] {
-            let cursor: KafkaCursor = try await consumer.cursor(table.topic, index, from: starts[partition] ?? 0)
+            let cursor: KafkaCursor = try await consumer.cursor(table.kafkaTopic, index, from: starts[partition] ?? 0)
             var moved: ContinuousClock.Instant = .now
             do {
                 while case let before = cursor.position, before < ends[partition] ?? 0 {

@@ -74,6 +74,12 @@ package indirect enum ControlRecord: Hashable, Sendable {
                 wire = WireVersions.exactRules
             }
             for case .release(let own) in operations where own.terms != nil { wire = WireVersions.releaseTerms }
+            if operations.needTopics { wire = WireVersions.topics }
+            for case (let place, .order(let id, var orders)) in operations.enumerated()
+            where orders.resetAt == SinkOrders.withThisChange {
+                orders.resetAt = after
+                self.operations[place] = .order(id, orders)
+            }
         }
     }
 

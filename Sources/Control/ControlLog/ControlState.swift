@@ -657,14 +657,18 @@ package struct ControlState: Sendable {
             return .rejected("\(member) runs a build that would miss the records: upgrade that node first")
         }
         for partition in below.partitions {
-            guard let topic = topics[partition.topic], topic.plan.origin.isStored,
-                partition.partition < topic.partitionCount
+            guard let topic = topic(inFrontiers: partition.topic), partition.partition < topic.partitionCount
             else { return .rejected("no table reads \(partition)") }
-            let readers = readers(ofTopic: partition.topic)
+            if !topic.plan.origin.isStored, let member = member(below: WireVersions.topics) {
+                return .rejected(
+                    "\(member) runs a build that needs all records of an external table: upgrade that node first")
+            }
+            let readers = readers(ofTopic: topic.plan.name)
             if let reason = need(of: partition, below: below[partition], by: readers) { return .rejected(reason) }
         }
         for partition in below.partitions {
-            guard var topic = topics[partition.topic] else { continue }
+            guard var topic = topic(inFrontiers: partition.topic) else { continue }
+            if !topic.plan.origin.isStored { wire = max(wire, WireVersions.topics) }
             let (number, end) = (partition.partition, max(topic.trimmed[partition.partition] ?? 0, below[partition]))
             for (index, table) in topic.tables.enumerated() where end > topic.start(of: table)[number] ?? 0 {
                 catalog.cut(table.schema.id, upTo: trim.time ?? 0)
@@ -676,12 +680,12 @@ package struct ControlState: Sendable {
             }
             topic.trimmed[number] = end
             // Of tables without keys that nobody reads yet, what is left are the rows. Later views begin with them.
-            if readers(ofTopic: partition.topic).isEmpty {
+            if readers(ofTopic: topic.plan.name).isEmpty {
                 for index in topic.tables.indices where topic.tables[index].schema.primaryKey.isEmpty {
                     topic.tables[index].start[number] = max(topic.tables[index].start[number] ?? 0, end)
                 }
             }
-            topics[partition.topic] = topic
+            topics[topic.plan.name] = topic
         }
         wire = max(wire, WireVersions.snapshots)
         return .accepted

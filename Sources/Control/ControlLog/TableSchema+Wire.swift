@@ -7,9 +7,24 @@ extension WireVersions {
     static let exactRules: Int = 10
     /// What a node must speak to lend chunks, to number rows, and for the connectors and options below.
     static let wholeDatabases: Int = 10
+    /// What a node must speak for ordered sinks, for keys and groups in Kafka, and for virtual topics that expire.
+    package static let topics: Int = 12
 }
 
 extension [CatalogOperation] {
+    /// Whether they need ``WireVersions/topics``.
+    var needTopics: Bool {
+        func isNew(_ options: [String: String]) -> Bool {
+            ["key_format", "key_columns", "value_columns", "group_id"].contains { options[$0] != nil }
+        }
+        for case .setOptions(_, let options, _) in self where isNew(options) { return true }
+        for case .sink(let sink) in deployments.flatMap(\.graph.nodes).map(\.kind) {
+            let hasEnvelope: Bool = sink.connector == "kafka" && sink.options.keys.contains { $0.hasSuffix("_column") }
+            if sink.isOrdered == true || hasEnvelope || isNew(sink.options) { return true }
+        }
+        return deployments.contains { isNew($0.relation.schema?.options ?? [:]) }
+    }
+
     /// Whether they need ``WireVersions/wholeDatabases``.
     var needWholeDatabases: Bool {
         func isNew(_ connector: String, _ options: [String: String], isNumbered: Bool = false) -> Bool {

@@ -30,7 +30,11 @@ extension ControlState {
 
     /// Whether anybody counts on what came of the table's deleted records.
     private func isNeeded(table id: RelationID) -> Bool {
-        if let schema = schema(of: id), !schema.primaryKey.isEmpty, schema.retention != nil { return true }
+        if let schema = schema(of: id), !schema.primaryKey.isEmpty,
+            schema.retention != nil || !reads(stored: schema.topic)
+        {
+            return true
+        }
         return catalog.hasConsumers([id])
     }
 
@@ -66,10 +70,12 @@ extension ControlState {
         snapshots.compactMap { snapshot in
             guard let frontier = Frontier(token: snapshot.frontier) else { return nil }
             let hasAll = tables.allSatisfy { id in
-                guard let table = catalog[id], begins(table, with: snapshot), let topic = schema(of: id)?.topic else {
+                guard let table = catalog[id], begins(table, with: snapshot),
+                    let topic = schema(of: id).flatMap({ topics[$0.topic] })
+                else {
                     return false
                 }
-                return topics[topic]?.trimmed.allSatisfy { frontier[TopicPartition(topic, $0.key)] >= $0.value } == true
+                return topic.trimmed.allSatisfy { frontier[TopicPartition(topic.frontierName, $0.key)] >= $0.value }
             }
             return hasAll ? (snapshot.epoch, frontier) : nil
         }

@@ -193,7 +193,7 @@ package struct EpochLog: Sendable {
             kind: ControlCodec.Kind.epoch.rawValue, offsets: Frontier.text(of: rest), epoch: record,
             isWhole: isWhole ? true : nil, pieces: records.count > 0 ? records.count : nil)
         stored.epoch?.frontier = Frontier()
-        records.append(key: EpochTopic.quickKey, value: try stored.encoded())
+        records.append(key: QuickRecord.quickKey, value: try stored.encoded())
         return records
     }
 }

@@ -61,3 +61,18 @@ extension Coordinator {
         guard isOver else { throw CoordinationError(.notReady, "queries do not see the copied rows yet") }
     }
 }
+
+extension Coordinator {
+    /// The next offset that a source reads in each partition of its topic in Kafka. nil for other tables.
+    package func offsets(of table: TableSchema) async throws -> [Int64]? {
+        if let group: SourceGroup = sourceGroup(of: table.id) {
+            return try await context.connectors.offsets(
+                of: group, copies: sourceTasks.positions(of: group), in: context.log)
+        }
+        guard let topic: ControlState.Topic = control.state.topics[table.topic],
+            let outside = topic.plan.origin.outside as? any ExpiringTopic
+        else { return nil }
+        guard let frontier: Frontier = served.serving?.frontier else { throw served.catchingUp }
+        return zip(outside.starts, topic.partitions).map { $0 + frontier[$1] }
+    }
+}

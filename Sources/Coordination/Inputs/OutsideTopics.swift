@@ -15,6 +15,8 @@ internal import Logging
     private var watched: [String: Watched] = [:]
     /// Whether an epoch was committed since memos were last recorded.
     private var isMemoDue = false
+    /// Those that this generation has written.
+    private var memoTopics: Set<String> = []
     /// Rings when there are other topics to follow.
     private nonisolated let bell = Doorbell()
     /// Rings when a watcher has news, or a source has stopped.
@@ -36,7 +38,11 @@ internal import Logging
     private var epochs: EpochProgress { generation.progress }
 
     /// A generation begins, and has nothing open.
-    func reset() { (watched, isMemoDue) = ([:], false) }
+    func reset() {
+        watched = [:]
+        isMemoDue = false
+        memoTopics = []
+    }
 
     /// nil if the topic is not open.
     func lastLook(at topic: ControlState.Topic) -> TopicLook? { watched[topic.frontierName]?.look }
@@ -89,6 +95,7 @@ internal import Logging
     func close(_ names: Set<String>, _ group: WorkerGroup) async throws(CoordinationError) {
         for name in names.sorted() {
             guard let topic = watched.removeValue(forKey: name) else { continue }
+            memoTopics.remove(topic.memos.topic)
             await topic.watcher.close()
             try await group.perform(CloseTopic(topic: name))
         }
@@ -107,8 +114,8 @@ internal import Logging
             var followed: Set<String> = []
             while !Task.isCancelled {
                 for (name, topic) in watched where followed.insert(name).inserted {
-                    group.addTask { [bells = [generation.bell, news]] in
-                        await topic.watcher.follow { for bell in bells { bell.ring() } }
+                    group.addTask { [bells = [generation.bell, news], pace = context.pace] in
+                        await topic.watcher.follow(pace) { for bell in bells { bell.ring() } }
                     }
                 }
                 await bell.wait()
@@ -172,11 +179,12 @@ internal import Logging
     private func recordMemo(of watcher: any TopicWatcher, in partition: TopicPartition) async throws(CoordinationError)
     {
         guard watcher.keepsMemo, let writer = generation.epochWriter, let memo = await watcher.memo() else { return }
+        let isFirst: Bool = memoTopics.insert(partition.topic).inserted
         var records = RecordSet()
         records.append(value: memo)
         let append = PartitionAppend(partition: partition, records: records, neededFrom: .max)
         try await context.retrying { () async throws(LogError) in
-            try await context.log.createTopic(partition.topic, TopicConfiguration(partitions: 1))
+            if isFirst { try await context.log.createTopic(partition.topic, TopicConfiguration(partitions: 1)) }
             _ = try await writer.append([append], idempotency: nil)
         }
     }

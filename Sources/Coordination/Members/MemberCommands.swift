@@ -313,6 +313,7 @@ struct RunStep: MemberCommand {
 
     func perform(by member: isolated LocalMember) async throws(CoordinationError) -> [StepReport] {
         member.pace.begin(plan)
+        member.pool.service.begin(plan)
         if let ids: Set<RelationID> = plan.superseded { member.keep(superseded: ids) }
         do throws(StepFailure) {
             return try await member.pool.run(plan)

@@ -16,12 +16,13 @@ struct NodeContext: Sendable {
     /// Calls other nodes. nil for a node that never joins a cluster.
     let cluster: ClusterSeat?
     let news: NewsDesk
-    let pace = EpochPace()
+    let pace: EpochPace
 
     init(
         log: any EventLog, configuration: CoordinatorConfiguration, logger: Logger, cluster: ClusterSeat?
     ) {
         health = LogHealth(logger)
+        pace = EpochPace(delayMax: configuration.delayMax)
         news = NewsDesk(
             JobRunner { job in
                 logger.warning(

@@ -8,13 +8,13 @@ internal import Logging
 ///
 /// If a table reads them, they are deleted only after the control log has accepted a `trim` record.
 @NodeActor final class Retention {
-    private let context: NodeContext
-    private let control: ControlLog
-    private let seat: NodeSeat
-    private let generation: CurrentGeneration
+    let context: NodeContext
+    let control: ControlLog
+    let seat: NodeSeat
+    let generation: CurrentGeneration
     private let served: Served
     private let holds: SnapshotHolds
-    private let snapshots: Snapshots
+    let snapshots: Snapshots
     private let checks: SnapshotChecks
     private let replays: Replays
     /// Moves records from the log to the archive, where they still count as kept.
@@ -37,7 +37,7 @@ internal import Logging
         archiver = Archiver(context, control: control, generation: generation, holds: holds, snapshots: snapshots)
     }
 
-    private var state: ControlState { control.state }
+    var state: ControlState { control.state }
 
     private var kept: Int { context.configuration.snapshots?.kept ?? SnapshotSettings.keptDefault }
 
@@ -53,7 +53,7 @@ internal import Logging
                 JobOrder(
                     Self.job, of: topic.plan.name, key: Self.key(topic), takesTurns: true,
                     Chore { [unowned self] in try await step(topic.plan.name) })
-            }
+            } + expiryOrders(state)
         }
     }
 
@@ -99,12 +99,12 @@ internal import Logging
     }
 
     /// The topic's tables and all that read them.
-    private func relations(of topic: ControlState.Topic) -> [Relation] {
+    func relations(of topic: ControlState.Topic) -> [Relation] {
         (topic.tables.map(\.schema.id) + state.readers(ofTopic: topic.plan.name)).compactMap { state.catalog[$0] }
     }
 
     /// Why none of the topic's records can be deleted until an operator acts. nil if there is no such reason.
-    private func obstacle(of topic: ControlState.Topic) -> String? {
+    func obstacle(of topic: ControlState.Topic) -> String? {
         if let pause = seat.pause { return pause }
         if context.configuration.snapshots?.interval == nil {
             return "the node makes no snapshots; start it with --snapshots"

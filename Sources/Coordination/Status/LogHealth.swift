@@ -202,6 +202,8 @@ struct WatchedLog: EventLog {
 
     var recentBatches: RecentBatches? { log.recentBatches }
 
+    func note(ends: [TopicPartition: Int64]) { log.note(ends: ends) }
+
     func changes() -> AsyncStream<Void> { log.changes() }
 
     func close() async { await log.close() }

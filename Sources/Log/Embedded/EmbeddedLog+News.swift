@@ -17,7 +17,6 @@ extension EmbeddedLog {
         }
     }
 
-    /// It stays the same while no process appends to the control log.
     package var controlStamp: Int64 { opening.controlCommit }
 
     func offer(_ offer: AppendOffer, writer: String, epoch: Int64) {

@@ -8,15 +8,19 @@ final class BatchReader {
     private var time: Int64 = 0
     private var bytes: [UInt8] = []
     private var lengths: [RecordSet.Lengths] = []
-    /// Whether the topic is that of the epochs, whose void records are left out.
-    private let hasEpochs: Bool
+    /// Whether it leaves out each void ``QuickRecord``.
+    private let hasVoid: Bool
 
-    init(from offset: Int64, hasEpochs: Bool) { (next, first, self.hasEpochs) = (offset, offset, hasEpochs) }
+    init(from offset: Int64, hasVoid: Bool) {
+        next = offset
+        first = offset
+        self.hasVoid = hasVoid
+    }
 
     func append(_ message: UnsafePointer<rd_kafka_message_t>) {
         let offset = message.pointee.offset
-        if hasEpochs,
-            EpochTopic.isVoid(key: .init(start: message.pointee.key, count: message.pointee.key_len), at: offset)
+        if hasVoid,
+            QuickRecord.isVoid(key: .init(start: message.pointee.key, count: message.pointee.key_len), at: offset)
         {
             return
         }

@@ -6,12 +6,20 @@ extension KafkaConsumer {
     /// Kafka confirms a change of topics before its brokers have heard of it. Busy ones take seconds.
     private static let changePatience = Duration.seconds(15)
 
+    static let uncleanElections: String = "unclean.leader.election.enable"
+
     /// It returns, or fails with `topicExists`, once the brokers serve the topic.
     package func createTopic(
         _ name: String, partitions: Int, replicas: Int?, configuration: [String: String]
     ) async throws(LogError) {
         do throws(LogError) {
-            try await requestTopic(name, partitions: partitions, replicas: replicas, configuration: configuration)
+            let safe: [String: String] = configuration.merging([Self.uncleanElections: "false"]) { given, _ in given }
+            do throws(LogError) {
+                try await requestTopic(name, partitions: partitions, replicas: replicas, configuration: safe)
+            } catch  where error.code == .storage {
+                // Some services keep this setting to themselves. The status tells if theirs is unsafe.
+                try await requestTopic(name, partitions: partitions, replicas: replicas, configuration: configuration)
+            }
         } catch  where error.code == .topicExists {
             // Another node may have just created it.
             try await wait(for: name, isThere: true)

@@ -1,5 +1,5 @@
 internal import CRdkafka
-internal import Glibc
+
 internal import Synchronization
 
 /// Reads partitions of Kafka topics, but never as a member of a group. The caller chooses the partitions and where to
@@ -15,6 +15,7 @@ package final class KafkaConsumer: Sendable {
     private let calls: LogThread<@Sendable () -> Void>
     /// Further threads, for calls that may overtake others.
     private let sideCalls: [LogThread<@Sendable () -> Void>]
+    let arrival = KafkaBell()
     private let nextSide = Atomic<Int>(0)
     private let bells = Mutex<(bells: [ObjectIdentifier: KafkaBell], isClosed: Bool)>(([:], false))
 
@@ -54,10 +55,6 @@ package final class KafkaConsumer: Sendable {
         client = try KafkaClient(RD_KAFKA_CONSUMER, configuration)
         calls = Self.callThread()
         sideCalls = (0..<sideThreads).map { _ in KafkaConsumer.callThread() }
-        let bells = WeakConsumer(self)
-        startThread("kafka-bells") {
-            while let consumer = bells.consumer, consumer.ringLate() { poll(nil, 0, Self.lateMilliseconds) }
-        }
     }
 
     deinit { for thread in sideCalls + [calls] { thread.end() } }
@@ -66,22 +63,8 @@ package final class KafkaConsumer: Sendable {
         LogThread(name: "kafka-calls", jobsMax: callsMax) { jobs in for job in jobs { job() } }
     }
 
-    /// How late a waiting caller may notice that its time is over.
-    private static let lateMilliseconds: Int32 = 20
-
-    private final class WeakConsumer: Sendable {
-        weak let consumer: KafkaConsumer?
-
-        init(_ consumer: KafkaConsumer) { self.consumer = consumer }
-    }
-
-    /// Wakes callers whose time is over. Returns false once the consumer is closed.
-    private func ringLate() -> Bool {
-        let (all, isClosed) = bells.withLock { ($0.bells.values.map { $0 }, $0.isClosed) }
-        let now = ContinuousClock.now
-        for bell in all { bell.ringIfLate(now) }
-        return !isClosed
-    }
+    /// Waits until one of its cursors may have news. Only one task may wait.
+    package func waitForArrival(atMost limit: Duration) async { await arrival.wait(until: .now + limit) }
 
     /// Creates a place in a partition to read from.
     package func cursor(_ topic: String, _ partition: Int, from offset: Int64) async throws(LogError) -> KafkaCursor {
@@ -283,49 +266,4 @@ package final class KafkaConsumer: Sendable {
     }
 
     var isClosed: Bool { bells.withLock { $0.isClosed } }
-}
-
-/// Wakes the caller that waits for one of librdkafka's queues.
-final class KafkaBell: Sendable {
-    private struct State {
-        var hasRung = false
-        var waiter: (continuation: CheckedContinuation<Void, Never>, until: ContinuousClock.Instant)?
-    }
-
-    private let state = Mutex(State())
-
-    func ring() {
-        let waiter = state.withLock { state in
-            let waiter = state.waiter
-            state.hasRung = waiter == nil
-            state.waiter = nil
-            return waiter
-        }
-        waiter?.continuation.resume()
-    }
-
-    func ringIfLate(_ now: ContinuousClock.Instant) {
-        let isLate = state.withLock { state in state.waiter.map { $0.until <= now } ?? false }
-        if isLate { ring() }
-    }
-
-    /// Waits for a ring, but no longer than this. Only one caller may wait.
-    func wait(until: ContinuousClock.Instant) async {
-        await withTaskCancellationHandler {
-            await withCheckedContinuation { continuation in
-                let hasRung = state.withLock { state in
-                    precondition(state.waiter == nil, "two wait for one cursor")
-                    if state.hasRung || Task.isCancelled {
-                        state.hasRung = false
-                        return true
-                    }
-                    state.waiter = (continuation, until)
-                    return false
-                }
-                if hasRung { continuation.resume() }
-            }
-        } onCancel: {
-            ring()
-        }
-    }
 }

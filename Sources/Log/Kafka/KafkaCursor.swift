@@ -16,10 +16,12 @@ package final class KafkaCursor: @unchecked Sendable {
     package private(set) var broker: Int32?
     /// The offset from which a new leader has lost records that this had read.
     private(set) var truncation: Int64?
-    let bell = KafkaBell()
+    let bell: KafkaBell
     private let consumer: KafkaConsumer
     private var handle: OpaquePointer?
     private var queue: OpaquePointer?
+    /// What an earlier cursor may have left in librdkafka.
+    private var formerPosition: Int64 = -1
     /// An error after records that were already returned. The next call throws it.
     private var failure: LogError?
 
@@ -31,6 +33,7 @@ package final class KafkaCursor: @unchecked Sendable {
 
     init(consumer: KafkaConsumer, topic: String, partition: Int, from offset: Int64) {
         self.consumer = consumer
+        bell = KafkaBell(with: consumer.arrival)
         self.topic = topic
         self.partition = partition
         position = offset
@@ -39,11 +42,14 @@ package final class KafkaCursor: @unchecked Sendable {
     deinit { stop() }
 
     /// How many offsets lie behind another producer's open transaction, once all before it is read. It asks no broker.
-    package var heldBack: Int64 {
+    package var heldBack: Int64 { isCaughtUp ? max(0, highWatermark - position) : 0 }
+
+    /// As the last fetch had it.
+    private var highWatermark: Int64 {
         var low: Int64 = 0
-        var high: Int64 = 0
+        var high: Int64 = -1
         rd_kafka_get_watermark_offsets(consumer.client.pointer, topic, Int32(partition), &low, &high)
-        return isCaughtUp ? max(0, high - position) : 0
+        return high
     }
 
     func start() throws(LogError) {
@@ -56,6 +62,7 @@ package final class KafkaCursor: @unchecked Sendable {
             queue,
             { _, bell in if let bell { Unmanaged<KafkaBell>.fromOpaque(bell).takeUnretainedValue().ring() } },
             Unmanaged.passUnretained(bell).toOpaque())
+        formerPosition = libraryPosition
         guard rd_kafka_consume_start_queue(handle, Int32(partition), position, queue) == 0 else {
             let error = rd_kafka_last_error()
             release()
@@ -85,6 +92,9 @@ package final class KafkaCursor: @unchecked Sendable {
     /// Whether records have been read ahead. One entry may be just the news of the end.
     var isBehind: Bool { queue.map { rd_kafka_queue_length($0) > 1 } ?? false }
 
+    /// Whether anything has come that was not taken.
+    package var hasNews: Bool { failure != nil || queue.map { rd_kafka_queue_length($0) > 0 } == true }
+
     /// This may wait for librdkafka's threads.
     func stop() {
         consumer.forget(bell)
@@ -107,6 +117,8 @@ package final class KafkaCursor: @unchecked Sendable {
     enum Progress {
         /// Records were taken.
         case records
+        /// The position has moved over offsets without records.
+        case markers
         /// There are no records from this position on.
         case end
         /// Nothing came in time.
@@ -173,13 +185,30 @@ package final class KafkaCursor: @unchecked Sendable {
                 if payload > 0 { recordBytes = max(1, payload / taken) }
             }
         }
-        if count > 0 || isAtEnd { isCaughtUp = isAtEnd }
+        let hasPassedMarkers: Bool = failure == nil && !isAtEnd && passMarkers()
+        if count > 0 || isAtEnd || hasPassedMarkers { isCaughtUp = isAtEnd || position == highWatermark }
         if count > 0 { return .records }
         if let failure {
             self.failure = nil
             throw failure
         }
-        return isAtEnd ? .end : nil
+        return isAtEnd ? .end : hasPassedMarkers ? .markers : nil
+    }
+
+    /// librdkafka keeps the markers of transactions to itself, and tells of the end only after a fetch that has waited in vain.
+    private func passMarkers() -> Bool {
+        let next: Int64 = libraryPosition
+        guard next > position, next != formerPosition, KafkaOffset.range.contains(next) else { return false }
+        position = next
+        return true
+    }
+
+    private var libraryPosition: Int64 {
+        let list = rd_kafka_topic_partition_list_new(1)
+        defer { rd_kafka_topic_partition_list_destroy(list) }
+        let place = rd_kafka_topic_partition_list_add(list, topic, Int32(partition))
+        rd_kafka_position(consumer.client.pointer, list)
+        return place?.pointee.offset ?? -1
     }
 
     private func error(in message: UnsafePointer<rd_kafka_message_t>) -> LogError {

@@ -6,8 +6,12 @@ package struct KafkaAppend: Sendable {
     /// nil chooses the partition by the hash of each record's key, as Java clients do.
     package var partition: Int?
     package var records: RecordSet
+    /// One for each record, or none at all.
+    package var envelopes: [KafkaEnvelope] = []
     /// If it is there, it takes the place of ``records``. It is unpacked only while it is being sent.
     var packed: PackedRecords?
+    /// See ``PartitionAppend/parsed``.
+    var parsed: (any ParsedForm)?
 
     var count: Int { packed?.count ?? records.count }
 
@@ -18,12 +22,25 @@ package struct KafkaAppend: Sendable {
     }
 }
 
+/// What a record has besides its key and its value.
+package struct KafkaEnvelope: Sendable {
+    /// nil leaves it to the append.
+    package var partition: Int?
+    /// In microseconds since 1970. nil for the present time.
+    package var time: Int64?
+    package var headers: [KafkaHeader] = []
+
+    package init() {}
+}
+
 /// Where the records of an append are. Records of other writers may be between them.
 package struct KafkaPlaces: Sendable, Equatable {
     /// The records as runs of consecutive offsets. Empty if keys chose the partitions.
     package var runs: [OffsetRun] = []
     /// The last record's time, in microseconds since 1970.
     package var time: Int64 = 0
+    /// The offset of each record whose time differs from the one before, and that time. Empty unless the brokers have set the times.
+    var times: [Int64: Int64] = [:]
 
     package var first: Int64 { runs.first?.offset ?? 0 }
     /// The offset after the last record.
@@ -68,7 +85,11 @@ final class KafkaDeliveries: @unchecked Sendable {
         } else {
             places[number].runs.append(OffsetRun(offset: offset, count: 1))
         }
-        places[number].time = KafkaTime.microseconds(of: message) ?? -1000
+        let time: Int64 = KafkaTime.microseconds(of: message) ?? -1000
+        guard exchange(&places[number].time, with: time) != time else { return }
+        var kind: rd_kafka_timestamp_type_t = RD_KAFKA_TIMESTAMP_NOT_AVAILABLE
+        rd_kafka_message_timestamp(message, &kind)
+        if kind == RD_KAFKA_TIMESTAMP_LOG_APPEND_TIME { places[number].times[offset] = time }
     }
 
     func fail(_ number: Int, _ error: rd_kafka_resp_err_t) {

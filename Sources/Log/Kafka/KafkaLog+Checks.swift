@@ -9,7 +9,7 @@ extension KafkaLog {
         for full in names.sorted() {
             guard let (count, copies) = topics[full] else { continue }
             let name = String(full.dropFirst(prefix.count))
-            var needed: [String: String] = ["unclean.leader.election.enable": "false"]
+            var needed: [String: String] = [KafkaConsumer.uncleanElections: "false"]
             if ![Self.noticeTopic, Self.keyTopic, Self.writerTopic, KafkaRegister.topic].contains(name) {
                 for key in ["cleanup.policy", "retention.ms", "retention.bytes"] { needed[key] = Self.created[key] }
             }
@@ -52,6 +52,9 @@ extension LogLocation {
         await attempt("a prefix of its own") { try await asker.checkOverlap(of: prefix + ".") }
         await attempt("the settings of topics (DescribeConfigs)") {
             let found: [String: String] = try await asker.configurations(of: [partition.topic])[partition.topic] ?? [:]
+            if found[KafkaConsumer.uncleanElections] == "true" {
+                throw LogError(.storage, "\(KafkaConsumer.uncleanElections) is true, which can lose records")
+            }
             for (key, value) in KafkaLog.created where found[key] != value {
                 throw LogError(.storage, "\(key) is \(found[key] ?? "not told"), and not \(value)")
             }

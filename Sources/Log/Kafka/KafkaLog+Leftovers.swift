@@ -32,7 +32,7 @@ extension KafkaLog {
     func completeRegister() async throws(LogError) -> [String: String] {
         let known: [String: String] = try await registered()
         guard known["complete"] == nil else { return known }
-        if try await !asker.partitionCounts(of: kafka(EpochTopic.partition).topic).isEmpty {
+        if try await !asker.partitionCounts(of: kafka(QuickRecord.epochs).topic).isEmpty {
             for topic in try await likelyTopics(named: nil) { try await own(topic.name) }
         }
         try await register([("complete", "")])

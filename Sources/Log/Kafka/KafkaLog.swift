@@ -30,6 +30,11 @@ package final class KafkaLog: EventLog {
     let plain: KafkaPlainProducer
     /// For the records of epochs. If their broker hangs, other writes go on.
     let epochs: KafkaPlainProducer
+    /// The same for the records of sinks' batches.
+    let batches: KafkaPlainProducer
+    let news = Mutex(KafkaNews())
+    let recent = RecentBatches()
+    let controlChanges = Atomic<Int64>(0)
     private let known = Mutex(Known())
     let register = Mutex(KafkaRegister())
     /// That of new topics. nil for the brokers' default.
@@ -68,9 +73,6 @@ package final class KafkaLog: EventLog {
     private static let noticesAtStart: Int64 = 10_000
     /// Unneeded records are deleted once there are this many.
     private static let trimmedAtOnce: Int64 = 1_000
-    /// Brokers confirm a commit before its partitions show it. Ends wait this long for that. They cannot wait for ever,
-    /// because another writer's open transaction hides it, too.
-    private static let commitPatience = Duration.milliseconds(250)
     /// Kafka's default is below the size that a table's record may have.
     static let recordBytesMax = "\(8 << 20)"
     /// The settings of a topic that keeps everything, whatever the brokers' defaults are.
@@ -85,6 +87,9 @@ package final class KafkaLog: EventLog {
     package init(_ settings: KafkaSettings, prefix: String, options: Options = Options()) async throws(LogError) {
         var writing = settings
         writing.properties.merge(["message.max.bytes": Self.recordBytesMax]) { given, _ in given }
+        if settings.properties["compression.codec"] == nil {
+            writing.properties.merge(["compression.type": "lz4"]) { given, _ in given }
+        }
         self.settings = writing
         self.prefix = prefix.isEmpty ? "" : prefix + "."
         self.options = options
@@ -92,6 +97,7 @@ package final class KafkaLog: EventLog {
         readers = KafkaReaders(settings, aheadBytes: options.readAheadBytes)
         plain = KafkaPlainProducer(writing)
         epochs = KafkaPlainProducer(writing)
+        batches = KafkaPlainProducer(writing)
         tail = try KafkaTail(
             settings, ranges: self.prefix + Self.noticeTopic, keys: self.prefix + Self.keyTopic,
             writers: self.prefix + Self.writerTopic)
@@ -120,7 +126,7 @@ package final class KafkaLog: EventLog {
         let ends: [TopicPartition: Int64] = try await asker.offsets(followed, at: .end)
         let keysBegin: Int64 = ends[followed[1]] ?? 0
         starts[followed[0]] = max(starts[followed[0]] ?? 0, (ends[followed[0]] ?? 0) - Self.noticesAtStart)
-        let watch = KafkaWatch(asker, tail.watchers) { [weak self] in self?.knownPartitions ?? [] }
+        let watch = KafkaWatch(self)
         try tail.start(
             Dictionary(uniqueKeysWithValues: starts.map { ($0.key.topic, $0.value) }), keysBegin: keysBegin
         ) { [weak self, readers, prefix = self.prefix] appended in
@@ -136,12 +142,19 @@ package final class KafkaLog: EventLog {
     }
 
     /// The partitions whose ends were requested, by their names in Kafka.
-    private var knownPartitions: [TopicPartition] { known.withLock { $0.ends.keys.map { kafka($0) } } }
+    var knownPartitions: [TopicPartition] { known.withLock { $0.ends.keys.map { kafka($0) } } }
 
     private func forgetCreated() {
         tail.seen.withLock { seen in
-            for topic in seen.created { known.withLock { $0.forget(topic) } }
+            for topic in seen.created { forget(topic) }
             seen.created = []
+        }
+    }
+
+    private func forget(_ topic: String) {
+        known.withLock { known in
+            known.forget(topic)
+            news.withLock { $0.forget(topic) }
         }
     }
 
@@ -168,14 +181,15 @@ package final class KafkaLog: EventLog {
         )
     }
 
-    func noteCommitted(_ appends: [PartitionAppend], _ places: [KafkaPlaces]) {
-        let until = ContinuousClock.now + Self.commitPatience
-        known.withLock { known in
-            for (append, place) in zip(appends, places) where place.end > known.committed[append.partition]?.end ?? 0 {
-                known.committed[append.partition] = (place.end, until)
-            }
+    /// Ends wait a moment for a commit to show. They cannot wait for ever, because another writer's open transaction hides it, too.
+    func awaitEnd(_ end: Int64, of partition: TopicPartition) {
+        known.withLock {
+            if end > $0.committed[partition]?.end ?? 0 { $0.committed[partition] = (end, .now + KafkaNews.freshTime) }
         }
-        if appends.contains(where: { !$0.partition.topic.hasPrefix(Self.ownPrefix) }) { tail.watchers.yield() }
+    }
+
+    func plainName(_ partition: TopicPartition) -> TopicPartition {
+        TopicPartition(String(partition.topic.dropFirst(prefix.count)), partition.partition)
     }
 
     /// The name of a partition in Kafka.
@@ -233,7 +247,7 @@ package final class KafkaLog: EventLog {
     package func deleteTopic(_ name: String) async throws(LogError) {
         _ = try await partitionCount(name)
         try await asker.deleteTopic(prefix + name)
-        known.withLock { $0.forget(name) }
+        forget(name)
         try await forgetEverywhere(name)
         try await unregister(name)
     }
@@ -296,7 +310,13 @@ package final class KafkaLog: EventLog {
         -> [RecordBatch]
     {
         try await check(partition)
-        if offset >= known.withLock({ $0.ends[partition] ?? 0 }) {
+        if offset >= highestEnds([partition])[partition] ?? 0 {
+            if try await wholeEnds([partition], in: [partition.topic: life(of: partition.topic)])?[partition] == offset
+            {
+                return []
+            }
+        }
+        if offset >= highestEnds([partition])[partition] ?? 0 {
             guard let bounds = try await bounds([partition])[partition] else { return [] }
             if offset > bounds.end, try await hasReached(offset, partition) {
                 throw LogError(.busy, "Kafka: \(kafka(partition)) cannot be read from offset \(offset) on yet")
@@ -308,9 +328,15 @@ package final class KafkaLog: EventLog {
             }
             if offset == bounds.end { return [] }
         }
-        let reader = BatchReader(from: offset, hasEpochs: partition == EpochTopic.partition)
+        let reader = BatchReader(from: offset, hasVoid: QuickRecord.canBe(in: partition))
         let position = try await readers.read(kafka(partition), from: offset, bytesMax: bytesMax) { reader.append($0) }
-        return reader.end(at: position)
+        let batches: [RecordBatch] = reader.end(at: position)
+        if batches.last?.records.count == 0, known.withLock({ $0.committed[partition]?.end }) == position - 1,
+            Self.isInput(partition)
+        {
+            news.withLock { $0.hasMarkers = true }
+        }
+        return batches
     }
 
     /// Whether a partition's true end is at least this offset.
@@ -323,8 +349,7 @@ package final class KafkaLog: EventLog {
         try await asker.confirmLeaders(of: [kafka(partition)])
         guard !partition.topic.hasPrefix(Self.ownPrefix) else { return }
         // Another writer's open transaction can hide a committed one, but not its notice.
-        let notices: TopicPartition = kafka(TopicPartition(Self.noticeTopic, 0))
-        try await tail.reach(notices.topic, try await asker.offsets([notices], at: .end)[notices] ?? 0)
+        try await readNotices()
         let noticed: Int64 = tail.seen.withLock { $0.ranges.end(of: partition) }
         let deadline: ContinuousClock.Instant = .now + .milliseconds(2 * KafkaTransactions.timeoutMilliseconds)
         while try await bounds([partition])[partition]?.end ?? 0 < noticed {
@@ -333,6 +358,11 @@ package final class KafkaLog: EventLog {
             }
             try await KafkaConsumer.pause(.milliseconds(10))
         }
+    }
+
+    private func readNotices() async throws(LogError) {
+        let notices: TopicPartition = kafka(TopicPartition(Self.noticeTopic, 0))
+        try await tail.reach(notices.topic, try await asker.offsets([notices], at: .end)[notices] ?? 0)
     }
 
     package func bounds(_ partitions: [TopicPartition]) async throws(LogError) -> [TopicPartition: PartitionBounds] {
@@ -378,13 +408,14 @@ package final class KafkaLog: EventLog {
                 ends[partition] = reached
             }
         }
+        news.withLock { news in
+            for (partition, end) in ends { ends[partition] = news.withoutMarker(end, of: partition, now: .now) }
+        }
         // Known ends cut nothing. Only the notices tell an empty topic from one that was made again.
         let mayCut: Bool = isCut && (ends != before || ends.values.allSatisfy { $0 == 0 })
         if mayCut {
             // If these ends cover a part of an append, there is already a notice about the rest.
-            let notices = kafka(TopicPartition(Self.noticeTopic, 0))
-            let end = try await asker.offsets([notices], at: .end)[notices] ?? 0
-            try await tail.reach(notices.topic, end)
+            try await readNotices()
             forgetCreated()
         }
         let closed: [TopicPartition: Int64] = mayCut ? tail.seen.withLock { [ends] in $0.ranges.closed(ends) } : ends
@@ -397,6 +428,12 @@ package final class KafkaLog: EventLog {
                 let end = max(closed[partition] ?? 0, known.ends[partition] ?? 0)
                 known.ends[partition] = end
                 whole[partition] = end
+            }
+            news.withLock { news in
+                for (partition, end) in whole where Self.isInput(partition) {
+                    news.learn(end, of: partition)
+                    whole[partition] = news.ends[partition]
+                }
             }
             return whole
         }
@@ -426,11 +463,7 @@ package final class KafkaLog: EventLog {
     }
 
     private func plainNames(_ offsets: [TopicPartition: Int64]) -> [TopicPartition: Int64] {
-        var named: [TopicPartition: Int64] = [:]
-        for (partition, offset) in offsets {
-            named[TopicPartition(String(partition.topic.dropFirst(prefix.count)), partition.partition)] = offset
-        }
-        return named
+        Dictionary(uniqueKeysWithValues: offsets.map { (plainName($0), $1) })
     }
 
     package func offset(_ partition: TopicPartition, atOrAfter time: Int64) async throws(LogError) -> Int64 {
@@ -442,7 +475,9 @@ package final class KafkaLog: EventLog {
         _ wanted: [TopicPartition: Int64], after previous: [TopicPartition: Int64], ends: [TopicPartition: Int64],
         limited: Set<TopicPartition>
     ) async throws(LogError) -> [TopicPartition: Int64] {
-        limited.isEmpty ? wanted : tail.seen.withLock { $0.ranges.cut(wanted, after: previous) }
+        guard !limited.isEmpty else { return wanted }
+        try await tail.reach(prefix + Self.noticeTopic, tail.seen.withLock { $0.ownNoticesEnd })
+        return tail.seen.withLock { $0.ranges.cut(wanted, after: previous) }
     }
 
     package func changes() -> AsyncStream<Void> { tail.watchers.stream() }
@@ -485,7 +520,8 @@ package final class KafkaLog: EventLog {
     package func openWriter(_ id: String) async throws(LogError) -> any LogWriter {
         let (producer, epoch) = try await register(id, epoch: nil)
         let writer: KafkaWriter = KafkaWriter(log: self, id: id, epoch: epoch, producer: producer)
-        return id == EpochTopic.writerID ? try await KafkaEpochWriter(writer, self) : writer
+        guard let partition: TopicPartition = QuickRecord.partition(ofWriter: id) else { return writer }
+        return try await KafkaQuickWriter(writer, self, partition)
     }
 
     package func openAppender(_ id: String) async throws(LogError) -> any LogWriter { KafkaAppender(log: self, id: id) }
@@ -569,7 +605,11 @@ package final class KafkaLog: EventLog {
             guard ranges.contains(where: { !$0.partition.topic.hasPrefix(Self.ownPrefix) }) else { return }
             tail.seen.withLock { [ranges] seen in for range in ranges { seen.ownEnds[range.partition] = range.end } }
             let records = AppendNotice(isAtomic: true, ranges: ranges).records
-            _ = try plain.appendWaiting([KafkaAppend(topic: notices, partition: 0, records: records)])
+            let end: Int64 = try plain.appendWaiting([KafkaAppend(topic: notices, partition: 0, records: records)])[0]
+                .end
+            tail.seen.withLock { $0.ownNoticesEnd = max($0.ownNoticesEnd, end) }
+        } committed: { [weak self] in
+            self?.noteCommitted($0, by: name.text)
         }
     }
 
@@ -581,6 +621,7 @@ package final class KafkaLog: EventLog {
             KafkaAppend(topic: prefix + partition.topic, partition: partition.partition, records: append.records)
         ])
         if !places[0].runs.isEmpty {
+            if Self.isInput(partition) { news.withLock { $0.doubt() } }
             let notice = AppendNotice(isAtomic: false, ranges: [(partition, places[0].first, places[0].end)])
             plain.send(KafkaAppend(topic: prefix + Self.noticeTopic, partition: 0, records: notice.records))
         }
@@ -593,6 +634,7 @@ package final class KafkaLog: EventLog {
         await readers.close()
         await plain.close()
         await epochs.close()
+        await batches.close()
         await asker.close()
     }
 }

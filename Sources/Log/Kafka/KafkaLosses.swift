@@ -51,7 +51,7 @@ package enum KafkaLoss: Sendable, Equatable {
 extension KafkaConsumer {
     /// A consumer for ``losses(of:id:at:)`` and other questions. It reads little ahead.
     package static func asker(_ settings: KafkaSettings) throws(LogError) -> KafkaConsumer {
-        try KafkaConsumer(settings, wait: .milliseconds(5), aheadBytes: 16 << 10)
+        try KafkaConsumer(settings, wait: .milliseconds(5), aheadBytes: 16 << 10, sideThreads: 1)
     }
 
     /// What has happened to a topic since it had this id and was read up to these places, by partition.
@@ -64,7 +64,10 @@ extension KafkaConsumer {
             throw LogError(.topicUnknown, "there is no topic \"\(topic)\"")
         }
         if state.isOther(than: id) { state = try await confirmedState(of: topic, Array(state.partitions.keys)) }
-        if state.isOther(than: id) { return (state, places.indices.reduce(into: [:]) { $0[$1] = .madeAnew }) }
+        if state.isOther(than: id) {
+            if places.count <= state.partitions.count, try await isMirror(topic, at: places) { return (state, [:]) }
+            return (state, places.indices.reduce(into: [:]) { $0[$1] = .madeAnew })
+        }
         let partitions = (0..<min(places.count, state.partitions.count)).map { TopicPartition(topic, $0) }
         let reached = Dictionary(uniqueKeysWithValues: zip(partitions, places.map(\.next)))
         let ends = try await ends(partitions, reached: reached)
@@ -96,6 +99,27 @@ extension KafkaConsumer {
             }
         }
         return (state, losses)
+    }
+
+    /// Whether each partition has the last record that was read of another topic, at the same offset and with the same time.
+    private func isMirror(_ topic: String, at places: [KafkaPlace]) async throws(LogError) -> Bool {
+        let partitions: [TopicPartition] = places.indices.map { TopicPartition(topic, $0) }
+        let starts: [TopicPartition: Int64] = try await offsets(partitions, at: .earliest)
+        let ends: [TopicPartition: Int64] = try await offsets(partitions, at: .end)
+        var wanted: [TopicPartition: KafkaLandmark] = [:]
+        for (partition, place) in zip(partitions, places) where place.next != starts[partition] {
+            guard let landmark: KafkaLandmark = place.landmark, landmark.offset >= starts[partition] ?? 0,
+                place.next <= ends[partition] ?? 0
+            else { return false }
+            wanted[partition] = landmark
+        }
+        let found: [TopicPartition: KafkaLandmark] = try await landmarks(from: wanted.mapValues(\.offset))
+        guard !wanted.isEmpty, wanted.allSatisfy({ found[$0]?.offset == $1.offset && found[$0]?.hash == $1.hash })
+        else { return false }
+        // Where the original had the marker of a transaction, a copy may have its next record.
+        return try await landmarks(from: wanted.mapValues { $0.offset + 1 }).allSatisfy {
+            $1.offset >= places[$0.partition].next
+        }
     }
 
     /// The first record from an offset on in each partition, if there is one.
@@ -156,7 +180,9 @@ extension KafkaCursor {
     /// Waits for a record, or for the end.
     fileprivate func takeFirst(_ each: (UnsafePointer<rd_kafka_message_t>) -> Void) async throws(LogError) {
         let limit = Duration.milliseconds(KafkaConsumer.answerMilliseconds)
-        guard case .nothing = try await take(bytesMax: 1, atMost: limit, each) else { return }
+        var progress: Progress = .markers
+        while progress == .markers { progress = try await take(bytesMax: 1, atMost: limit, each) }
+        guard progress == .nothing else { return }
         throw LogError(.busy, "Kafka: nothing of \(topic)/\(partition) came from offset \(position) on in \(limit)")
     }
 }

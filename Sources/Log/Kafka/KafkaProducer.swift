@@ -36,9 +36,11 @@ package final class KafkaProducer: Sendable {
     }
 
     /// - Parameter settled: called on the thread before a transaction is committed, with the places of all its appends.
+    /// - Parameter committed: the same, once it is committed.
     package init(
         _ settings: KafkaSettings, transactionalID: String?,
-        settled: (@Sendable ([(KafkaAppend, KafkaPlaces)]) throws(LogError) -> Void)?
+        settled: (@Sendable ([(KafkaAppend, KafkaPlaces)]) throws(LogError) -> Void)?,
+        committed: @escaping @Sendable ([(KafkaAppend, KafkaPlaces)]) -> Void = { _ in }
     ) throws(LogError) {
         var fixed = ["enable.idempotence": "true", "acks": "all"]
         var defaults = [
@@ -59,7 +61,7 @@ package final class KafkaProducer: Sendable {
         let deliveries = KafkaDeliveries()
         let client = try KafkaClient(RD_KAFKA_PRODUCER, configuration, deliveries: deliveries)
         let transactions = KafkaTransactions(
-            client: client, deliveries: deliveries, id: transactionalID, settled: settled)
+            client: client, deliveries: deliveries, id: transactionalID, settled: settled, committed: committed)
         self.transactionalID = transactionalID
         self.transactions = transactions
         thread = LogThread(name: "kafka-write", jobsMax: Self.appendsMax) { jobs in transactions.run(jobs) }
@@ -143,6 +145,7 @@ final class KafkaTransactions: @unchecked Sendable {
     private let deliveries: KafkaDeliveries
     private let id: String?
     private let settled: (@Sendable ([(KafkaAppend, KafkaPlaces)]) throws(LogError) -> Void)?
+    private let committed: @Sendable ([(KafkaAppend, KafkaPlaces)]) -> Void
     /// Why nothing can be appended any more.
     private var end: LogError? { didSet { isSpent.store(end != nil, ordering: .releasing) } }
     let isSpent = Atomic<Bool>(false)
@@ -152,8 +155,10 @@ final class KafkaTransactions: @unchecked Sendable {
 
     init(
         client: KafkaClient, deliveries: KafkaDeliveries, id: String?,
-        settled: (@Sendable ([(KafkaAppend, KafkaPlaces)]) throws(LogError) -> Void)?
+        settled: (@Sendable ([(KafkaAppend, KafkaPlaces)]) throws(LogError) -> Void)?,
+        committed: @escaping @Sendable ([(KafkaAppend, KafkaPlaces)]) -> Void
     ) {
+        self.committed = committed
         self.client = client
         self.deliveries = deliveries
         self.id = id
@@ -250,9 +255,10 @@ final class KafkaTransactions: @unchecked Sendable {
     private func transact(_ jobs: [KafkaProducer.Job]) throws(LogError) -> [Result<[KafkaPlaces], LogError>] {
         try check(rd_kafka_begin_transaction(client.pointer), "cannot begin a transaction")
         var places: [[KafkaPlaces]] = []
+        var all: [(KafkaAppend, KafkaPlaces)] = []
         do throws(LogError) {
             let appends = jobs.flatMap(\.appends)
-            var all = zip(appends, try deliver(appends, of: jobs)).map { $0 }
+            all = zip(appends, try deliver(appends, of: jobs)).map { $0 }
             var first = 0
             var following: [KafkaAppend] = []
             for (number, job) in jobs.enumerated() {
@@ -271,6 +277,7 @@ final class KafkaTransactions: @unchecked Sendable {
             throw error
         }
         try commit()
+        committed(all)
         return places.map { .success($0) }
     }
 
@@ -382,6 +389,12 @@ final class KafkaTransactions: @unchecked Sendable {
                 message.payload = take(length.value)
                 message.len = Int(max(0, length.value))
                 message._private = UnsafeMutableRawPointer(bitPattern: number + 1)
+                guard append.envelopes.isEmpty else {
+                    message.partition = partition
+                    message.rkt = topic
+                    send(message, in: append.envelopes[rest.record - 1], number)
+                    continue
+                }
                 messages.append(message)
                 if messages.count == Self.messagesAtOnce { send(&messages, topic, partition, number) }
             }
@@ -409,6 +422,32 @@ final class KafkaTransactions: @unchecked Sendable {
             deliveries.fail(number, refused.err)
         }
         messages.removeAll(keepingCapacity: true)
+    }
+
+    /// librdkafka's batches have neither times nor headers.
+    private func send(_ message: rd_kafka_message_t, in envelope: KafkaEnvelope, _ number: Int) {
+        guard deliveries.failures[number] == nil else { return }
+        let headers: OpaquePointer? = envelope.headers.isEmpty ? nil : rd_kafka_headers_new(envelope.headers.count)
+        for header in envelope.headers {
+            rd_kafka_header_add(headers, header.name, -1, header.value, header.value?.count ?? 0)
+        }
+        let failure: OpaquePointer? = withUnsafeTemporaryAllocation(of: rd_kafka_vu_t.self, capacity: 8) { fields in
+            fields[0] = .init(vtype: RD_KAFKA_VTYPE_RKT, u: .init(rkt: message.rkt))
+            fields[1] = .init(
+                vtype: RD_KAFKA_VTYPE_PARTITION, u: .init(i32: envelope.partition.map(Int32.init) ?? message.partition))
+            fields[2] = .init(vtype: RD_KAFKA_VTYPE_MSGFLAGS, u: .init(i: Int32(RD_KAFKA_MSG_F_COPY)))
+            fields[3] = .init(vtype: RD_KAFKA_VTYPE_KEY, u: .init(mem: .init(ptr: message.key, size: message.key_len)))
+            fields[4] = .init(
+                vtype: RD_KAFKA_VTYPE_VALUE, u: .init(mem: .init(ptr: message.payload, size: message.len)))
+            fields[5] = .init(vtype: RD_KAFKA_VTYPE_OPAQUE, u: .init(ptr: message._private))
+            fields[6] = .init(vtype: RD_KAFKA_VTYPE_TIMESTAMP, u: .init(i64: (envelope.time ?? 0) / 1000))
+            fields[7] = .init(vtype: RD_KAFKA_VTYPE_HEADERS, u: .init(headers: headers))
+            return rd_kafka_produceva(client.pointer, fields.baseAddress, headers == nil ? 7 : 8)
+        }
+        guard let failure else { return }
+        deliveries.fail(number, rd_kafka_error_code(failure))
+        rd_kafka_error_destroy(failure)
+        if let headers { rd_kafka_headers_destroy(headers) }
     }
 
     /// Waits for the reports about all records. Records without a report by then are given up.

@@ -36,9 +36,8 @@ final class KafkaReaders: Sendable {
     /// The same for one that is not at its partition's end. It asks the brokers for nothing once its queue is full, and
     /// its reader may only be waiting for another partition.
     private static let idleBehind = Duration.seconds(10)
-    /// How late the end of a partition is reported. Readers read to a known end, and there may be nothing but a
-    /// transaction's marker before it.
-    private static let wait = Duration.milliseconds(5)
+    /// How long a fetch waits for records. A new cursor waits for the fetch that is under way.
+    private static let wait: Duration = .milliseconds(20)
 
     /// - Parameter aheadBytes: how many bytes all cursors together may read ahead.
     init(_ settings: KafkaSettings, aheadBytes: Int, patience: Duration = .seconds(5)) {
@@ -59,7 +58,7 @@ final class KafkaReaders: Sendable {
         var (progress, position) = (KafkaCursor.Progress.end, offset)
         do throws(LogError) {
             // An end from before the last records arrived means nothing.
-            while case .end = progress, position == offset {
+            while progress == .end && position == offset || progress == .markers && loan.cursor.isBehind {
                 progress = try await loan.cursor.take(bytesMax: max(1, bytesMax), atMost: patience, each)
                 position = loan.cursor.position
             }

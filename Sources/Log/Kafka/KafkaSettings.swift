@@ -21,9 +21,48 @@ package struct KafkaSettings: Sendable, Hashable {
     /// Longer files of secrets are refused.
     private static let fileBytesMax = 65_536
 
-    /// Fails if librdkafka does not know a property or refuses its value.
+    /// Fails if librdkafka does not know a property, refuses its value, or would pass it over.
     func check() throws(LogError) {
         rd_kafka_conf_destroy(try configuration(defaults: [:], fixed: [:]))
+        for (name, value) in properties.sorted(by: <) where Self.settled[name]?.contains(value) == false {
+            throw LogError(
+                .nameInvalid,
+                "the property \"\(name)\" would have no effect, because Dataprism decides that. Leave it out")
+        }
+        guard let idle = Self.idleProperty(among: properties) else { return }
+        throw LogError(
+            .nameInvalid, "the property \"\(idle.name)\" would have no effect unless \(idle.needs) is \(idle.values)")
+    }
+
+    /// Properties that no user chooses, with the values that say the same.
+    private static let settled: [String: [String]] = [
+        "bootstrap.servers": [], "metadata.broker.list": [], "transactional.id": [], "group.id": [],
+        "acks": ["all", "-1"],
+        "request.required.acks": ["all", "-1"], "enable.idempotence": ["true"], "isolation.level": ["read_committed"],
+        "enable.auto.commit": ["false"],
+    ]
+
+    /// A property of a log-in or of TLS that librdkafka would pass over, and the other property that it needs.
+    package static func idleProperty(among properties: [String: String]) -> (
+        name: String, needs: String, values: String
+    )? {
+        func lacks(_ value: String?, _ words: String...) -> Bool {
+            !(words + ["env:", "file:"]).contains { value?.lowercased().contains($0) == true }
+        }
+        for name in properties.keys.sorted() {
+            if name.hasPrefix("sasl."), lacks(properties["security.protocol"], "sasl") {
+                return (name, "security.protocol", "sasl_ssl or sasl_plaintext")
+            }
+            if name.hasPrefix("ssl."), lacks(properties["security.protocol"], "ssl") {
+                return (name, "security.protocol", "ssl or sasl_ssl")
+            }
+            if name.hasPrefix("sasl.oauthbearer."),
+                lacks(properties["sasl.mechanism"] ?? properties["sasl.mechanisms"], "oauthbearer")
+            {
+                return (name, "sasl.mechanism", "OAUTHBEARER")
+            }
+        }
+        return nil
     }
 
     /// The properties of one client. The user's properties override `defaults`, but not `fixed`.
@@ -37,6 +76,12 @@ package struct KafkaSettings: Sendable, Hashable {
             values.merge(self.values) { $1 }
             values.merge(fixed) { $1 }
             values["bootstrap.servers"] = brokers
+            // The bundled library would look for the authorities of a token's provider only where its makers' system has them.
+            if values["https.ca.location"] == nil, values["https.ca.pem"] == nil,
+                values["sasl.oauthbearer.token.endpoint.url"] != nil
+            {
+                values["https.ca.location"] = Authorities.system
+            }
             KafkaTokens.prepare(configuration, &values)
             for (name, value) in values.sorted(by: { $0.key < $1.key }) {
                 switch rd_kafka_conf_set(configuration, name, value, nil, 0) {

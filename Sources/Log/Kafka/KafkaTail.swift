@@ -20,6 +20,8 @@ final class KafkaTail: @unchecked Sendable {
         var created: Set<String> = []
         /// Where this process' appends end whose notices are on their way. Their writers tell the watchers themselves.
         var ownEnds: [TopicPartition: Int64] = [:]
+        /// Where these notices end.
+        var ownNoticesEnd: Int64 = 0
         fileprivate var waiters: [Waiter] = []
         fileprivate var isClosed = false
     }

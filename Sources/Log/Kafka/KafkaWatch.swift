@@ -8,14 +8,16 @@ internal import Synchronization
 // SAFETY: the tail's thread alone calls it.
 final class KafkaWatch: @unchecked Sendable {
     private let asker: KafkaConsumer
-    private let watchers: Watchers
-    /// The partitions whose ends somebody has requested.
-    private let known: @Sendable () -> [TopicPartition]
+    /// See ``KafkaLog/noteFound(_:last:)``.
+    private weak var log: KafkaLog?
     private var lastEnds: [TopicPartition: Int64] = [:]
     /// Reported offsets that cannot be read yet.
     private var awaited: [TopicPartition: Int64] = [:]
+    /// Their ends, until the log is told.
+    private var found: [TopicPartition: Int64] = [:]
     private var wait = KafkaWatch.shortest
     private var failures = 0
+    private var awaitedSince: ContinuousClock.Instant = .now
     private var nextLook = ContinuousClock.now
     private var nextLookAround = ContinuousClock.now
 
@@ -24,40 +26,44 @@ final class KafkaWatch: @unchecked Sendable {
     /// After this many failed looks, it stops waiting.
     private static let failuresMax = 20
     /// How long to listen while it waits for nothing.
-    private static let idle = Duration.milliseconds(100)
+    private static let idle = Duration.milliseconds(200)
 
-    init(_ asker: KafkaConsumer, _ watchers: Watchers, known: @escaping @Sendable () -> [TopicPartition]) {
-        self.asker = asker
-        self.watchers = watchers
-        self.known = known
+    init(_ log: KafkaLog) {
+        self.log = log
+        asker = log.asker
     }
 
     /// - Returns: how long to listen for more.
     func look(_ appended: [TopicPartition: Int64]) -> Duration {
         if !appended.isEmpty {
+            if awaited.isEmpty { awaitedSince = .now }
             awaited.merge(appended) { max($0, $1) }
-            (wait, nextLook) = (Self.shortest, .now)
+            // The commit has still to come.
+            wait = Self.shortest
+            nextLook = min(max(nextLook, awaitedSince + wait * 2), .now + wait * 2)
         }
-        guard !awaited.isEmpty else {
-            if .now >= nextLookAround {
-                lookAround()
-                nextLookAround = .now + Self.idle
-            }
-            return max(.zero, nextLookAround - .now) + Self.shortest
+        if .now >= nextLookAround {
+            lookAround()
+            nextLookAround = .now + Self.idle
         }
+        guard !awaited.isEmpty else { return max(.zero, nextLookAround - .now) + Self.shortest }
         guard .now >= nextLook else { return Self.shortest }
         do throws(LogError) {
             let ends = try asker.findOffsets(Array(awaited.keys), at: .end)
-            let before = awaited.count
+
+            found.merge(ends) { $1 }
             awaited = awaited.filter { (ends[$0.key] ?? 0) < $0.value }
-            if awaited.count < before { watchers.yield() }
+            // Some partitions of an append are of no use without the others. But an open transaction may hold one back for long.
+            if awaited.isEmpty || .now - awaitedSince > Self.shortest * 8 {
+                log?.noteFound(exchange(&found, with: [:]), last: &lastEnds)
+            }
             failures = 0
         } catch {
             // Brokers may be out of reach, or a topic may be gone. The watchers then check for themselves.
             failures += 1
             if failures == Self.failuresMax {
                 (awaited, failures) = ([:], 0)
-                watchers.yield()
+                log?.noteFound(nil, last: &lastEnds)
             }
         }
         nextLook = .now + wait
@@ -68,12 +74,12 @@ final class KafkaWatch: @unchecked Sendable {
     /// Finds ends that others have moved without a report.
     private func lookAround() {
         do throws(LogError) {
-            let ends = try asker.findOffsets(known(), at: .end)
-            guard ends != lastEnds else { return }
-            lastEnds = ends
+            let ends: [TopicPartition: Int64] = try asker.findOffsets(log?.knownPartitions ?? [], at: .end)
+            log?.noteFound(ends, last: &lastEnds)
+            if lastEnds.count > ends.count { lastEnds = lastEnds.filter { ends[$0.key] != nil } }
         } catch {
             // One of the topics may be gone. The watchers then check for themselves.
+            log?.noteFound(nil, last: &lastEnds)
         }
-        watchers.yield()
     }
 }

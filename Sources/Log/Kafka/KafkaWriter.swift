@@ -144,11 +144,12 @@ final class KafkaWriter: LogWriter {
             let partition = log.kafka(append.partition)
             var records = KafkaAppend(topic: partition.topic, partition: partition.partition, records: append.records)
             records.packed = append.packed
+            records.parsed = append.parsed
             return records
         }
         let claim = idempotency.map { log.claim($0, count: appends.count) }
         if let claim { records.append(claim.append) }
-        let ends = log.knownEnds(appends.map(\.partition))
+        let ends = log.highestEnds(appends.map(\.partition))
         let following: @Sendable ([KafkaPlaces]) throws(LogError) -> [KafkaAppend] = {
             [log] (places) throws(LogError) in
             // Nobody would ever read records below a known end.
@@ -164,7 +165,7 @@ final class KafkaWriter: LogWriter {
             let producer = try await producer()
             do throws(LogError) {
                 let places = try await run(records, on: producer, following: following)
-                log.noteCommitted(appends, places)
+
                 await log.trimUnneeded(appends, places)
                 return AppendResult(appends: Array(places.prefix(appends.count)))
             } catch {

@@ -224,6 +224,7 @@ final class MovedLog: StoredLog {
 
     // MARK: What has no offsets
 
+    var controlStamp: Int64 { kafka.controlStamp }
     var topicBytesMax: Int { kafka.topicBytesMax }
     func identity() -> String { head.identity }
     func outsideName(of topic: String) -> String? { kafka.outsideName(of: topic) }

@@ -97,6 +97,8 @@ final class CaseWorkers {
     func rows(of id: RelationID) async -> [Delta] {
         guard let workers else { return [] }
         var rows: [Delta] = await workers.rows(.sinks, of: id)
+        let width: Int = relations.first { $0.id == id }?.columns.count ?? 0
+        for place in rows.indices { rows[place].columns.removeSubrange(width...) }
         if let owner: String = id.ownerOfDeadLetters {
             let tables: [Relation] = relations.filter { $0.schema?.topic == owner || $0.schema?.id.rawValue == owner }
             for table in tables { rows += await workers.rows(.deadLetters, of: table.id) }

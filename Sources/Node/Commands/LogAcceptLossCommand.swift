@@ -24,7 +24,7 @@ extension LogCommand {
         @OptionGroup var place: Place
 
         func run() async throws {
-            let directory = try place.directory()
+            let directory = try await place.directory()
             guard FileManager.default.fileExists(atPath: directory + "/log.sqlite") else {
                 throw ConfigurationFailure("log: no log found in \(directory)")
             }

@@ -25,14 +25,21 @@ struct LogCommand: AsyncParsableCommand {
 
     struct Place: ParsableArguments {
         @Option(help: ArgumentHelp("The log: \(LogLocation.forms) (default: embedded:data/log).", valueName: "log"))
-        var log: String = "embedded:data/log"
+        var log: String?
+
+        @Option(help: ArgumentHelp("A node's --config, for its log and its log-in.", valueName: "file")) var config:
+            String?
 
         @Flag(help: "Print JSON lines instead of text.")
         var json = false
 
+        func location() async throws -> LogLocation {
+            try await NodeSettings.log(log ?? (config == nil ? "embedded:data/log" : nil), configuration: config)
+        }
+
         /// The directory, for commands that need an embedded log.
-        func directory() throws -> String {
-            let location = try LogLocation.given(log)
+        func directory() async throws -> String {
+            let location = try await location()
             guard let directory = location.directory else {
                 throw ConfigurationFailure(
                     "log: \(location) is not on this machine; this command needs embedded:DIRECTORY")
@@ -41,7 +48,7 @@ struct LogCommand: AsyncParsableCommand {
         }
 
         func open() async throws -> any StoredLog {
-            let location = try LogLocation.given(log)
+            let location = try await location()
             guard !location.isMissing else { throw ConfigurationFailure("log: no log found in \(location.place)") }
             do throws(LogError) {
                 return try await location.open()

@@ -18,7 +18,7 @@ extension LogCommand {
         @OptionGroup var place: Place
 
         func run() async throws {
-            let directory: String = try place.directory()
+            let directory: String = try await place.directory()
             let log: any StoredLog = try await place.open()
             do throws(LogError) {
                 try await (log as? EmbeddedLog)?.compact()

@@ -25,7 +25,7 @@ extension LogCommand {
         func run() async throws {
             try plugins.load()
             let found: LogVerification
-            let directory = try place.directory()
+            let directory = try await place.directory()
             do throws(LogError) {
                 found = try LogVerification(directory: directory)
             } catch {

@@ -21,8 +21,8 @@ extension LogCommand {
         func run() async throws {
             try plugins.load()
             let settings: NodeSettings = try await .load(
-                NodeSettings.Flags(log: target, insecure: true, snapshots: snapshots))
-            let source: LogLocation = try .given(place.log)
+                NodeSettings.Flags(log: target, insecure: true, snapshots: snapshots, configuration: place.config))
+            let source: LogLocation = try await place.location()
             guard !source.isMissing else { throw ConfigurationFailure("log: no log found in \(source.place)") }
             try await reporting { try await LogTransfer(to: settings).run(.moved, from: source) }
             if place.json { return print(json: ["log": JSON(settings.log.description)]) }

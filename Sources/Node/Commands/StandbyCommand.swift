@@ -151,7 +151,8 @@ struct StandbyCommand: AsyncParsableCommand {
 
         private func stopOldNodes(of identity: String) async throws {
             let new: LogLocation = try await restore.flags.settings().log
-            guard let old: LogLocation = try fence.map({ try .given($0) }), old.directory == nil, old.place != new.place
+            guard let fence, case let old = try await NodeSettings.log(fence, configuration: restore.flags.config),
+                old.directory == nil, old.place != new.place
             else {
                 throw CommandFailure("--fence does not name its log in Kafka")
             }

@@ -117,9 +117,9 @@ struct NodeSettings: Sendable {
     static func load(
         _ flags: Flags, environment: [String: String] = ProcessInfo.processInfo.environment
     ) async throws -> NodeSettings {
-        let places: SettingPlaces = try await SettingPlaces(
+        let places = try await SettingPlaces(
             file: flags.configuration, environment: environment, keys: keys)
-        let (reader, path): (ConfigReader, String?) = (places.reader, places.path)
+        let reader: ConfigReader = places.reader
         let data = try await places.text("data", flags.data) ?? "data"
         let http = try await places.text("http", flags.http)
         let log = try await places.text("log", flags.log)
@@ -179,7 +179,7 @@ struct NodeSettings: Sendable {
             throw ConfigurationFailure("snapshot-interval: \(interval); it must be 1 to 86400 seconds")
         }
         var settings = NodeSettings(
-            data: data, log: try location(log, data, try path.map { try ConfigurationFile.kafka($0) } ?? [:]),
+            data: data, log: try log.map(places.log) ?? .embedded(directory: data + "/log"),
             host: host, port: port, workers: workers,
             memory: try memory.map { try MemoryLimit.bytes($0) } ?? MemoryLimit.standard,
             isInsecure: insecure, allowedOrigins: Set(origins), files: files,
@@ -323,10 +323,20 @@ struct NodeSettings: Sendable {
         return (host, port)
     }
 
-    private static func location(_ text: String?, _ data: String, _ kafka: [String: String]) throws -> LogLocation {
-        guard let text else { return .embedded(directory: data + "/log") }
+    /// The log for a command that needs no other setting, as a node would find it.
+    static func log(_ flag: String?, configuration: String?) async throws -> LogLocation {
+        let places = try await SettingPlaces(
+            file: configuration, environment: ProcessInfo.processInfo.environment, keys: keys)
+        if let text: String = try await places.text("log", flag) { return try places.log(text) }
+        return .embedded(directory: (try await places.text("data", nil) ?? "data") + "/log")
+    }
+}
+
+extension SettingPlaces {
+    /// Every command finds the log-in for an address here.
+    fileprivate func log(_ text: String) throws -> LogLocation {
         guard !text.isEmpty else { throw ConfigurationFailure("log: it is empty; write \(LogLocation.forms)") }
-        return try LogLocation.given(text, properties: kafka)
+        return try .given(text, properties: try path.map(ConfigurationFile.kafka) ?? [:])
     }
 }
 

@@ -206,6 +206,8 @@ package indirect enum OperatorKind: Hashable, Sendable, Codable {
         package var deadLetters: DeadLetters?
         /// The columns that it had with former inputs, the oldest first. nil if it has had no others.
         package var shapes: [SinkShape]?
+        /// true if its rows end with ``SinkShape/places``, and leave in that order. Otherwise nil.
+        package var isOrdered: Bool?
 
         /// Whether each node writes its own rows. An exchange before the sink then brings those of one key together.
         package var hasTasks: Bool { deadLetters == nil && Int(options["tasks"] ?? "") ?? 1 > 1 }
@@ -219,7 +221,7 @@ package indirect enum OperatorKind: Hashable, Sendable, Codable {
 
         private enum CodingKeys: String, CodingKey {
             case id = "name"
-            case connector, options, deadLetters, shapes
+            case connector, options, deadLetters, shapes, isOrdered
         }
 
         package init(id: RelationID, connector: String, options: [String: String]) {

@@ -5,9 +5,39 @@ package struct SinkShape: Hashable, Sendable, Codable {
     package var columns: [ColumnSchema]
     package var key: [Int]
 
+    /// Where the record of an event lies. The rows of an ordered sink have these columns behind their own. No statement can write their names.
+    package static let places: [ColumnSchema] = TableSchema.metadataColumns.map {
+        ColumnSchema(name: "\0" + $0.name, type: $0.type)
+    }
+
+    /// The columns by which the rows of a sink are divided among its tasks.
+    package static func spread(_ columns: [ColumnSchema], key: [Int], isOrdered: Bool, _ options: [String: String])
+        -> [Int]
+    {
+        guard key.isEmpty else { return key }
+        return isOrdered ? [columns.count] : columns.places(of: options["key_columns"]) ?? Array(columns.indices)
+    }
+
     package init(lastInput: Int64, columns: [ColumnSchema], key: [Int]) {
         self.lastInput = lastInput
         self.key = key
         self.columns = columns.map { ColumnSchema(name: $0.name, type: $0.type, isNullable: $0.isNullable) }
+    }
+}
+
+extension [ColumnSchema] {
+    /// The places of the columns that an option lists with commas. nil without the option, or if one is missing.
+    package func places(of list: String?) -> [Int]? {
+        guard let names: [Substring] = list?.split(separator: ",") else { return nil }
+        let found: [Int] = names.compactMap { name in
+            firstIndex { $0.name.split(separator: " ") == name.split(separator: " ") }
+        }
+        return found.count == names.count && !found.isEmpty ? found : nil
+    }
+}
+
+extension OperatorKind.Sink {
+    package func spread(_ columns: [ColumnSchema], key: [Int]) -> [Int] {
+        SinkShape.spread(columns, key: key, isOrdered: isOrdered == true, options)
     }
 }

@@ -35,7 +35,8 @@ struct AlterSink: OwnStatement {
         var new = try CreateSink.deployment(
             old.name, from: read, connector: target.connector, options: target.options,
             target.deadLetters == nil
-                ? Self.statement(old.statement, from: catalog[read]?.name ?? read.text) : old.statement, catalog
+                ? Self.statement(old.statement, from: catalog[read]?.name ?? read.text) : old.statement, catalog,
+            binder.connectors
         ).0
         if input != nil {
             try check(new.relation, follows: old, format: target.options["format"], at: read)

@@ -119,6 +119,7 @@ struct AlteredTable {
             if let text { columns[place].clauses.append((word, binder.catalog.withQualifiedTypes(text))) }
         case .constraint(let text): constraints.append(text)
         case .set(let given):
+            if copiesKafka, given.contains(where: { $0.name == "start" }) { seeks = true }
             try reset(given.map(\.name))
             return options += given.filter { !StorageParameters.has($0) }.map { ($0.name, $0.value) }
         case .reset(let names): return try reset(names)
@@ -130,13 +131,21 @@ struct AlteredTable {
         }
     }
 
+    /// Whether the source goes on at its option `start`.
+    private var seeks: Bool = false
+
+    private var copiesKafka: Bool {
+        table.schema?.connector == "kafka" && table.schema?.options["storage"] != "virtual"
+    }
+
     private mutating func reset(_ names: [String]) throws(Failure) {
         if let fixed: String = names.first(where: ["topic", "connector", "storage", "partitions"].contains) {
             throw Failure(
                 .invalidParameterValue, "option \"\(fixed)\" cannot be changed", hint: "Create another table.")
         }
         options.removeAll { names.contains($0.0) }
-        if names.contains(where: { $0 != "retention" && $0 != "idle_timeout" && !$0.hasPrefix("archive") }) {
+        let harmless: [String] = ["retention", "idle_timeout"] + (copiesKafka ? ["start", "on_gap", "group_id"] : [])
+        if names.contains(where: { !harmless.contains($0) && !$0.hasPrefix("archive") }) {
             changesRows = true
         }
     }
@@ -195,7 +204,14 @@ struct AlteredTable {
             let keeps: [CatalogOperation] =
                 (new.retention == nil) == (table.schema?.retention == nil)
                 ? [] : [.setDeadLetters(table.id, areDropped: new.retention != nil)]
-            return .change([.setOptions(table.id, new.options, statement: text)] + keeps, tag: "ALTER TABLE")
+            var orders: SinkOrders = table.orders ?? SinkOrders()
+            orders.resetAt = SinkOrders.withThisChange
+            let seek: [CatalogOperation] = seeks ? [.order(table.id, orders)] : []
+            return .change([.setOptions(table.id, new.options, statement: text)] + keeps + seek, tag: "ALTER TABLE")
+        }
+        if seeks {
+            throw .unsupported(
+                "option \"start\" among these changes", at: nil, hint: "Set it afterwards, in a statement of its own.")
         }
         var draft: ReleaseDraft = ReleaseDraft(source: "ALTER TABLE \(table.name)", tag: "ALTER TABLE")
         var changes: ColumnChanges = ColumnChanges(origins: columns.map(\.origin))

@@ -37,10 +37,12 @@ struct CreateSink: OwnStatement {
             }
             var made: (Deployment, Lowering) = try Self.deployment(
                 sinkName.text, from: input, connector: connector, options: binder.catalog.withoutConnection(options),
-                binder.text, binder.catalog)
+                binder.text, binder.catalog, binder.connectors)
             made.0.relation.freshness = try promise.map(Promise.length)
             try checkMark(made.0.relation, connector: connector, options)
-            made.0.notice = binder.connectors.first { $0.name == connector }?.sink?.notice?(options) ?? made.0.notice
+            if let own: String = binder.connectors.first(where: { $0.name == connector })?.sink?.notice?(options) {
+                made.0.notice = own + (made.0.notice.map { ". Also, " + $0 } ?? "")
+            }
             do throws(OptionProblem) {
                 let sink: ConnectorDescription.Sink? = binder.connectors.first { $0.name == connector }?.sink
                 try sink?.checkColumns?(options, made.0.relation.columns, made.0.relation.key)
@@ -54,7 +56,7 @@ struct CreateSink: OwnStatement {
 
     static func deployment(
         _ name: String, from input: NameSyntax, connector: String, options: [String: String], _ statement: String,
-        _ catalog: Catalog
+        _ catalog: Catalog, _ connectors: [ConnectorDescription]
     ) throws(Failure) -> (Deployment, Lowering) {
         let id: RelationID = catalog.newID(for: name)
         let lowering = Lowering(mode: .maintained, owner: id, catalog: catalog)
@@ -64,20 +66,33 @@ struct CreateSink: OwnStatement {
             }
         var sink = OperatorKind.Sink(id: id, connector: connector, options: options)
         sink.deadLetters = source.deadLetters
-        if sink.hasTasks {
-            let key: [Int] = source.key.isEmpty ? Array(source.columns.indices) : source.key
-            source.inputs = [
-                lowering.node(.exchange(key: key), source.inputs, source.columns.map(\.type), "Exchange to the tasks")
-            ]
+        var types: [DataType] = source.columns.map(\.type)
+        let writesEvents: Bool =
+            source.deadLetters == nil && source.key.isEmpty
+            && connectors.first { $0.name == connector }?.sink?.hasFormat == true
+        let path: EventPath? = writesEvents ? EventPath(to: source.inputs[0], lowering) : nil
+        if let path, path.expiring == nil {
+            source.inputs = [path.lower()]
+            types += SinkShape.places.map(\.type)
+            sink.isOrdered = true
         }
-        let node = lowering.node(.sink(sink), source.inputs, source.columns.map(\.type), "Sink \(name): \(connector)")
+        if sink.hasTasks {
+            let key: [Int] = sink.spread(source.columns, key: source.key)
+            source.inputs = [lowering.node(.exchange(key: key), source.inputs, types, "Exchange to the tasks")]
+        }
+        let node = lowering.node(.sink(sink), source.inputs, types, "Sink \(name): \(connector)")
         lowering.finish(node)
         var relation = Relation(
             id: id, name: name, kind: .sink, columns: source.columns, node: node, key: source.key,
             isAppendOnly: source.isAppendOnly, dependencies: source.dependencies, statement: statement)
         let exclusions: [RelationID] = source.dependencies.flatMap(catalog.state.exclusions(on:)).map(\.id)
         if source.deadLetters == nil, !exclusions.isEmpty { relation.exclusions = exclusions }
-        return (Deployment(relation: relation, graph: Graph(nodes: lowering.nodes)), lowering)
+        var made = Deployment(relation: relation, graph: Graph(nodes: lowering.nodes))
+        made.notice = path?.expiring.map {
+            "the rows of a batch leave in no order, because \"\($0.name)\" deletes old records and a materialized view keeps no order. "
+                + "To keep it, let the sink read a plain view"
+        }
+        return (made, lowering)
     }
 
     private static func rows(of input: NameSyntax, _ lowering: Lowering) throws(Failure) -> SinkSource {

@@ -5,7 +5,8 @@ extension Deployment {
     /// The options that say where a sink's rows go and how they look. With other values, it has written nothing yet.
     private static let optionsOfTarget: [String] = [
         "connection", "path", "url", "brokers", "host", "port", "database", "table", "topic", "exchange", "queue",
-        "routing_key", "subject", "stream", "prefix", "key", "bucket", "format", "delivery",
+        "routing_key", "subject", "stream", "prefix", "key", "bucket", "format", "delivery", "key_columns",
+        "key_format",
     ]
 
     /// From the narrowest to the widest.
@@ -96,16 +97,20 @@ extension Deployment {
         var shapes: [SinkShape] = former.shapes ?? []
         // One that has no place yet comes from the same change, and never runs.
         let last: Int64? = old.sequence > 0 ? old.sequence : old.history?.inputs.last?.sequence
-        if let last, shapes.last?.lastInput != last, !ColumnMap(from: old.columns, to: relation.columns).isSame {
-            shapes.append(SinkShape(lastInput: old.sequence, columns: old.columns, key: old.key))
-            shapes[shapes.count - 1].lastInput = last
+        if let last, shapes.last?.lastInput != last,
+            sink.isOrdered != former.isOrdered || !ColumnMap(from: old.columns, to: relation.columns).isSame
+        {
+            shapes.append(
+                SinkShape(
+                    lastInput: last, columns: old.columns + (former.isOrdered == true ? SinkShape.places : []),
+                    key: old.key))
         }
         // The driver keeps older inputs than the new sink names, if its last batch is of them.
         let oldest: SinkInput? = beginsAnew ? nil : old.history?.inputs.first ?? relation.history?.inputs.first
         if beginsAnew || old.sequence > 0 { shapes.removeAll { $0.lastInput < oldest?.sequence ?? .max } }
         sink.shapes = shapes.isEmpty ? nil : shapes
         node.kind = .sink(sink)
-        let spread: OperatorKind = .exchange(key: relation.key.isEmpty ? Array(node.types.indices) : relation.key)
+        let spread: OperatorKind = .exchange(key: sink.spread(relation.columns, key: relation.key))
         if sink.hasTasks, graph.nodes.last?.kind != spread {
             graph.nodes.append(
                 GraphNode(id: node.id, kind: spread, inputs: node.inputs, types: node.types, owner: node.owner))

@@ -109,6 +109,39 @@ struct OrderSource: OwnStatement {
     }
 }
 
+struct SetSourceOptions: OwnStatement {
+    static let form: String = "ALTER SOURCE name {SET | RESET} (option, …)"
+    private let alteration: ColumnAlteration
+
+    init(_ parser: inout StatementParser) throws(Failure) { alteration = try ColumnAlteration(&parser) }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement { try alteration.bind(binder) }
+}
+
+struct ShowOffsets: OwnStatement {
+    static let form: String = "SHOW OFFSETS FROM source"
+    private let name: NameSyntax
+
+    private static let columns: [(name: String, type: DataType)] = [("partition", .integer), ("offset", .bigint)]
+
+    init(_ parser: inout StatementParser) throws(Failure) { name = try parser.name() }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        let source: Relation = try binder.relation(name, "source") { $0.schema != nil }
+        var action = Action(name: "SHOW OFFSETS", needs: [.steer(source.id)], isReadOnly: true) { context in
+            guard let table: TableSchema = source.schema,
+                let offsets: [Int64] = try await context.coordinator.offsets(of: table)
+            else {
+                throw SessionError(.statement, .wrongObjectType, "\"\(source.name)\" does not read a topic in Kafka")
+            }
+            return StatementResult(
+                .shown(Self.columns, offsets.enumerated().map { [.integer(Int32($0)), .bigint($1)] }))
+        }
+        action.columns = Self.columns.map { ColumnSchema(name: $0.name, type: $0.type) }
+        return .action(action)
+    }
+}
+
 /// Tries a connection, a source or a sink, or a source that these options would make.
 struct CheckConnector: OwnStatement {
     static let form: String = "CHECK CONNECTOR [name] [WITH (option = '…', …)]"

@@ -9,7 +9,9 @@ extension SinkDefinition {
     func with(input: Int64?) -> SinkDefinition {
         guard let shape: SinkShape = shapes.first(where: { $0.lastInput >= input ?? id }) else { return self }
         var sink: SinkDefinition = self
-        (sink.columns, sink.key) = (shape.columns, shape.key)
+        sink.isOrdered = shape.columns.last?.name == SinkShape.places.last?.name ? true : nil
+        sink.columns = shape.columns.dropLast(sink.isOrdered == true ? SinkShape.places.count : 0)
+        sink.key = shape.key
         return sink
     }
 
@@ -42,13 +44,34 @@ extension SinkDefinition {
     func joined(_ changes: [Int64: [Delta]], at input: Int64?) -> [Delta] {
         let (last, sink): (Int64, SinkDefinition) = (shape(of: input), with(input: input))
         let former: [Delta] = shapes.filter { $0.lastInput < last }.flatMap { shape in
-            ColumnMap(from: shape.columns, to: sink.columns).apply(
-                Self.netted(changes[shape.lastInput] ?? [], shape.columns))
+            let old: SinkDefinition = with(input: shape.lastInput)
+            let rows: [Delta] = Self.netted(changes[shape.lastInput] ?? [], shape.columns)
+            return zip(ColumnMap(from: old.columns, to: sink.columns).apply(rows), rows).map { mapped, given in
+                var mapped: Delta = mapped
+                if sink.isOrdered == true { mapped.columns += given.columns.dropFirst(old.columns.count) }
+                return sink.withPlaces(mapped)
+            }
         }
         let own: [Delta] = changes[last] ?? []
         guard !former.isEmpty else { return own }
-        guard !sink.key.isEmpty else { return Self.netted(former + own, sink.columns) }
+        guard !sink.key.isEmpty else { return sink.netted(former + own) }
         return SinkText.withoutRemovalsOfAddedKeys(former + Self.netted(own, sink.columns), sink)
+    }
+
+    /// For an ordered sink, rows that do not know their records get NULLs.
+    func withPlaces(_ rows: Delta) -> Delta {
+        var rows: Delta = rows
+        rows.columns += batchColumns.dropFirst(rows.columns.count).map { Column(nulls: rows.count, of: $0.type) }
+        return rows
+    }
+
+    func withoutPlaces(_ rows: Delta) -> Delta {
+        Delta(columns: Array(rows.columns.prefix(columns.count)), weights: rows.weights, count: rows.count)
+    }
+
+    func netted(_ changes: [Delta]) -> [Delta] {
+        let net: [Delta] = Self.netted(changes, batchColumns)
+        return isOrdered == true && SinkBatch.removesRows(net) ? EventOrder(net, of: self).withoutOpposites : net
     }
 
     /// The same changes without rows that cancel each other, within the budget of backlogs.

@@ -14,6 +14,8 @@ package struct SinkDefinition: Sendable, Equatable, Codable {
     package var key: [Int]
     /// Whether rows are never removed.
     package var isAppendOnly: Bool
+    /// See ``OperatorKind/Sink/isOrdered``.
+    package var isOrdered: Bool?
     /// Tells its present input from former ones (``SinkInput/sequence``). nil for the first.
     package var input: Int64?
     /// See ``SinkHistory/forgetsUpTo``.
@@ -28,6 +30,21 @@ package struct SinkDefinition: Sendable, Equatable, Codable {
     /// For the target of one of several tasks: its number, from 0. The target gets only that task's share of each batch,
     /// and must tell it from the others. All changes of one key in a batch are in one share.
     package var task: Int?
+
+    /// Those of the rows in a batch.
+    var batchColumns: [ColumnSchema] { isOrdered == true ? columns + SinkShape.places : columns }
+
+    /// The columns in the key of a message, and those in its value.
+    package var messageKey: [Int] { columns.places(of: options["key_columns"]) ?? key }
+    package var messageValue: [Int] { columns.places(of: options["value_columns"]) ?? Array(columns.indices) }
+
+    /// nil if the key is a record in the format of the value.
+    package var keyFormat: KeyFormat? {
+        guard let name: String = options["key_format"] else {
+            return options["key_columns"] != nil && messageKey.count == 1 ? .text : nil
+        }
+        return KeyFormat(rawValue: name)
+    }
 
     /// The last batch, unless the sink has begun anew since.
     package func written(_ last: SinkRecord?) -> SinkRecord? {
@@ -53,6 +70,7 @@ package struct SinkDefinition: Sendable, Equatable, Codable {
             relation: relation.id, name: relation.firstName, id: relation.history?.id ?? relation.sequence,
             connector: sink.connector, options: catalog.connected(sink.options),
             columns: relation.columns, key: relation.key, isAppendOnly: relation.isAppendOnly)
+        isOrdered = sink.isOrdered
         (input, forgetsUpTo) = (relation.history == nil ? nil : relation.sequence, relation.history?.forgetsUpTo)
         (shapes, tasks) = (sink.shapes ?? [], sink.hasTasks ? Int(sink.options["tasks"] ?? "") ?? 1 : 1)
     }

@@ -14,6 +14,7 @@ package actor SinkLog {
     private let writer: any LogWriter
     private let partition: TopicPartition
     private let deadLetters: TopicPartition
+    private let isQuick: Bool
     /// The offset of the last dead letter. nil until this has appended one.
     private var lastLetter: Int64?
     /// By the last epoch of the batch that has left them.
@@ -41,7 +42,7 @@ package actor SinkLog {
     static let withheldPrefix: String = "withheld "
     private static let hashesPerPiece: Int = 10_000
 
-    package static let topicPrefix: String = "_dataprism.sink."
+    package static let topicPrefix: String = QuickRecord.sinkPrefix
 
     /// The names of a sink's topics. The second exists once it has skipped a row.
     package static func topics(of sink: SinkDefinition, in log: any EventLog) -> (batches: String, deadLetters: String)
@@ -51,7 +52,10 @@ package actor SinkLog {
     }
 
     /// Fences earlier writers of the sink.
-    package init(_ sink: SinkDefinition, _ log: any EventLog) async throws(LogError) {
+    ///
+    /// - Parameter isQuick: whether all nodes know that a batch's record may be a ``QuickRecord``.
+    package init(_ sink: SinkDefinition, _ log: any EventLog, isQuick: Bool = false) async throws(LogError) {
+        self.isQuick = isQuick
         let (name, dead): (String, String) = Self.topics(of: sink, in: log)
         let partition = TopicPartition(name, 0)
         try await log.createTopic(name, TopicConfiguration(partitions: 1))
@@ -168,7 +172,7 @@ package actor SinkLog {
         async throws(LogError) -> [Int64]
     {
         var records: RecordSet = pieces
-        records.append(value: record.encoded)
+        records.append(key: isQuick ? QuickRecord.quickKey : nil, value: record.encoded)
         let epochs: [Epoch] = record.epochsWithRows
         let needed: Int64 = epochs.compactMap { left[$0]?.firstOffset }.min() ?? .max
         let own = PartitionAppend(partition: partition, records: records, neededFrom: needed)

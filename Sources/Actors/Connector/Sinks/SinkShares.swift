@@ -65,8 +65,9 @@ struct SinkShares: Sendable, Equatable {
     /// The rows of each task that has any. They are those of its vnodes, as the exchange before the sink finds them.
     func divide(_ changes: [Delta], of sink: SinkDefinition) -> [Int: [Delta]] {
         guard !owners.isEmpty else { return [Self.whole: changes] }
-        let columns: [Int] = sink.key.isEmpty ? Array(sink.columns.indices) : sink.key
-        let encoder: KeyEncoder = KeyEncoder(types: columns.map { sink.columns[$0].type }, equality: .sql)
+        let columns: [Int] = SinkShape.spread(
+            sink.columns, key: sink.key, isOrdered: sink.isOrdered == true, sink.options)
+        let encoder = KeyEncoder(types: columns.map { sink.batchColumns[$0].type }, equality: .sql)
         var shares: [Int: [Delta]] = [:]
         let shift: UInt64 = VNode.shift
         for delta in changes {

@@ -149,7 +149,8 @@ package actor SinkTask {
             if isAfar, await (target as? SinkWriters)?.hasRows(upTo: record.to.epoch) != true {
                 _ = try await take(after: record.from?.epoch ?? 0, upTo: record.to, nets: false)
             }
-            if record.part != nil, !isNetted { (changes, isNetted) = (netted(changes), true) }
+            // Netting would move the events of slices that have arrived.
+            if record.part != nil, !isNetted, shaped.isOrdered != true { (changes, isNetted) = (netted(changes), true) }
             return .prepared(note: try await target.prepare(SinkBatch(record: record, changes: changes)))
         case .record(let record) where !undone.isEmpty || !resent.isEmpty:
             try await logging { () async throws(LogError) in
@@ -194,7 +195,9 @@ package actor SinkTask {
         await writers?.gather()
         let (point, new) = try await feed.changes(after: epoch, upTo: end)
         var parts: [Int64: [Delta]] = sink.byShape(new)
-        parts[sink.shape(of: progress.input(at: epoch)), default: []].insert(contentsOf: left, at: 0)
+        let before: Int64? = progress.input(at: epoch)
+        parts[sink.shape(of: before), default: []].insert(
+            contentsOf: left.map(sink.with(input: before).withPlaces), at: 0)
         (shaped, isAfar) = (sink.with(input: point.input), false)
         let gross: [Delta] = sink.joined(parts, at: point.input)
         let withholds: Bool = sink.key.isEmpty && skipped.areUndone(by: gross, shaped)
@@ -206,7 +209,7 @@ package actor SinkTask {
         let gone: Set<UInt64?> = Set(undone)
         // A batch is known by its last epoch, so they wait for a new one.
         let again: [SinkLetter] = wanted.filter { point.epoch > epoch && !gone.contains(SinkLetter.hash(in: $0.key)) }
-        let rows: [Delta] = again.compactMap(\.row)
+        let rows: [Delta] = again.compactMap(\.row).map(shaped.withPlaces)
         if !rows.isEmpty { (changes, isNetted) = (netted(changes + rows), true) }
         resent = end == nil ? again.map(\.key) : []
         return .taken(upTo: point, count: SinkBatch.count(changes), gross: all + SinkBatch.count(rows))
@@ -280,5 +283,5 @@ package actor SinkTask {
         return Delta(columns: texts.map { Column.repeating(.text($0), type: .text, count: 1) }, count: 1)
     }
 
-    private func netted(_ changes: [Delta]) -> [Delta] { SinkDefinition.netted(changes, shaped.columns) }
+    private func netted(_ changes: [Delta]) -> [Delta] { shaped.netted(changes) }
 }

@@ -5,17 +5,21 @@ package import Reading
 /// The rows of a batch as text, in slices of limited size.
 ///
 /// The same changes give the same bytes, whatever the number of workers. For this, rows are divided into slices by the
-/// hash of their key, and sorted.
+/// hash of their key, and sorted. Those of an ordered sink are in their ``EventOrder``.
 package struct SinkText {
     private let sink: SinkDefinition
     private let writer: any RowWriter
     /// Whether each row becomes a message with a key.
     private let isMessages: Bool
+    /// Whether a removed row needs only its key.
+    private let hasTombstones: Bool
     private let changes: [Delta]
     /// The places of all rows, one slice after the other.
     private var places: [(delta: Int32, row: Int32)] = []
     /// Where each slice's places begin, and the end of the last.
-    private var starts: [Int]
+    private var starts: [Int] = [0]
+    /// For an ordered sink, the number of each place in the order. Rows that tie share it.
+    private var ranks: [Int32] = []
 
     /// - Parameter rowsMax: about how many rows a slice has.
     package init(_ batch: SinkBatch, of sink: SinkDefinition, _ format: any RecordFormat, rowsMax: Int) {
@@ -27,10 +31,13 @@ package struct SinkText {
     /// - Parameter isMessages: the transport itself removes a row that has a key.
     package init(
         _ batch: SinkBatch, of sink: SinkDefinition, _ format: any RecordFormat, slices count: Int,
-        isMessages: Bool = false, repeatsOldBatch: Bool = false
+        isMessages: Bool = false, repeatsOldBatch: Bool = false, hasTombstones: Bool = false
     ) {
+        self.hasTombstones = hasTombstones
+        let written: [Int] = sink.messageValue
         var output = FormatOutput(
-            columns: sink.columns, key: sink.key, hasRemovals: !sink.isAppendOnly && !(isMessages && !sink.key.isEmpty),
+            columns: written.map { sink.columns[$0] }, key: sink.key.compactMap(written.firstIndex),
+            hasRemovals: !sink.isAppendOnly && !(isMessages && !sink.key.isEmpty),
             isMessages: isMessages)
         output.repeatsOldBatch = repeatsOldBatch
         output.options = OptionValues(sink.name, sink.options, format.description.output?.options ?? [])
@@ -39,7 +46,25 @@ package struct SinkText {
         }
         (self.sink, self.writer, self.isMessages) = (sink, writer, isMessages)
         changes = repeatsOldBatch ? batch.changes : Self.withoutReplaced(batch.changes, sink)
-        let columns = sink.key.isEmpty ? Array(sink.columns.indices) : sink.key
+        if sink.isOrdered == true { cut(into: count) } else { hash(into: count) }
+    }
+
+    private mutating func cut(into count: Int) {
+        let rows: [EventOrder.Row] = EventOrder(changes, of: sink).rows
+        let total = Int(SinkBatch.count(changes))
+        places = rows.map(\.place)
+        var before: Int = 0
+        for (index, row) in rows.enumerated() {
+            let ties: Bool = index > 0 && row.ties(with: rows[index - 1])
+            ranks.append(ties ? ranks[index - 1] : Int32(index))
+            while !ties, starts.count < count, starts.count * total <= before * count { starts.append(index) }
+            before += Int(changes[Int(row.place.delta)].weight(at: Int(row.place.row)).magnitude)
+        }
+        starts += repeatElement(rows.count, count: count + 1 - starts.count)
+    }
+
+    private mutating func hash(into count: Int) {
+        let columns = sink.messageKey.isEmpty ? Array(sink.columns.indices) : sink.messageKey
         let encoder = KeyEncoder(types: columns.map { sink.columns[$0].type }, equality: .exact)
         var sizes = [Int](repeating: 0, count: count)
         var slices: [[Int32]] = []
@@ -49,7 +74,6 @@ package struct SinkText {
             for number in slice { sizes[Int(number)] += 1 }
             slices.append(slice)
         }
-        starts = [0]
         for size in sizes { starts.append(starts[starts.count - 1] + size) }
         var next = starts
         places = Array(repeating: (0, 0), count: starts[count])
@@ -104,37 +128,62 @@ package struct SinkText {
     /// Begins a file or request.
     package func file() -> SinkFile { SinkFile(header: writer.header, packer: writer.packer()) }
 
-    /// The rows of a slice, sorted by key. Unless they are messages, each has the format's line end.
+    /// The rows of a slice, in order. Unless they are messages, each has the format's line end.
     ///
     /// If the row of a key has changed, only the new row is included.
     package func rows(ofSlice slice: Int) -> SinkRows {
         var rows = SinkRows(hasKey: !sink.key.isEmpty)
-        let keyNames = sink.key.map { sink.columns[$0].name }
+        let key: [Int] = sink.messageKey
+        let written: [Int] = sink.messageValue
+        let keyFormat: KeyFormat? = isMessages ? sink.keyFormat : .json
+        let keyNames = key.map { sink.columns[$0].name }
         let rowEnd = isMessages ? [] : writer.rowEnd
-        // Places are in the order of the deltas.
-        var keys: (delta: Int32, columns: [Column]) = (-1, [])
-        for place in places[starts[slice]..<starts[slice + 1]] {
+        // Places that follow each other are mostly of one delta.
+        var last: (delta: Int32, key: [Column], value: [Column]) = (-1, [], [])
+        for index in starts[slice]..<starts[slice + 1] {
+            let place = places[index]
             let delta = changes[Int(place.delta)]
-            if keys.delta != place.delta { keys = (place.delta, sink.key.map { delta.columns[$0] }) }
+            if last.delta != place.delta {
+                last = (place.delta, key.map { delta.columns[$0] }, written.map { delta.columns[$0] })
+            }
             let row = Int(place.row)
             let weight = delta.weight(at: row)
             let start = rows.bytes.count
-            if rows.hasKey, isMessages {
-                writer.appendKey(keyNames, keys.columns, row: row, to: &rows.bytes)
-            } else if rows.hasKey {
-                JSONFormat.appendRow(keyNames, keys.columns, row: row, to: &rows.bytes)
+            var hasKey: Bool = !key.isEmpty
+            if hasKey, let keyFormat {
+                hasKey = keyFormat.append(keyNames, last.key, row: row, to: &rows.bytes)
+            } else if hasKey {
+                writer.appendKey(keyNames, last.key, row: row, to: &rows.bytes)
             }
             let text = rows.bytes.count
-            writer.append(delta.columns, row: row, isRemoved: weight < 0, to: &rows.bytes)
+            if weight > 0 || !hasTombstones {
+                writer.append(last.value, row: row, isRemoved: weight < 0, to: &rows.bytes)
+            }
             rows.bytes.append(contentsOf: rowEnd)
             rows.entries.append(
                 SinkRows.Entry(
                     start: start, text: text, end: rows.bytes.count, isRemoved: weight < 0,
-                    times: Int(weight.magnitude), place: place
+                    times: Int(weight.magnitude), place: place, rank: ranks.isEmpty ? (hasKey ? 1 : 0) : ranks[index],
+                    hasKey: hasKey
                 ))
         }
         rows.sort()
         return rows
+    }
+
+    /// The same as ``SinkRows/forEach(in:_:)``, for a target that also needs values of each row. The key is nil if there is none.
+    package func forEach(
+        of rows: SinkRows, in range: Range<Int>?,
+        _ body: (_ key: UnsafeRawBufferPointer?, _ line: UnsafeRawBufferPointer, _ changes: Delta, _ row: Int) -> Void
+    ) {
+        rows.bytes.withUnsafeBytes { bytes in
+            rows.forEachEntry(in: range) { entry in
+                body(
+                    entry.hasKey ? UnsafeRawBufferPointer(rebasing: bytes[entry.start..<entry.text]) : nil,
+                    UnsafeRawBufferPointer(rebasing: bytes[entry.text..<entry.end]), changes[Int(entry.place.delta)],
+                    Int(entry.place.row))
+            }
+        }
     }
 
     /// How much of a row names it.
@@ -145,7 +194,7 @@ package struct SinkText {
         var first: SinkRows.Entry?
         rows.forEachEntry(in: range.prefix(1)) { first = $0 }
         guard let first else { return nil }
-        let delta: Delta = changes[Int(first.place.delta)]
+        let delta: Delta = sink.withoutPlaces(changes[Int(first.place.delta)])
         var row: Delta = [first.place.row].withUnsafeBufferPointer { delta.gather($0) }
         row.weights = Column.repeating(.bigint(first.isRemoved ? -1 : 1), type: .bigint, count: 1)
         var name: [UInt8] = []
@@ -172,6 +221,9 @@ package struct SinkRows: Sendable {
         var times: Int
         /// Where it is among the changes.
         var place: (delta: Int32, row: Int32)
+        /// It comes before the key in the order.
+        var rank: Int32
+        var hasKey: Bool
     }
 
     fileprivate let hasKey: Bool
@@ -182,6 +234,7 @@ package struct SinkRows: Sendable {
     fileprivate mutating func sort() {
         bytes.withUnsafeBytes { bytes in
             entries.sort { a, b in
+                if a.rank != b.rank { return a.rank < b.rank }
                 let keys = Self.compare(bytes[a.start..<a.text], bytes[b.start..<b.text])
                 if keys != 0 { return keys < 0 }
                 if a.isRemoved != b.isRemoved { return a.isRemoved }
@@ -205,7 +258,9 @@ package struct SinkRows: Sendable {
                 if entry.isRemoved, hasKey, index + 1 < entries.count {
                     // The key's new row replaces the old one.
                     let (key, next) = (bytes[entry.start..<entry.text], entries[index + 1])
-                    if !next.isRemoved, Self.compare(key, bytes[next.start..<next.text]) == 0 { continue }
+                    if !next.isRemoved, next.rank == entry.rank, Self.compare(key, bytes[next.start..<next.text]) == 0 {
+                        continue
+                    }
                 }
                 for _ in (number..<number + entry.times).clamped(to: range ?? 0..<Int.max) { body(entry) }
                 number += entry.times

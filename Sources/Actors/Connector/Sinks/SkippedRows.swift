@@ -26,7 +26,7 @@ struct SkippedRows {
 
     /// The hash of each change, or of the change that it undoes. Those from before a `RESYNC` are other ones.
     static func hashes(of rows: Delta, undone: Bool, _ sink: SinkDefinition) -> [UInt64] {
-        let columns: [Column] = sink.key.isEmpty ? rows.columns : sink.key.map { rows.columns[$0] }
+        let columns: [Column] = sink.key.isEmpty ? sink.withoutPlaces(rows).columns : sink.key.map { rows.columns[$0] }
         let types: [DataType] = sink.key.isEmpty ? sink.columns.map(\.type) : columns.map(\.type)
         let encoder = KeyEncoder(types: types, equality: sink.key.isEmpty ? .exact : .sql)
         let keys: EncodedKeys = encoder.encode(columns, count: rows.count)

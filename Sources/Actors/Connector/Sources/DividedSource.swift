@@ -1,4 +1,5 @@
 internal import Dataflow
+package import Log
 
 /// A source with one position for all its splits, which several tasks can share: files, and Kafka.
 ///
@@ -11,6 +12,9 @@ package protocol DividedSource: ConnectorSource {
 
     /// One position of those of all tasks, in their order. nil stands for a task that has read nothing.
     func joined(_ positions: [WholePosition?], partitionCount: Int) throws(ConnectorError) -> WholePosition
+
+    /// The next offset in each partition of its input. By default, nil: its input has no offsets.
+    func offsets(at position: WholePosition?) throws(ConnectorError) -> [Int64]?
 }
 
 /// The position of a ``ConnectorSource``.
@@ -45,6 +49,8 @@ package struct TaskShare: Sendable {
 }
 
 extension DividedSource {
+    package func offsets(at position: WholePosition?) -> [Int64]? { nil }
+
     package func start(from position: WholePosition?, partitionCount: Int) throws(ConnectorError) -> WholePosition? {
         nil
     }
@@ -66,5 +72,22 @@ extension DividedSource {
             partitionCount: writer.partitionCount)
         try await writer.append([], position: joined.bytes, identity: joined.identity)
         try await task.removePositions()
+    }
+}
+
+extension ConnectorRegistry {
+    /// See ``DividedSource/offsets(at:)``. `copies` are the positions of the source's tasks.
+    package func offsets(of group: SourceGroup, copies: [String: [UInt8]], in log: any EventLog) async throws
+        -> [Int64]?
+    {
+        guard let source = try source(for: tables(of: group.members)) as? any DividedSource else { return nil }
+        let positions = TopicPartition(log.ownTopic(ConnectorWriter.positionTopic(group.id)), 0)
+        guard try await log.topics().contains(where: { $0.name == positions.topic }) else {
+            return try source.offsets(at: nil)
+        }
+        let last = try await log.last(1, of: positions).last?.records.records.last
+        let whole: WholePosition? = last?.value.map { WholePosition($0, identity: last?.key) }
+        let all: [WholePosition?] = (0..<group.taskCount).map { WholePosition(ofTask: $0, in: copies) ?? whole }
+        return try source.offsets(at: source.joined(all, partitionCount: group.members[0].partitionCount))
     }
 }

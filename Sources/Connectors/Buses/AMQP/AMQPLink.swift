@@ -1,4 +1,5 @@
 internal import Actors
+internal import Log
 internal import CRabbitMQ
 internal import Dataflow
 internal import Glibc
@@ -51,7 +52,7 @@ final class AMQPLink {
             try access.file("ssl_ca_pem"), try access.file("ssl_certificate_pem"), try access.file("ssl_key_pem"),
         ]
         defer { withExtendedLifetime(files) {} }
-        guard amqp_ssl_socket_set_cacert(socket, files[0]?.path ?? BrokerAccess.systemAuthorities) == 0 else {
+        guard amqp_ssl_socket_set_cacert(socket, files[0]?.path ?? Authorities.system) == 0 else {
             throw failure("cannot read the authorities' certificates: set ssl_ca_pem to a PEM file")
         }
         if let certificate: SecretFile = files[1], let key: SecretFile = files[2] {

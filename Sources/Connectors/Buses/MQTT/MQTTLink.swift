@@ -1,4 +1,5 @@
 internal import Actors
+internal import Log
 internal import CMosquitto
 internal import Dataflow
 internal import Glibc
@@ -48,7 +49,7 @@ final class MQTTLink {
             files = [
                 try access.file("ssl_ca_pem"), try access.file("ssl_certificate_pem"), try access.file("ssl_key_pem"),
             ]
-            let authorities: String = files[0]?.path ?? BrokerAccess.systemAuthorities
+            let authorities: String = files[0]?.path ?? Authorities.system
             try check(mosquitto_tls_set(handle, authorities, nil, files[1]?.path, files[2]?.path) { _, _, _, _ in 0 })
         }
         var properties: OpaquePointer?

@@ -14,6 +14,11 @@ final class AvroDecoder: MessageDecoder {
 
     /// Whether the branches of unions stay apart (``ReadingRules/exact``).
     private let marksBranches: Bool
+    private let scratch: UnsafeMutablePointer<UInt8> = .allocate(capacity: AvroDecoder.scratchBytes)
+
+    private static var scratchBytes: Int { 4096 }
+
+    deinit { scratch.deallocate() }
 
     init(_ schema: AvroSchema, isConnect: Bool = false, marksBranches: Bool = false) {
         (self.schema, self.isConnect, self.marksBranches) = (schema, isConnect, marksBranches)
@@ -117,11 +122,15 @@ final class AvroDecoder: MessageDecoder {
             text.append(UInt8(ascii: "}"))
         case .record:
             text.append(UInt8(ascii: "{"))
-            for index in node.members {
+            var index: Int = node.members.lowerBound
+            while true {
+                index = try appendPlainFields(of: node, from: index, &cursor, to: &text)
+                guard index < node.members.upperBound else { break }
                 if index > node.members.lowerBound { text.append(UInt8(ascii: ",")) }
                 append(name: schema.members[index], to: &text)
                 text.append(UInt8(ascii: ":"))
                 try append(schema.members[index].node, &cursor, to: &text, depth: depth + 1)
+                index += 1
             }
             text.append(UInt8(ascii: "}"))
         case .array, .map:
@@ -141,6 +150,56 @@ final class AvroDecoder: MessageDecoder {
             }
             text.append(UInt8(ascii: node.kind == .map ? "}" : "]"))
         }
+    }
+
+    /// Most fields are whole numbers and short texts. Those that follow each other take one append. Returns the next field.
+    private func appendPlainFields(
+        of record: AvroSchema.Node, from first: Int, _ cursor: inout BinaryCursor, to text: inout [UInt8]
+    ) throws(RecordRefusal) -> Int {
+        let out: UnsafeMutablePointer<UInt8> = scratch
+        var used: Int = 0
+        defer { if used > 0 { text.append(contentsOf: UnsafeBufferPointer(start: out, count: used)) } }
+        for index in first..<record.members.upperBound {
+            var ahead: BinaryCursor = cursor
+            var node: AvroSchema.Node = schema.nodes[schema.members[index].node]
+            if node.kind == .union, !node.isMixed { node = schema.nodes[try choice(of: node, &ahead).node] }
+            let name: Range<Int> = schema.members[index].name
+            guard used + name.count + 24 <= Self.scratchBytes else { return index }
+            var end: Int = used
+            func put(_ byte: UInt8) {
+                out[end] = byte
+                end &+= 1
+            }
+            if index > record.members.lowerBound { put(UInt8(ascii: ",")) }
+            schema.texts.withUnsafeBufferPointer { for place in name { put($0[place]) } }
+            put(UInt8(ascii: ":"))
+            switch (node.kind, node.meaning) {
+            case (.int, .plain), (.long, .plain):
+                let number: Int = try ahead.signed()
+                if number < 0 { put(UInt8(ascii: "-")) }
+                let start: Int = end
+                var rest: UInt = number.magnitude
+                repeat {
+                    put(UInt8(ascii: "0") &+ UInt8(truncatingIfNeeded: rest % 10))
+                    rest /= 10
+                } while rest > 0
+                var written = UnsafeMutableBufferPointer(start: out + start, count: end - start)
+                written.reverse()
+            case (.string, _):
+                let string: UnsafeRawBufferPointer = try ahead.counted()
+                guard end + string.count + 2 <= Self.scratchBytes else { return index }
+                put(UInt8(ascii: "\""))
+                for byte in string {
+                    if byte < 0x20 || byte == UInt8(ascii: "\"") || byte == UInt8(ascii: "\\") { return index }
+                    put(byte)
+                }
+                put(UInt8(ascii: "\""))
+            default: return index
+            }
+            used = end
+            cursor = ahead
+        }
+        return record.members.upperBound
     }
 
     private func choice(of node: AvroSchema.Node, _ cursor: inout BinaryCursor) throws(RecordRefusal)

@@ -126,7 +126,9 @@ final class SchemaReader: FetchingReader {
     /// By the registry's id, or nil for the table's own schema.
     private var decoders: [Int32?: Result<any MessageDecoder, RecordRefusal>] = [:]
     private var last: (id: Int32?, decoder: any MessageDecoder)?
-    private var (value, key): ([UInt8], [UInt8]) = ([], [])
+    private var value: [UInt8] = []
+    /// The last message's key as JSON. Empty if that names no schema.
+    private(set) var key: [UInt8] = []
 
     private static let decodersMax: Int = 256
 
@@ -134,7 +136,10 @@ final class SchemaReader: FetchingReader {
         (self.format, table, self.rows) = (format, input.table, rows)
         registry = SchemaRegistry(table.options, format.reach)
         keyPlace = input.given.firstIndex { $0.name == input.table.options["key_column"] }
-        readsKeys = registry != nil && (keyPlace != nil || !input.table.primaryKey.isEmpty)
+        readsKeys =
+            registry != nil
+            && (keyPlace != nil || !input.table.primaryKey.isEmpty || table.options["key_format"] != nil)
+            && table.options["key_format"].flatMap(KeyFormat.init) == nil
     }
 
     /// What the user should know about the messages so far.
@@ -207,9 +212,10 @@ final class SchemaReader: FetchingReader {
     /// Sets ``key``. Returns false if the message's key names no schema, such as a plain text.
     private func decode(key raw: UnsafeRawBufferPointer?, _ builder: inout RecordBuilder) throws(RecordRefusal) -> Bool
     {
-        guard readsKeys, let raw, let id: Int32 = SchemaRegistry.id(of: raw), case .success(let decoder) = decoders[id]
-        else { return false }
+        guard readsKeys else { return false }
         key.removeAll(keepingCapacity: true)
+        guard let raw, let id: Int32 = SchemaRegistry.id(of: raw), case .success(let decoder) = decoders[id]
+        else { return false }
         try decoder.append(UnsafeRawBufferPointer(rebasing: raw[5...]), to: &key)
         guard let keyPlace else { return true }
         if key.first == UInt8(ascii: "\""), let text: [UInt8] = JSONB.reading(key, { Array($0.text) }) { key = text }

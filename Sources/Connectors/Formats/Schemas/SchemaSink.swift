@@ -177,14 +177,15 @@ struct SchemaSink: SinkTarget {
         let name: String = SinkField.identifiers([sink.name])[0]
         let mark: [SinkField] = sink.isAppendOnly || hasKeys || !format.needsMark ? [] : [.mark(beside: sink.columns)]
         var value: Written = Written(
-            layout: try format.layout(of: sink.columns.map(SinkField.init) + mark, named: name, options: sink.options))
+            layout: try format.layout(
+                of: sink.messageValue.map { SinkField(sink.columns[$0]) } + mark, named: name, options: sink.options))
         var key: Written?
         if let registry: SchemaRegistry = SchemaRegistry(sink.options, format.reach) {
             let subject: String = sink.options["schema_subject"] ?? (sink.options["topic"] ?? sink.name) + "-value"
             value.prefix = SchemaRegistry.prefix(try await registry.register(value.layout.schema, as: subject))
             value.prefix += value.layout.afterID
-            if hasKeys {
-                let fields: [SinkField] = sink.key.map { SinkField(sink.columns[$0]) }
+            if sink.connector == "kafka", !sink.messageKey.isEmpty, sink.keyFormat == nil {
+                let fields: [SinkField] = sink.messageKey.map { SinkField(sink.columns[$0]) }
                 let layout: any RowLayout = try format.layout(of: fields, named: name + "_key", options: [:])
                 let stem: String = subject.hasSuffix("-value") ? String(subject.dropLast(6)) : subject
                 let id: Int32 = try await registry.register(layout.schema, as: stem + "-key")

@@ -91,6 +91,9 @@ struct StatusRoutes {
         metrics.gauge(
             "topics_unsafe", "1 if the settings of a topic in Kafka can lose records; the status says which.",
             await coordinator.topicsAreUnsafe ? 1 : 0)
+        metrics.gauge(
+            "records_expiring", "1 if Kafka will soon delete records of an external table that no snapshot covers.",
+            await coordinator.recordsAreExpiring ? 1 : 0)
         certificates?.append(to: &metrics)
         metrics.gauge("postgres_sessions", "Open sessions of PostgreSQL's clients.", sessions.connected.all.count)
         let subscribers: Int = await coordinator.subscriptionLines().reduce(0) { $0 + $1.subscribers }

@@ -1,30 +1,40 @@
 internal import Synchronization
 
-/// What the log knows of the epochs' records.
-package enum EpochTopic {
+/// Records that only one writer appends, and that need no transaction: those of epochs, and of the batches of a sink.
+package enum QuickRecord {
     /// The key of a record that may be stored without a transaction. Earlier releases must refuse its value, because
     /// they neither fence such records nor pass over void ones.
     package static var quickKey: [UInt8] { [UInt8(ascii: "@")] }
 
-    static let partition: TopicPartition = TopicPartition("_dataprism.epochs", 0)
-    static let writerID: String = "_dataprism.coordinator"
+    static let epochs = TopicPartition("_dataprism.epochs", 0)
+    package static let sinkPrefix: String = "_dataprism.sink."
+
+    static func canBe(in partition: TopicPartition) -> Bool {
+        partition == epochs || partition.topic.hasPrefix(sinkPrefix)
+    }
+
+    /// Where the writer with this id appends them. nil if it has none.
+    static func partition(ofWriter id: String) -> TopicPartition? {
+        id == "_dataprism.coordinator" ? epochs : id.hasPrefix(sinkPrefix) ? TopicPartition(id, 0) : nil
+    }
 
     /// The key of a record that counts only at this offset.
     static func key(at offset: Int64) -> [UInt8] { quickKey + String(offset).utf8 }
 
     static func isVoid(key: UnsafeRawBufferPointer, at offset: Int64) -> Bool {
-        key.count > quickKey.count && !key.elementsEqual(Self.key(at: offset))
+        key.count > quickKey.count && key.starts(with: quickKey) && !key.elementsEqual(Self.key(at: offset))
     }
 }
 
-/// The driver's writer. It stores an epoch's record with one request, where a transaction takes three.
+/// Stores a ``QuickRecord`` with one request, where a transaction takes three.
 ///
 /// Such a record names the offset right behind the writer's last one, and is void anywhere else. So a newer writer
 /// fences it by taking that offset. After any surprise, a transaction shows whether this writer is still the newest.
 /// See docs/decisions/0060-epochs-in-kafka.md.
-final class KafkaEpochWriter: LogWriter {
+final class KafkaQuickWriter: LogWriter {
     private let writer: KafkaWriter
     private let log: KafkaLog
+    private let partition: TopicPartition
     /// Where its last append ended. nil if the next one must be a transaction.
     private let last: Mutex<(end: Int64, wasTransaction: Bool)?> = Mutex(nil)
 
@@ -32,28 +42,29 @@ final class KafkaEpochWriter: LogWriter {
     var epoch: Int64 { writer.epoch }
 
     /// - Parameter writer: it has ended the transactions of older writers.
-    init(_ writer: KafkaWriter, _ log: KafkaLog) async throws(LogError) {
+    init(_ writer: KafkaWriter, _ log: KafkaLog, _ partition: TopicPartition) async throws(LogError) {
+        self.partition = partition
         (self.writer, self.log) = (writer, log)
-        guard let newest = try await log.last(1, of: EpochTopic.partition).last?.records.records.last,
-            newest.key?.starts(with: EpochTopic.quickKey) == true
+        guard let newest = try await log.last(1, of: partition).last?.records.records.last,
+            newest.key?.starts(with: QuickRecord.quickKey) == true
         else { return }
         // One alone could be taken for the marker that ends a transaction. Their value stops earlier releases.
         var void: RecordSet = RecordSet()
-        for _ in 0..<2 { void.append(key: EpochTopic.key(at: -1), value: newest.value) }
+        for _ in 0..<2 { void.append(key: QuickRecord.key(at: -1), value: newest.value) }
         _ = try await send(void)
     }
 
     func append(_ appends: [PartitionAppend], idempotency: Idempotency?) async throws(LogError) -> AppendResult {
-        guard appends.contains(where: { $0.partition == EpochTopic.partition }) else {
+        guard appends.contains(where: { $0.partition == partition }) else {
             return try await writer.append(appends, idempotency: idempotency)
         }
         let before: (end: Int64, wasTransaction: Bool)? = last.withLock { $0.take() }
         guard appends.count == 1, appends[0].count == 1, idempotency == nil,
-            let record = appends[0].records.records.first, record.key == EpochTopic.quickKey
+            let record = appends[0].records.records.first, record.key == QuickRecord.quickKey
         else { return try await writer.append(appends, idempotency: idempotency) }
         if let before, let offset: Int64 = before.wasTransaction ? try await end(behind: before.end) : before.end {
             var placed: RecordSet = RecordSet()
-            placed.append(key: EpochTopic.key(at: offset), value: record.value)
+            placed.append(key: QuickRecord.key(at: offset), value: record.value)
             let places: [KafkaPlaces] = try await send(placed)
             if places[0].first == offset {
                 last.withLock { $0 = (offset + 1, false) }
@@ -68,14 +79,14 @@ final class KafkaEpochWriter: LogWriter {
 
     /// The topic's end, if at most a transaction's marker lies between it and `offset`.
     private func end(behind offset: Int64) async throws(LogError) -> Int64? {
-        let end: Int64 = try await log.bounds([EpochTopic.partition])[EpochTopic.partition]?.end ?? 0
+        let end: Int64 = try await log.bounds([partition])[partition]?.end ?? 0
         return (offset...offset + 1).contains(end) ? end : nil
     }
 
     private func send(_ records: RecordSet) async throws(LogError) -> [KafkaPlaces] {
         do throws(LogError) {
-            return try await log.epochs.append([
-                KafkaAppend(topic: log.kafka(EpochTopic.partition).topic, partition: 0, records: records)
+            return try await (partition == QuickRecord.epochs ? log.epochs : log.batches).append([
+                KafkaAppend(topic: log.kafka(partition).topic, partition: 0, records: records)
             ])
         } catch {
             // That is about the shared producer, and not about this writer.

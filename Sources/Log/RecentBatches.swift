@@ -64,6 +64,17 @@ package final class RecentBatches: Sendable {
         }
     }
 
+    /// Says that an offset right before one of its batches has no record.
+    func add(gapAt offset: Int64, of partition: TopicPartition) {
+        state.withLock { state in
+            guard let next: Entry = state.entries[Start(partition: partition, offset: offset + 1)] else { return }
+            let gap = Entry(place: next.place, records: RecordSet(), parsed: nil, number: next.number)
+            state.remove(Start(partition: partition, offset: offset))
+            state.entries[Start(partition: partition, offset: offset)] = gap
+            state.bytes += gap.bytes
+        }
+    }
+
     /// Takes the batches that follow each other from `offset` on, without asking the database.
     ///
     /// - Parameter first: ``addedCount`` at a time when the topic existed. Earlier batches may belong to a deleted topic
@@ -80,7 +91,8 @@ package final class RecentBatches: Sendable {
                 state.remove(start)
                 batches.append(
                     RecordBatch(
-                        firstOffset: start.offset, appendTime: entry.place.appendTime, records: entry.records,
+                        firstOffset: entry.place.firstOffset, appendTime: entry.place.appendTime,
+                        records: entry.records,
                         parsed: entry.parsed))
             }
             return batches

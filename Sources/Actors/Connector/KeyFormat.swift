@@ -1,0 +1,32 @@
+package import Dataflow
+
+/// How the key of a message is written, if no schema says that.
+package enum KeyFormat: String, CaseIterable, Sendable {
+    /// One value as SQL writes it. A `bytea` is its bytes.
+    case text
+    /// The same, but a number has the bytes that Java's serializer of its type gives.
+    case java
+    case json
+
+    package static let javaNumbers: [DataType] = [.smallint, .integer, .bigint, .real, .double]
+
+    /// Returns false if the message has no key.
+    func append(_ names: [String], _ columns: [Column], row: Int, to bytes: inout [UInt8]) -> Bool {
+        guard self != .json else {
+            JSONFormat.appendRow(names, columns, row: row, to: &bytes)
+            return true
+        }
+        guard !columns[0].isNull(row) else { return false }
+        let type: DataType = columns[0].type
+        columns[0].withRaw(row) { raw in
+            if type == .bytea {
+                bytes += raw
+            } else if self == .java, Self.javaNumbers.contains(type) {
+                bytes += raw.reversed()
+            } else {
+                TextFormat.append(type, raw, to: &bytes)
+            }
+        }
+        return true
+    }
+}

@@ -1,0 +1,83 @@
+internal import Dataflow
+
+/// The order in which the rows of an ordered sink's batch leave. It depends on nothing but the rows.
+///
+/// The events of a partition keep their order, and partitions are merged by append time. Before them come the removed rows, and then those that
+/// do not know their records, both by their hashes.
+struct EventOrder {
+    struct Row {
+        fileprivate var time: Int64
+        fileprivate let partition: Int32
+        fileprivate let offset: Int64
+        let place: (delta: Int32, row: Int32)
+
+        /// Their texts decide between such rows.
+        func ties(with other: Row) -> Bool { partition == other.partition && offset == other.offset }
+    }
+
+    private(set) var rows: [Row] = []
+    private let changes: [Delta]
+    private let width: Int
+    private let encoder: KeyEncoder
+
+    init(_ changes: [Delta], of sink: SinkDefinition) {
+        self.changes = changes
+        width = sink.columns.count
+        encoder = KeyEncoder(types: sink.columns.map(\.type), equality: .exact)
+        rows.reserveCapacity(changes.reduce(0) { $0 + $1.count })
+        for (index, delta) in changes.enumerated() where delta.count > 0 { add(delta, at: Int32(index)) }
+        rows.sort { ($0.partition, $0.offset, $1.time) < ($1.partition, $1.offset, $0.time) }
+        // Times may go back within a partition.
+        for index in rows.indices.dropFirst() where rows[index].partition == rows[index - 1].partition {
+            rows[index].time = max(rows[index].time, rows[index - 1].time)
+        }
+        rows.sort { ($0.time, $0.partition, $0.offset) < ($1.time, $1.partition, $1.offset) }
+    }
+
+    private func encode(_ delta: Delta) -> EncodedKeys {
+        encoder.encode(Array(delta.columns[..<width]), count: delta.count)
+    }
+
+    private mutating func add(_ delta: Delta, at index: Int32) {
+        let partitions: Column = delta.columns[width]
+        let offsets: [Int64] = delta.columns[width + 1].withValues(as: Int64.self) { Array($0) }
+        let times: [Int64] = delta.columns[width + 2].withValues(as: Int64.self) { Array($0) }
+        var keys: EncodedKeys?
+        partitions.withValues(as: Int32.self) { numbers in
+            for row in 0..<delta.count {
+                let isRemoved: Bool = delta.weight(at: row) < 0
+                guard isRemoved || partitions.isNull(row) else {
+                    rows.append(
+                        Row(time: times[row], partition: numbers[row], offset: offsets[row], place: (index, Int32(row)))
+                    )
+                    continue
+                }
+                keys = keys ?? encode(delta)
+                let hash = Int64(bitPattern: keys?.hash(at: row) ?? 0)
+                let partition: Int32 = isRemoved ? (partitions.isNull(row) ? -2 : -3 - numbers[row]) : -1
+                rows.append(Row(time: .min, partition: partition, offset: hash, place: (index, Int32(row))))
+            }
+        }
+    }
+
+    /// The changes, in which each removed row has cancelled the first equal one that is added, from whatever record.
+    var withoutOpposites: [Delta] {
+        let keys: [EncodedKeys] = changes.map(encode)
+        var weights: [[Int64]] = changes.map { (0..<$0.count).map($0.weight) }
+        withExtendedLifetime(keys) {
+            var removed: [SinkText.Key: [(delta: Int, row: Int)]] = [:]
+            for (delta, row) in rows.lazy.map({ (Int($0.place.delta), Int($0.place.row)) }) {
+                let key = SinkText.Key(keys[delta], row)
+                if weights[delta][row] < 0 { removed[key, default: []].append((delta, row)) }
+                while weights[delta][row] > 0, let other = removed[key]?.last {
+                    weights[delta][row] -= 1
+                    weights[other.delta][other.row] += 1
+                    if weights[other.delta][other.row] == 0 { removed[key]?.removeLast() }
+                }
+            }
+        }
+        return zip(changes, weights).map { delta, own in
+            Delta(columns: delta.columns, weights: Column.bigints(own), count: delta.count).kept { own[$0] != 0 }
+        }.filter { $0.count > 0 }
+    }
+}

@@ -1,0 +1,246 @@
+internal import Actors
+internal import Dataflow
+internal import Log
+internal import Reading
+
+/// One try of one task of a ``KafkaSource``.
+final class KafkaCopy {
+    private typealias Batch = (partition: Int, records: RecordSet)
+
+    private let schema: TableSchema
+    private let consumer: KafkaConsumer
+    private let asker: KafkaConsumer
+    private let writer: ConnectorWriter
+    private let messages: KafkaMessages
+    /// nil for a table without a key.
+    private let placement: KeyPlacement?
+    private(set) var cursors: [KafkaCursor] = []
+    private var position = KafkaPosition(places: [])
+    /// Where each partition ended when it was first looked at. Some may be other tasks'.
+    private var firstEnds: [Int64] = []
+    /// The partitions whose last read has left records.
+    private var filled: Set<Int> = []
+    private var merge = KafkaMerge()
+    private var marks: OriginMarks
+    /// For each partition, since when it has had no record. nil once the log says that it is idle.
+    private var silentSince: [Int: ContinuousClock.Instant] = [:]
+    private var gauge = KafkaLag()
+    private var bytesMax: Int = KafkaCopy.appendBytes.lowerBound
+    private var nextLook: ContinuousClock.Instant = .now
+
+    /// Appends grow while the log takes them quickly. Under a quota, large ones would be given up.
+    private static let appendBytes: ClosedRange<Int> = 256 << 10...8 << 20
+    /// Each partition gets an equal share of that, within these limits.
+    private static let shareBytes: ClosedRange<Int> = 64 << 10...1 << 20
+    /// How long to wait for a record before the lag and idle partitions are looked at.
+    private static let wait: Duration = .milliseconds(250)
+    /// How often to look for new partitions while no record comes.
+    private static let partitionsInterval: Duration = .seconds(10)
+
+    static func share(of bytes: Int, among partitions: Int) -> Int {
+        min(max(bytes / max(1, partitions), shareBytes.lowerBound), shareBytes.upperBound)
+    }
+
+    init(
+        _ schema: TableSchema, _ format: any RecordFormat, consumer: KafkaConsumer, asker: KafkaConsumer,
+        to writer: ConnectorWriter
+    ) {
+        self.schema = schema
+        self.consumer = consumer
+        self.asker = asker
+        self.writer = writer
+        messages = KafkaMessages(schema, format)
+        placement = schema.primaryKey.isEmpty ? nil : KeyPlacement(schema, partitionCount: writer.partitionCount)
+        marks = OriginMarks(schema)
+    }
+
+    private var topic: String { schema.kafkaTopic }
+
+    private static func origin(_ partition: Int) -> Origin { Origin(id: UInt64(partition + 1)) }
+
+    /// The partitions with a backlog.
+    private var behind: [Int] {
+        cursors.filter { filled.contains($0.partition) || !$0.isCaughtUp && $0.position < firstEnds[$0.partition] }.map(
+            \.partition)
+    }
+
+    func run() async throws(ConnectorError) {
+        position = try KafkaPosition(await writer.position, identity: await writer.identity)
+        var tombstones: KafkaTombstones? = try await KafkaTombstones(of: schema, asker)
+        var written: KafkaPosition = position
+        let group = KafkaGroup(of: schema)
+        while !Task.isCancelled {
+            let began: ContinuousClock.Instant = .now
+            let looks: Bool = began >= nextLook
+            let batches: [Batch] = looks ? try await look(&tombstones) : try await read()
+            let hasBacklog: Bool = !behind.isEmpty
+            let hasRecords: Bool = markIdlePartitions() || !batches.isEmpty
+            position.move(to: cursors, before: merge)
+            // Where a table begins is settled before its first record comes. And the end of a transaction is no record: once it is
+            // deleted, it must not look like one that was missed.
+            if hasRecords || looks && position != written {
+                try await writer.append(
+                    batches, marks: hasRecords ? marks.takeRest() : [], position: position.bytes,
+                    identity: position.identity)
+                written = position
+                let wanted: Int =
+                    .now - began > .seconds(1) ? bytesMax / 2 : hasBacklog ? bytesMax + bytesMax / 4 : bytesMax
+                bytesMax = min(max(wanted, Self.appendBytes.lowerBound), Self.appendBytes.upperBound)
+            }
+            if let lag: SourceLag = await gauge.look(at: cursors, asker) { writer.report(lag) }
+            if let group {
+                group.report(
+                    Dictionary(
+                        uniqueKeysWithValues: cursors.map { ($0.partition, position.places[$0.partition].next) }), asker
+                )
+                writer.show(group.problem)
+            }
+            if hasRecords {
+                if !hasBacklog { await writer.pace.gather(since: began) }
+            } else if !looks, nextLook > .now,
+                !cursors.contains(where: { $0.hasNews && merge.firstOffset(in: $0.partition) == nil })
+            {
+                await consumer.waitForArrival(atMost: Self.wait)
+            }
+        }
+    }
+
+    // MARK: Records
+
+    /// What has come, without waiting.
+    private func read() async throws(ConnectorError) -> [Batch] {
+        var batches: [Batch] = []
+        var senders: Set<Int32> = []
+        let share: Int = Self.share(of: bytesMax, among: cursors.count)
+        for cursor in cursors where merge.firstOffset(in: cursor.partition) == nil {
+            filled.remove(cursor.partition)
+            guard cursor.hasNews else { continue }
+            let found: KafkaRecords
+            do throws(LogError) {
+                found = try await cursor.next(
+                    bytesMax: share, atMost: .zero,
+                    withHeaders: messages.hasHeaders)
+            } catch {
+                // If records are missing, the next try finds out which.
+                throw ConnectorError(error.message)
+            }
+            guard found.records.count > 0 else { continue }
+            if found.records.bytes.count >= share { filled.insert(cursor.partition) }
+            silentSince[cursor.partition] = .now
+            gauge.note(found, of: cursor.partition)
+            if let broker: Int32 = cursor.broker { senders.insert(broker) }
+            try await messages.prepare(for: found)
+            let records: RecordSet = messages.records(found, partition: cursor.partition, isOnly: firstEnds.count == 1)
+            if let note: String = messages.note { writer.note(note) }
+            if placement != nil {
+                merge.add(records, offsets: found.offsets, times: found.times, of: cursor.partition)
+            } else {
+                let partition: Int = cursor.partition % writer.partitionCount
+                batches.append((partition, marks.marked(records, from: Self.origin(cursor.partition), in: partition)))
+            }
+        }
+        do throws(LogError) { try await checkTopic(knownTo: senders) } catch { throw ConnectorError(kafka: error) }
+        // A new partition may have older records.
+        guard nextLook > .now, let placed: PlacedRecords = placement?.place(merge.take(behind: behind)) else {
+            return batches
+        }
+        return zip(placed.partitions, placed.sets).map { ($0, $1) }
+    }
+
+    /// librdkafka would go on at the same offsets in a topic that was made anew. The next try finds out what was lost.
+    private func checkTopic(knownTo brokers: Set<Int32>) async throws(LogError) {
+        for broker in brokers where position.id != nil {
+            guard let state: KafkaTopicState = try await asker.state(of: topic, knownTo: broker),
+                state.id == position.id
+            else { throw otherTopic }
+            if state.partitions.count > firstEnds.count { nextLook = .now }
+        }
+    }
+
+    private var otherTopic: LogError { LogError(.busy, "the topic \"\(topic)\" seems to be another one than before") }
+
+    /// Returns whether there are any. A partition that cannot be reached is not idle: it may have records of any age.
+    private func markIdlePartitions() -> Bool {
+        var hasIdle: Bool = false
+        for cursor in cursors where marks.announces && cursor.isCaughtUp && cursor.heldBack == 0 {
+            guard let since = silentSince[cursor.partition], .now - since > .microseconds(schema.idleTimeout) else {
+                continue
+            }
+            marks.idle(Self.origin(cursor.partition), in: cursor.partition % writer.partitionCount)
+            silentSince[cursor.partition] = nil
+            hasIdle = true
+        }
+        return hasIdle
+    }
+
+    // MARK: Partitions
+
+    /// Begins to read new partitions. Returns a dead letter for each gap.
+    private func look(_ tombstones: inout KafkaTombstones?) async throws(ConnectorError) -> [Batch] {
+        var gaps: [(partition: Int, text: String)]
+        do throws(LogError) { gaps = try await open() } catch { throw ConnectorError(kafka: error) }
+        gaps += try await tombstones?.look(at: cursors, &position, asker) ?? []
+        nextLook = .now + Self.partitionsInterval
+        for gap in gaps { writer.note(gap.text) }
+        return gaps.map { ($0.partition % writer.partitionCount, KafkaMessages.refusal($0.text)) }
+    }
+
+    private func isOwn(_ partition: Int) -> Bool { writer.share.has(partition % writer.partitionCount) }
+
+    private func open() async throws(LogError) -> [(partition: Int, text: String)] {
+        let (state, losses) = try await asker.losses(
+            of: topic, id: position.id, at: firstEnds.isEmpty ? position.places : [])
+        guard firstEnds.isEmpty || !state.isOther(than: position.id) else { throw otherTopic }
+        let continues: Bool = schema.options["on_gap"] == "continue"
+        let gaps = position.gaps(losses).filter { isOwn($0.partition) || !continues && losses[0] == .madeAnew }
+        guard continues || gaps.isEmpty else {
+            let advice: String =
+                losses.values.contains { $0 == .madeAnew || $0 == .replaced }
+                ? "If it is a mirror, say where to go on: ALTER SOURCE … SET (start = …). To read it from its beginning, say"
+                : "To go on without them, say"
+            throw LogError(
+                .offsetOutOfRange,
+                gaps.map(\.text).joined(separator: "; ") + ". \(advice) ALTER TABLE … SET (on_gap = 'continue')")
+        }
+        let count: Int = state.partitions.count
+        guard count > firstEnds.count else { return gaps }
+        try await noteChanges(of: state, isWhole: losses.isEmpty)
+        // What was added while the table was read is read from its beginning.
+        let start: KafkaStart = position.places.isEmpty ? KafkaStart(of: schema) : .position(.earliest)
+        let starts: [Int64] = try await start.find(in: topic, partitions: count, asker)
+        let ends: [Int64] = try await KafkaStart.position(.end).find(in: topic, partitions: count, asker)
+        if losses[0] == .madeAnew { position.places = [] }
+        position.follow(state)
+        for number in firstEnds.count..<count {
+            var place = KafkaPlace(next: starts[number])
+            if number == position.places.count {
+                position.places.append(place)
+            } else if let loss: KafkaLoss = losses[number] {
+                if case .truncated(let offset) = loss { place.next = max(place.next, offset) }
+                position.places[number] = place
+            }
+            firstEnds.append(ends[number])
+            guard isOwn(number) else { continue }
+            cursors.append(try await consumer.cursor(topic, number, from: position.places[number].next))
+            marks.begin(Self.origin(number), in: number % writer.partitionCount)
+            silentSince[number] = .now
+        }
+        return gaps
+    }
+
+    private func noteChanges(of state: KafkaTopicState, isWhole: Bool) async throws(LogError) {
+        let count: Int = state.partitions.count
+        if isWhole, state.isOther(than: position.id) {
+            writer.note("it goes on in a mirror of its topic, which has the same records at the same offsets")
+        }
+        if placement == nil || writer.share.count > 1, (1..<count).contains(position.places.count) {
+            writer.note(
+                "the topic has grown to \(count) partitions. The records of a key that has moved are in order only within each partition"
+            )
+        }
+        guard placement != nil, writer.share.count > 1, writer.share.index == 0,
+            let found: String = try await asker.partitionsWithOneKey(of: topic, partitions: count)
+        else { return }
+        writer.note(found + ". One task would order them by time: set tasks = 1, and RESET the source")
+    }
+}

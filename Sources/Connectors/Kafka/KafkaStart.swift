@@ -1,0 +1,69 @@
+internal import Dataflow
+internal import Log
+
+/// The option `start` of a source.
+enum KafkaStart {
+    case position(KafkaConsumer.Position)
+    case group(String)
+    /// By partition.
+    case offsets([Int: Int64])
+
+    init?(_ text: String) {
+        let pairs: [[Int64?]] = text.split { $0 == "," || $0 == " " }.map { $0.split(separator: ":").map { Int64($0) } }
+        var offsets: [Int: Int64] = [:]
+        for pair in pairs where pair.count == 2 {
+            if let partition: Int64 = pair[0] { offsets[Int(partition)] = pair[1] }
+        }
+        if text == "earliest" || text == "latest" {
+            self = .position(text == "latest" ? .end : .earliest)
+        } else if text.hasPrefix("group:"), text != "group:" {
+            self = .group(String(text.dropFirst("group:".count)))
+        } else if !pairs.isEmpty, offsets.count == pairs.count {
+            self = .offsets(offsets)
+        } else if let time: Int64 = OptionType.time(text) {
+            self = .position(.time(time))
+        } else {
+            return nil
+        }
+    }
+
+    init(of table: TableSchema) { self = table.options["start"].flatMap { KafkaStart($0) } ?? .position(.earliest) }
+
+    /// The offset in each partition. One that a list leaves out stays at its `present` offset, if it has one.
+    func find(in topic: String, partitions count: Int, present: [Int64] = [], _ asker: KafkaConsumer)
+        async throws(LogError) -> [Int64]
+    {
+        func ask(_ position: KafkaConsumer.Position) async throws(LogError) -> [Int64] {
+            try await asker.offsets((0..<count).map { TopicPartition(topic, $0) }, at: position).sorted(by: <).map(
+                \.value)
+        }
+        var named: [Int: Int64]
+        switch self {
+        case .position(let position): return try await ask(position)
+        case .offsets(let offsets):
+            named = offsets
+            named.merge(zip(0..<count, present)) { given, _ in given }
+        case .group(let name):
+            named = try await asker.offsets(ofGroup: name, in: topic, partitions: count)
+            if named.isEmpty { throw Self.refusal("group \"\(name)\" has no offsets in topic \"\(topic)\"") }
+        }
+        var starts: [Int64] = try await ask(.earliest)
+        let ends: [Int64] = try await ask(.end)
+        for (partition, offset) in named.sorted(by: <) {
+            guard starts.indices.contains(partition) else {
+                throw Self.refusal("topic \"\(topic)\" has no partition \(partition)")
+            }
+            guard starts[partition] <= offset, offset <= ends[partition] else {
+                throw Self.refusal(
+                    "partition \(partition) of \"\(topic)\" has the offsets \(starts[partition]) to \(ends[partition]), and not \(offset)"
+                )
+            }
+            starts[partition] = offset
+        }
+        return starts
+    }
+
+    private static func refusal(_ reason: String) -> LogError {
+        LogError(.offsetOutOfRange, reason + ". Give the option \"start\" another value")
+    }
+}

@@ -1,0 +1,88 @@
+internal import Actors
+internal import Cluster
+internal import Dataflow
+internal import Log
+
+/// The retention of an ``ExpiringTopic``. Its keeper asks nobody. So a snapshot covers records long before they go, and the control log
+/// learns afterwards that they are gone.
+extension Retention {
+    nonisolated static let expiryJob: String = "expiry"
+
+    func expiryOrders(_ state: ControlState) -> [JobOrder] {
+        state.orderedTopics.filter { $0.plan.origin.outside is any ExpiringTopic }.map { topic in
+            JobOrder(
+                Self.expiryJob, of: topic.plan.name, key: topic.frontierName,
+                Expiry(retention: self, name: topic.frontierName))
+        }
+    }
+
+    @NodeActor private struct Expiry: Job {
+        unowned let retention: Retention
+        let name: String
+
+        nonisolated var pauseMax: Duration { .seconds(10) }
+
+        @NodeActor func step() async throws -> Wake {
+            guard let outside = retention.state.topic(inFrontiers: name)?.plan.origin.outside as? any ExpiringTopic
+            else { return .on(.catalog) }
+            let expiry: TopicExpiry
+            do { expiry = try await outside.expiry() } catch {
+                // The source's status tells of an outage.
+                return .after(pauseMax)
+            }
+            if let topic: ControlState.Topic = retention.state.topic(inFrontiers: name) {
+                try await retention.follow(expiry, of: topic)
+            }
+            return .after(expiry.pause)
+        }
+    }
+
+    private func follow(_ expiry: TopicExpiry, of topic: ControlState.Topic) async throws(CoordinationError) {
+        func frontier(_ counts: [Int64]) -> Frontier {
+            Frontier(
+                Dictionary(
+                    uniqueKeysWithValues: zip(topic.partitions, counts).filter { $1 > topic.trimmed[$0.partition] ?? 0 }
+                ))
+        }
+        let gone: Frontier = frontier(expiry.gone)
+        let aging: Frontier = frontier(expiry.aging).merging(gone)
+        guard !aging.offsets.isEmpty else { return }
+        // Tables without keys keep nothing.
+        let keepers: [Relation] = relations(of: topic).filter { $0.schema?.primaryKey.isEmpty != true }
+        func covers(_ snapshot: SnapshotManifest?, _ wanted: Frontier) -> Bool {
+            keepers.isEmpty
+                || snapshot.map { Frontier(token: $0.frontier)?.covers(wanted) == true && keepers.allSatisfy($0.has) }
+                    == true
+        }
+        var reason: String? = obstacle(of: topic)
+        let due: Frontier = generation.committed.frontier.covers(aging) ? aging : gone
+        if reason == nil, !due.offsets.isEmpty, !covers(state.snapshots.last, due),
+            generation.committed.frontier.covers(due)
+        {
+            do { _ = try await snapshots.make() } catch { reason = error.message }
+        }
+        if !gone.offsets.isEmpty, covers(state.snapshots.last, gone) {
+            // No start could go on from these.
+            for old in state.snapshots where !covers(old, gone) { try await snapshots.delete(old.epoch) }
+            var record = ControlRecord.Trim(below: gone, author: seat.own?.incarnation)
+            record.time = WallClock.microseconds
+            try control.trial(.trim(record))
+            _ = try await control.decide(.trim(record))
+        }
+        guard !covers(state.snapshots.last, aging) else { return }
+        let danger: String =
+            gone.offsets.isEmpty || covers(state.snapshots.last, gone)
+            ? "have less than half of their retention left" : "were deleted"
+        throw CoordinationError(
+            .refused,
+            "records of \"\(topic.plan.name)\" \(danger), and no snapshot covers them: "
+                + (reason ?? "its views have not read so far. Give them more workers, or the topic a longer retention"))
+    }
+}
+
+extension Coordinator {
+    /// Whether an external table is about to lose records that a start would need.
+    package var recordsAreExpiring: Bool {
+        control.state.orderedTopics.contains { context.jobs.problem(of: Retention.expiryJob, $0.frontierName) != nil }
+    }
+}

@@ -1,0 +1,86 @@
+/// The ends of tables' partitions that a log knows without asking the brokers. It is a value without I/O.
+///
+/// A transaction of this process moves them if it follows them without a gap: then nothing undecided lies below its records, and no other
+/// append is cut. Any other news is a *doubt*, after which the driver asks. See docs/decisions/0107-topic-to-topic.md.
+package struct KafkaNews {
+    private struct Commit {
+        let producer: String
+        let end: Int64
+        let time: ContinuousClock.Instant
+    }
+
+    package private(set) var ends: [TopicPartition: Int64] = [:]
+    /// Whether the brokers were seen to end transactions with a marker, which takes an offset. Not every kind of broker does.
+    package var hasMarkers: Bool = false
+    private var commits: [TopicPartition: Commit] = [:]
+    /// The ends that have moved since the last mark. nil until a mark is given out.
+    private var moved: [TopicPartition: Int64]?
+    /// It grows with each doubt and each mark.
+    private var version: Int = 1
+
+    /// The brokers confirm a commit before its partitions show it, and the next one often follows within this time.
+    package static let freshTime: Duration = .milliseconds(250)
+
+    package init() {}
+
+    package mutating func doubt() { version += 1 }
+
+    package mutating func forget(_ topic: String) {
+        ends = ends.filter { $0.key.topic != topic }
+        commits = commits.filter { $0.key.topic != topic }
+        doubt()
+    }
+
+    /// Takes an end that cuts no append, from the brokers or from an epoch.
+    package mutating func learn(_ end: Int64, of partition: TopicPartition) {
+        guard end > ends[partition] ?? -1 else { return }
+        ends[partition] = end
+        doubt()
+    }
+
+    /// An end from the brokers, without the marker of a recent commit. That alone is not worth an epoch.
+    package func withoutMarker(_ end: Int64, of partition: TopicPartition, now: ContinuousClock.Instant) -> Int64 {
+        guard hasMarkers, let last: Commit = commits[partition], end == last.end + 1, ends[partition] == last.end,
+            now < last.time + Self.freshTime
+        else { return end }
+        return last.end
+    }
+
+    /// Takes all records of an atomic append, in order. Returns the offsets before them that are known to be markers.
+    package mutating func commit(
+        _ runs: [(partition: TopicPartition, run: OffsetRun)], by producer: String, now: ContinuousClock.Instant
+    )
+        -> [(partition: TopicPartition, offset: Int64)]
+    {
+        var markers: [(partition: TopicPartition, offset: Int64)] = []
+        var reached: [TopicPartition: Int64] = [:]
+        var follows: Bool = moved != nil
+        for (partition, run) in runs {
+            // A producer's marker comes before its next transaction.
+            let last: Commit? = hasMarkers && reached[partition] == nil ? commits[partition] : nil
+            let isBehindMarker: Bool = last?.producer == producer && last?.end == run.offset - 1
+            if isBehindMarker { markers.append((partition, run.offset - 1)) }
+            let end: Int64? = reached[partition] ?? ends[partition]
+            follows = follows && (end == run.offset || isBehindMarker && end == run.offset - 1)
+            reached[partition] = run.end
+        }
+        for (partition, end) in reached { commits[partition] = Commit(producer: producer, end: end, time: now) }
+        guard follows else {
+            doubt()
+            return markers
+        }
+        ends.merge(reached) { $1 }
+        moved?.merge(reached) { $1 }
+        return markers
+    }
+
+    /// See ``EventLog/ends(since:)``. Only the newest mark counts.
+    package mutating func take(since mark: AppendMark) -> (ends: [TopicPartition: Int64]?, mark: AppendMark) {
+        let found: [TopicPartition: Int64]? = mark.signals == version ? moved : nil
+        moved = [:]
+        version += 1
+        var next = AppendMark()
+        next.signals = version
+        return (found, next)
+    }
+}

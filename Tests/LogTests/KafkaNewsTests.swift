@@ -1,0 +1,55 @@
+import Log
+import Testing
+
+@Suite struct KafkaNewsTests {
+    private struct Driver {
+        var news = KafkaNews()
+        var mark = AppendMark()
+        let now = ContinuousClock.now
+
+        /// Both partitions end at 0, and the driver has asked for that.
+        init(hasMarkers: Bool = true) {
+            news.hasMarkers = hasMarkers
+            for number in 0..<2 { news.learn(0, of: TopicPartition("t", number)) }
+            mark = news.take(since: mark).mark
+        }
+
+        /// Commits five records at an offset of each partition. Returns the ends that the driver gets without asking.
+        mutating func commit(_ offsets: Int64..., by producer: String = "a") -> [Int64]? {
+            _ = news.commit(
+                offsets.enumerated().map { (TopicPartition("t", $0), OffsetRun(offset: $1, count: 5)) }, by: producer,
+                now: now)
+            let found = news.take(since: mark)
+            mark = found.mark
+            return found.ends?.sorted(by: <).map(\.value)
+        }
+    }
+
+    @Test func transactionsThatFollowEachOtherMoveTheEnds() {
+        var driver = Driver()
+        #expect(driver.commit(0, 0) == [5, 5])
+        #expect(driver.commit(6) == [11])
+        #expect(driver.commit(12, 6) == [17, 11])
+    }
+
+    @Test(arguments: [(true, "a", 7), (true, "b", 6), (false, "a", 6)])
+    func aGapThatMayHoldARecordMovesNoEnd(hasMarkers: Bool, producer: String, offset: Int) {
+        var driver = Driver(hasMarkers: hasMarkers)
+        #expect(driver.commit(0, 0) == [5, 5])
+        #expect(driver.commit(6, Int64(offset), by: producer) == nil)
+        #expect(Array(driver.news.ends.values) == [5, 5])
+    }
+
+    @Test func anEndThatSomebodyElseHasAskedForMakesTheDriverAsk() {
+        var driver = Driver()
+        driver.news.learn(3, of: TopicPartition("t", 0))
+        #expect(driver.commit(3) == nil)
+    }
+
+    @Test func theLastMarkerCountsAfterAMoment() {
+        var driver = Driver()
+        #expect(driver.commit(0) == [5])
+        #expect(driver.news.withoutMarker(6, of: TopicPartition("t", 0), now: driver.now) == 5)
+        #expect(driver.news.withoutMarker(6, of: TopicPartition("t", 0), now: driver.now + KafkaNews.freshTime) == 6)
+    }
+}
