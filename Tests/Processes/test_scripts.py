@@ -65,6 +65,7 @@ SCRIPTS = [
     script("kafka-up-and-down", 60, "chaos/kafka.py chaos/updown.py", UP),
     script("kafka-sinks", 60, "chaos/sinks.py --kafka --rounds 3"),
     script("kafka-connector", 60, "chaos/kafka_connector.py"),
+    script("kafka-histories", 60, "chaos/topics.py --steps 10"),
     script("kafka-tls", 10, "chaos/kafka_tls.py"),
     script("kafka-four-hosts", 60, "chaos/hosts.py --seconds 5"),
 ]

@@ -1,0 +1,245 @@
+"""From a topic to a topic: order, keys, positions and expiry. KAFKA_BROKERS names real brokers to try."""
+
+import io
+import json
+import signal
+import struct
+import time
+
+import fastavro
+import kafka
+import pytest
+from confluent_kafka import TopicPartition
+from node import Refused
+from schema_registry import Registry
+from support import PATIENCE_SECONDS, until
+from topic_client import Topics
+
+pytestmark = pytest.mark.seconds(15)
+HOUR = 3_600_000
+
+
+@pytest.fixture
+def topics(folder):
+    handler = signal.getsignal(signal.SIGTERM)
+    brokers = kafka.brokers(str(folder / "broker"))
+    signal.signal(signal.SIGTERM, handler)
+    yield Topics(brokers)
+    brokers.stop()
+
+
+def ago(milliseconds):
+    return int(time.time()) * 1000 - milliseconds
+
+
+def numbers(*span):
+    return [(None, {"id": number}) for number in range(*span)]
+
+
+def arrived(topics, name, count):
+    return until(f"{count} records in {name}", lambda: len(found := topics.read(name)) >= count and found)
+
+
+def values(records):
+    return [record.value() and json.loads(record.value()) for record in records]
+
+
+def shows(node, query, wanted):
+    until(f"{wanted} from {query}", lambda: [tuple(row.values())[-1] for row in node.sql(query)] == list(wanted))
+
+
+def says(node, words):
+    until(words, lambda: words in node.request("GET", "/status")[2].decode())
+
+
+def test_events_keep_their_order_through_a_kill_and_a_release(bare, topics, folder):
+    steps = [{"step": number * number % 7} for number in range(3000)]
+    topics.create("in")
+    topics.create("out", 3)
+    topics.send("in", [(None, step) for step in steps])
+    (folder / "out").mkdir()
+    bare.extra = ["--files", str(folder)]
+    bare.start().sql(f"""CREATE SOURCE events (step int) WITH ({topics.options("in")});
+        CREATE MATERIALIZED VIEW kept AS SELECT * FROM events WHERE step <> 0""")
+    wanted = [step for step in steps if step["step"]]
+    shows(bare, "SELECT count(*) FROM kept", [len(wanted)])
+    bare.sql(f"CREATE SINK onward FROM kept WITH ({topics.options('out')}); CREATE SINK filed FROM kept WITH (connector = 'file', path = '{folder}/out')")
+    arrived(topics, "out", 1)
+    bare.kill()
+    bare.start().sql("CREATE OR REPLACE MATERIALIZED VIEW kept AS SELECT * FROM events WHERE step > 0")
+    topics.send("in", [(None, step) for step in steps])
+    assert values(arrived(topics, "out", 2 * len(wanted))) == 2 * wanted
+    until("the files", lambda: [json.loads(line) for path in sorted(folder.glob("out/**/[!.]*.ndjson")) for line in path.read_text().splitlines()] == 2 * wanted)
+
+
+def test_a_sink_goes_between_events_and_other_rows_with_only_the_difference(bare, topics):
+    topics.create("out")
+    bare.start().sql("""CREATE TABLE a (id int); CREATE TABLE b (id int); INSERT INTO a VALUES (3), (1), (2); INSERT INTO b VALUES (5), (4), (2), (3), (5);
+        CREATE MATERIALIZED VIEW few AS SELECT DISTINCT id FROM b WHERE id > 2""")
+    bare.sql(f"CREATE SINK onward FROM a WITH ({topics.options('out')})")
+    count = 0
+    for source, wanted in ((None, [3, 1, 2]), ("b", [-1, 5, 4, 5]), ("few", [-2, -5]), ("b", [2, 5])):
+        if source:
+            bare.sql(f"ALTER SINK onward SET FROM {source}")
+        assert [-row["id"] if "_deleted" in row else row["id"] for row in values(arrived(topics, "out", count + len(wanted)))[count:]] == wanted
+        count += len(wanted)
+
+
+def test_a_record_keeps_its_key_partition_time_and_headers(bare, topics):
+    for name in ("in", "out"):
+        topics.create(name, 3)
+    headers = [("a", b"\x00\xff"), ("b", None), ("c", b'say "x"'), ("d", b"\\x41"), ("e", b"")]
+    topics.send("in", [(struct.pack(">q", key), '{"n":1}') for key in (-5, 0, 7, 8, 2**62)], timestamp=ago(HOUR), headers=headers)
+    parts = "key_format = 'java', time_column = 'sent', headers_column = 'head'"
+    bare.start().sql(f"""CREATE SOURCE events (id bigint, n int, sent timestamptz, head json) WITH ({topics.options("in")}, key_column = 'id', {parts});
+        CREATE SINK onward FROM events WITH ({topics.options("out")}, key_columns = 'id', value_columns = 'n', {parts})""")
+
+    def whole(name):
+        return sorted((one.key(), one.value(), one.partition(), one.timestamp(), one.headers()) for one in arrived(topics, name, 5))
+
+    assert whole("out") == whole("in")
+
+
+def test_usual_keys_name_rows_and_deletions(bare, topics):
+    bare.start()
+    for name, kind, key, options in (("long", "bigint", lambda n: struct.pack(">q", n), ""), ("record", "int", lambda n: {"id": n}, ""),
+                                     ("double", "float8", lambda n: struct.pack(">d", n), ", key_format = 'java'"), ("word", "text", str, ", key_format = 'text'")):
+        topics.create(name)
+        topics.send(name, [(key(1), {"n": 5}), (key(2), {}), (key(1), None)])
+        bare.sql(f"CREATE SOURCE {name}s (id {kind} PRIMARY KEY, n int) WITH ({topics.options(name)}{options})")
+        shows(bare, f"SELECT id::int FROM {name}s", [2])
+
+
+def test_keys_in_avro_are_written_and_read(bare, topics):
+    registry = Registry()
+    topics.create("out")
+    bus = f"{topics.options('out')}, format = 'avro', schema_registry = '{registry.url}'"
+    bare.start().sql("CREATE TABLE own (a int, b text, n int, PRIMARY KEY (a, b)); INSERT INTO own VALUES (1, 'x', 5), (2, 'y', 6)")
+    bare.sql(f"CREATE SINK onward FROM own WITH ({bus}, value_columns = 'n'); CREATE SOURCE back (a int, b text, n int, PRIMARY KEY (a, b)) WITH ({bus})")
+    record = arrived(topics, "out", 2)[0]
+    assert [fastavro.schemaless_reader(io.BytesIO(part[5:]), json.loads(registry.schemas[part[4] - 1]["schema"]))
+            for part in (record.key(), record.value())] == [{"a": 1, "b": "x"}, {"n": 5}]
+    bare.sql("DELETE FROM own WHERE a = 1")
+    shows(bare, "SELECT a || b || n FROM back", ["2y6"])
+
+
+def test_the_later_record_of_a_key_wins_across_partitions(bare, topics):
+    topics.create("in", 2)
+    topics.send("in", [(str(key % 10), {"id": key % 10, "plan": "old" * 30}) for key in range(5000)], partition=1, timestamp=ago(HOUR))
+    topics.send("in", [(str(key), {"id": key, "plan": "new"} if key < 5 else None) for key in range(10)], partition=0)
+    bare.start().sql(f"CREATE SOURCE accounts (id int PRIMARY KEY, plan text) WITH ({topics.options('in')})")
+    shows(bare, "SELECT applied FROM dataprism.sources", [5010])
+    assert bare.sql("SELECT plan FROM accounts") == [{"plan": "new"}] * 5
+    bare.sql("DROP SOURCE accounts")
+    with pytest.raises(Refused, match="lies in the partitions 0 and 1"):
+        bare.sql(f"CREATE SOURCE outside (id int PRIMARY KEY) WITH ({topics.options('in')}, storage = 'virtual', key_column = 'id')")
+
+
+@pytest.mark.parametrize("tasks", [1, 2])
+def test_offsets_are_shown_and_set(bare, topics, tasks):
+    topics.create("in", 2)
+    topics.send("in", numbers(5), partition=0, timestamp=ago(2 * HOUR))
+    topics.send("in", numbers(10, 13), partition=1)
+    bare.start().sql(f"CREATE SOURCE t (id int) WITH ({topics.options('in')}, start = '0:3', tasks = {tasks})")
+    shows(bare, "SHOW OFFSETS FROM t", [5, 3])
+    bare.sql("ALTER SOURCE t SET (start = '1:99')")
+    says(bare, "has the offsets 0 to 3, and not 99")
+    bare.sql("ALTER SOURCE t SET (start = '1:2')")
+    shows(bare, "SELECT id FROM t ORDER BY 1", [3, 4, 10, 11, 12, 12])
+    bare.sql(f"ALTER TABLE t SET (start = '{time.strftime('%F %T', time.gmtime(ago(HOUR) / 1000))}')")
+    shows(bare, "SELECT count(*) FROM t", [9])
+    bare.kill()
+    bare.start().sql("ALTER TABLE t ADD COLUMN more int")
+    topics.send("in", numbers(13, 14), partition=1)
+    shows(bare, "SELECT id FROM t ORDER BY 1", [3, 4, 10, 10, 11, 11, 12, 12, 12, 13])
+
+
+@pytest.mark.parametrize("storage", ["stored", "virtual"])
+def test_it_takes_over_from_a_group_and_reports_to_it(bare, topics, storage):
+    topics.create("in")
+    topics.send("in", numbers(5))
+    other, group, place = topics.consumer("app"), topics.prefix + "app", TopicPartition(topics.prefix + "in", 0, 3)
+    other.commit(offsets=[place], asynchronous=False)
+    bare.start().sql(f"CREATE SOURCE t (id int) WITH ({topics.options('in')}, start = 'group:{group}', group_id = '{group}', storage = '{storage}')")
+    shows(bare, "SELECT id FROM t ORDER BY 1", [3, 4])
+    shows(bare, "SHOW OFFSETS FROM t", [5])
+    until("the report", lambda: other.committed([place], PATIENCE_SECONDS)[0].offset == 5)
+    other.close()
+
+
+@pytest.mark.parametrize("lacking", [0, 4])
+def test_it_goes_on_in_a_mirror(bare, topics, lacking):
+    then = ago(2 * HOUR)
+    topics.create("in")
+    topics.send("in", numbers(10), timestamp=then)
+    bare.start().sql(f"CREATE SOURCE t (id int) WITH ({topics.options('in')})")
+    shows(bare, "SELECT count(*) FROM t", [10])
+    bare.stop()
+    topics.delete("in")
+    topics.create("in")
+    topics.send("in", numbers(lacking, 10), timestamp=then)
+    topics.send("in", numbers(10, 20))
+    bare.start()
+    if lacking:
+        says(bare, "If it is a mirror")
+        bare.sql(f"ALTER SOURCE t SET (start = '{time.strftime('%F %T', time.gmtime((then + HOUR) / 1000))}')")
+    shows(bare, "SELECT id FROM t ORDER BY 1", range(20))
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_after_a_restore_a_sink_repeats_nothing_from_before_the_backup(bare, topics, folder, restarts):
+    topics.create("out")
+    bare.start().sql(f"CREATE TABLE t AS SELECT 1 AS id; CREATE SINK onward FROM t WITH ({topics.options('out')})")
+    arrived(topics, "out", 1)
+    bare.command("backup", "create", folder / "backups", "--data", bare.data)
+    if restarts:
+        bare.kill()
+        bare.start()
+    bare.sql("INSERT INTO t VALUES (2)")
+    arrived(topics, "out", 2)
+    bare.kill()
+    bare.data = str(folder / "restored")
+    bare.command("backup", "restore", folder / "backups", "--data", bare.data)
+    bare.command("backup", "resume", "--data", bare.data)
+    bare.start().sql("INSERT INTO t VALUES (3)")
+    assert values(arrived(topics, "out", 3)) == [{"id": 1}, {"id": 2}, {"id": 3}]
+
+
+def test_snapshots_cover_what_the_brokers_delete_and_a_gap_is_told(bare, topics):
+    topics.create("in", config={"retention.ms": str(24 * HOUR)})
+    topics.send("in", numbers(10))
+    bare.start().sql(f"CREATE SOURCE t (id int) WITH ({topics.options('in')}, storage = 'virtual'); CREATE MATERIALIZED VIEW total AS SELECT count(*) FROM t")
+    shows(bare, "TABLE total", [10])
+    topics.expire("in", {0: 7})
+    shows(bare, "SELECT id FROM t ORDER BY 1", [7, 8, 9])
+    bare.kill()
+    topics.send("in", numbers(10, 12))
+    bare.start().sql("CREATE MATERIALIZED VIEW later AS SELECT count(*) FROM t")
+    shows(bare, "TABLE total", [12])
+    shows(bare, "TABLE later", [5])
+    bare.stop()
+    topics.send("in", numbers(12, 20))
+    topics.expire("in", {0: 15})
+    says(bare.start(), "no longer has the records from offset")
+
+
+def test_an_alert_comes_while_half_of_the_retention_is_left(bare, topics):
+    topics.create("in", config={"retention.ms": str(24 * HOUR)})
+    topics.send("in", numbers(10), timestamp=ago(13 * HOUR))
+    bare.extra = ["--snapshots", "none"]
+    bare.start().sql(f"CREATE SOURCE t (id int) WITH ({topics.options('in')}, storage = 'virtual'); CREATE MATERIALIZED VIEW total AS SELECT count(*) FROM t")
+    says(bare, "less than half of their retention left")
+    assert b"dataprism_records_expiring 1" in bare.request("GET", "/metrics")[2]
+    bare.stop()
+    bare.extra = ["--snapshot-interval", "3600"]
+    shows(bare.start(), "SELECT count(*) > 0 FROM dataprism.snapshots", [True])
+
+
+def test_options_without_effect_are_refused(bare, topics):
+    bare.start().sql("CREATE TABLE t (a int, b int, n int, PRIMARY KEY (a, b))")
+    for options, reason in (("sasl_username = 'x'", "unless security_protocol"), ("key_columns = 'n'", "must have it too"), ("key_format = 'java'", "one column"),
+                            ("value_columns = 'x'", "must list columns"), ("key_format = 'avro'", "schema_registry"), ("time_column = 'n'", "needs timestamp")):
+        with pytest.raises(Refused, match=reason):
+            bare.sql(f"CREATE SINK onward FROM t WITH ({topics.options('out')}, {options})")
+    with pytest.raises(Refused, match="would have no effect"):
+        bare.command("log", "topics", "--log", f"kafka://{topics.brokers.address}/x?acks=1")
