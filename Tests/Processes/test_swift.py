@@ -1,5 +1,6 @@
 """The Swift tests. Each group has a process of its own, so that a crash names its group. TEST_TIER=2 gives them more seeds."""
 
+import os
 import re
 import subprocess
 
@@ -14,6 +15,15 @@ GROUPS = {
     "nodes": "CoordinationTests|ActorsTests|LogTests|SessionTests|NodeTests",
     "transport": "ClusterTests",
 }
+# The dearest tests are left to the second tier.
+SECOND_TIER = [
+    "StatementOracleTests", "AnalystOracleTests", "AnalyticOracleTests", "BackupTests/ticks", "ColdStateTests/hotKeys", "ParseTests/doubling",
+    "movedStateGivesTheSameRows", "binaryValues", "tooMuchMemoryEndsAQueryAndIsFreed", "workIsFinishedWhereverItsNodeCrashes",
+    "aCopyUsesSpareMemoryThatFits", "ordersByEveryType", "largeKeysComeBackFromTheirChanges", "hasTheOrderOfOneThatGotItsRowsSingly",
+    "pairsOfEveryKeyType", "groupsByEveryType", "equalsNestedLoops", "updatesUnderLongFrames", "theCoordinatorKeepsTheLogShort",
+    "doesNotGrowWithTheTable", "equalValuesHaveEqualBytes", "equalsTheJoinOfAllPairs", "everyAggregateOfEveryType", "oneRelationTooManyIsRefused",
+    "partsReadWhileRowsChangeAreOneEpoch", "stateOfNoRowsIsSmall",
+]
 
 
 def modules(*groups):
@@ -30,7 +40,8 @@ def swift_tests(*options):
 @pytest.mark.seconds(400)
 @pytest.mark.parametrize("group", [*GROUPS, "others"])
 def test_group(group):
-    swift_tests(*(["--filter", modules(group)] if group in GROUPS else ["--skip", modules(*GROUPS)]))
+    left_out = ["--skip", "|".join(SECOND_TIER)] if os.environ.get("TEST_TIER") == "1" else []
+    swift_tests(*left_out, *(["--filter", modules(group)] if group in GROUPS else ["--skip", modules(*GROUPS)]))
 
 
 @pytest.mark.built
