@@ -105,6 +105,7 @@ package import Logging
     /// Folds the control log, replays, and then drives epochs until the task is cancelled or something fails for good.
     /// Call it once.
     package func run() async throws(CoordinationError) {
+        changes.retention = retention
         served.open()
         reports.busyMeter = BusyMeter(began: MonotonicClock.nanoseconds)
         var failure: CoordinationError?

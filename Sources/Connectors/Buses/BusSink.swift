@@ -125,10 +125,11 @@ actor BusSink: SinkTarget {
         if let refusal { throw refused(ConnectorError(refusal.reason), isTooLarge: refusal.isTooLarge) }
         var failure: ConnectorError?
         var (id, number): ([UInt8], Int) = (name, 0)
-        // Equal rows follow each other, and are counted.
+        // Equal rows follow each other, and are counted. Equal events need not, so their places tell them apart.
         var last: (hash: UInt64, repeats: UInt64) = (0, 0)
         rows.forEach(in: 0..<range.upperBound) { _, line, isRemoved in
-            let hash: UInt64 = XXH3_64bits_withSeed(line.baseAddress, line.count, isRemoved ? 1 : 0)
+            let seed: Int = sink.isOrdered == true ? slice << 32 | number : isRemoved ? 1 : 0
+            let hash: UInt64 = XXH3_64bits_withSeed(line.baseAddress, line.count, UInt64(seed))
             last = (hash, hash == last.hash ? last.repeats + 1 : 0)
             number += 1
             guard number > range.lowerBound, failure == nil else { return }

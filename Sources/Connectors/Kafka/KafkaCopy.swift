@@ -151,7 +151,7 @@ final class KafkaCopy {
     private func checkTopic(knownTo brokers: Set<Int32>) async throws(LogError) {
         for broker in brokers where position.id != nil {
             guard let state: KafkaTopicState = try await asker.state(of: topic, knownTo: broker),
-                state.id == position.id
+                !state.isOther(than: position.id)
             else { throw otherTopic }
             if state.partitions.count > firstEnds.count { nextLook = .now }
         }

@@ -67,7 +67,9 @@ struct KafkaEnvelopes {
         // Without a key, only this keeps the events of a partition in order.
         if !hasKey { envelope.partition = column(partition)?.withRaw(row, SinkField.integer) }
         // Kafka has no times before 1970, and librdkafka takes 0 for the present.
-        envelope.time = column(time).map { max(Int64($0.withRaw(row, SinkField.integer)), 1000) }
+        envelope.time = column(changes.weight(at: row) < 0 ? nil : time).map {
+            max(Int64($0.withRaw(row, SinkField.integer)), 1000)
+        }
         if let own: Column = column(headers) { envelope.headers = headers(in: own, row: row) }
         all.append(envelope)
     }
@@ -76,6 +78,7 @@ struct KafkaEnvelopes {
     private mutating func headers(in column: Column, row: Int) -> [KafkaHeader] {
         text.removeAll(keepingCapacity: true)
         JSONFormat.append(column, row: row, to: &text)
+        guard !text.elementsEqual("null".utf8) else { return [] }
         return text.withUnsafeBytes { document in
             guard fields.read(document) else { return [KafkaHeader(name: "value", value: Array(document))] }
             return fields.fields.map { field in

@@ -119,7 +119,13 @@ actor KafkaTopicOutput: KafkaOutput {
     }
 
     func mark(of key: String, from start: Int64, to end: Int64) async throws(LogError) -> [UInt8]? {
-        guard start <= end else { throw Self.lost("ends at offset \(end), before \(start)") }
+        guard start <= end else {
+            // A mirror may have the marks at other offsets.
+            found.append(
+                "these brokers lack the marks that the sink has written before. Its last batch may come twice, and earlier ones may be missing"
+            )
+            return try await mark(of: key, from: 0, to: end)
+        }
         let key = Array(key.utf8)
         return try await using(
             try KafkaConsumer(try await access.settings(), wait: Self.wait)

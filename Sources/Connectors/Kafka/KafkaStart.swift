@@ -54,9 +54,12 @@ enum KafkaStart {
                 throw Self.refusal("topic \"\(topic)\" has no partition \(partition)")
             }
             guard starts[partition] <= offset, offset <= ends[partition] else {
-                throw Self.refusal(
+                var error: LogError = Self.refusal(
                     "partition \(partition) of \"\(topic)\" has the offsets \(starts[partition]) to \(ends[partition]), and not \(offset)"
                 )
+                // An open transaction may hide it.
+                if offset > ends[partition] { error.code = .busy }
+                throw error
             }
             starts[partition] = offset
         }

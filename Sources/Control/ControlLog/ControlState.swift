@@ -663,7 +663,10 @@ package struct ControlState: Sendable {
                 return .rejected(
                     "\(member) runs a build that needs all records of an external table: upgrade that node first")
             }
-            let readers = readers(ofTopic: topic.plan.name)
+            // The records of an external table are gone anyway. A view that no snapshot has then fails alone.
+            let readers = readers(ofTopic: topic.plan.name).filter {
+                topic.plan.origin.isStored || catalog[$0].flatMap { snapshots.last?.has($0) } != false
+            }
             if let reason = need(of: partition, below: below[partition], by: readers) { return .rejected(reason) }
         }
         for partition in below.partitions {

@@ -48,7 +48,7 @@ extension ControlState {
                 ?? (!inputs.dropLast().allSatisfy(hasAllRecords) ? catalog.ordered.map(\.id).first(where: isCut) : nil)
         else { return nil }
         return
-            "sink \"\(sink.name)\" cannot take back what it has written, because the first records of \"\(catalog.name(of: table))\" were deleted and no materialized view has its rows; create another sink"
+            "sink \"\(sink.name)\" cannot take back what it has written, because the first records of \"\(catalog.name(of: table))\" were deleted and it takes its rows from no materialized view; create another sink"
     }
 
     private func hasAllRecords(of input: SinkInput) -> Bool {

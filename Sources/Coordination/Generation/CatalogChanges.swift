@@ -16,6 +16,9 @@ internal import Log
     /// The callers that wait until a change has taken effect, by its version.
     private var waiters: [Int64: [CheckedContinuation<Result<Void, CoordinationError>, Never>]] = [:]
 
+    /// It is made later than this.
+    weak var retention: Retention?
+
     nonisolated init(
         _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served,
         snapshots: Snapshots, ticks: Ticks
@@ -101,6 +104,7 @@ internal import Log
             else { continue }
             try await context.checkOwnership(of: table.topic)
         }
+        await retention?.noteExpiry(under: deployments)
         try checkVersion(request.after)
         try await keepHistory(through: request.operations)
         var change: ControlRecord.Change = record(of: request)

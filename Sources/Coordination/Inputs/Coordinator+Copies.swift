@@ -72,6 +72,9 @@ extension Coordinator {
         guard let topic: ControlState.Topic = control.state.topics[table.topic],
             let outside = topic.plan.origin.outside as? any ExpiringTopic
         else { return nil }
+        if let stop: StoppedSource = generation.progress.stoppedSources[topic.frontierName], stop.isLost {
+            throw CoordinationError(.refused, stop.message)
+        }
         guard let frontier: Frontier = served.serving?.frontier else { throw served.catchingUp }
         return zip(outside.starts, topic.partitions).map { $0 + frontier[$1] }
     }

@@ -47,9 +47,13 @@ extension Reads {
             Self.integers(access.ranges[width + 2])
         )
         var wanted: [Int: Range<Int64>] = [:]
+        let gone: [Int64]?
+        do { gone = try await (topic.plan.origin.outside as? any ExpiringTopic)?.expiry().gone } catch {
+            throw CoordinationError(.sourceFailed, error.message)
+        }
         for partition in topic.partitions where numbers.contains(Int64(partition.partition)) {
             var (first, end): (Int64, Int64) = (
-                max(starts[partition.partition] ?? 0, offsets.lowerBound),
+                max(starts[partition.partition] ?? 0, gone?[partition.partition] ?? 0, offsets.lowerBound),
                 min(serving.frontier[partition], offsets.upperBound)
             )
             if topic.plan.origin.isStored, first < end {

@@ -37,6 +37,20 @@ extension Retention {
         }
     }
 
+    /// Before relations are built: notes what has gone since the last look, so that they begin behind it.
+    func noteExpiry(under new: [Deployment]) async {
+        guard state.orderedTopics.contains(where: { $0.plan.origin.outside != nil }) else { return }
+        let tables: [TableSchema] =
+            new.flatMap(\.relation.dependencies).flatMap(state.tables(under:)) + new.compactMap(\.relation.schema)
+        for case let topic? in Set(tables.map(\.topic)).map({ state.topics[$0] }) {
+            guard let outside = topic.plan.origin.outside as? any ExpiringTopic else { continue }
+            do { try await follow(outside.expiry(), of: topic) } catch {
+                // The job tells why.
+                continue
+            }
+        }
+    }
+
     private func follow(_ expiry: TopicExpiry, of topic: ControlState.Topic) async throws(CoordinationError) {
         func frontier(_ counts: [Int64]) -> Frontier {
             Frontier(
@@ -47,8 +61,12 @@ extension Retention {
         let gone: Frontier = frontier(expiry.gone)
         let aging: Frontier = frontier(expiry.aging).merging(gone)
         guard !aging.offsets.isEmpty else { return }
-        // Tables without keys keep nothing.
-        let keepers: [Relation] = relations(of: topic).filter { $0.schema?.primaryKey.isEmpty != true }
+        // Tables without keys keep nothing. A view that has failed must not hold up the others.
+        let keepers: [Relation] = relations(of: topic).filter {
+            $0.schema?.primaryKey.isEmpty != true
+                && (served.serving?.isActive($0.id) != false && state.suspension(of: $0.id) == nil
+                    || state.snapshots.last?.has($0) == true)
+        }
         func covers(_ snapshot: SnapshotManifest?, _ wanted: Frontier) -> Bool {
             keepers.isEmpty
                 || snapshot.map { Frontier(token: $0.frontier)?.covers(wanted) == true && keepers.allSatisfy($0.has) }
@@ -56,7 +74,10 @@ extension Retention {
         }
         var reason: String? = obstacle(of: topic)
         let due: Frontier = generation.committed.frontier.covers(aging) ? aging : gone
-        if reason == nil, !due.offsets.isEmpty, !covers(state.snapshots.last, due),
+        let canSave: Bool =
+            context.configuration.snapshots?.interval != nil
+            && keepers.allSatisfy { generation.progress.lostReason($0.id, state) == nil }
+        if canSave, !due.offsets.isEmpty, !covers(state.snapshots.last, due),
             generation.committed.frontier.covers(due)
         {
             do { _ = try await snapshots.make() } catch { reason = error.message }

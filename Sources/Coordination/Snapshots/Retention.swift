@@ -12,7 +12,7 @@ internal import Logging
     let control: ControlLog
     let seat: NodeSeat
     let generation: CurrentGeneration
-    private let served: Served
+    let served: Served
     private let holds: SnapshotHolds
     let snapshots: Snapshots
     private let checks: SnapshotChecks

@@ -143,6 +143,13 @@ struct AlteredTable {
             throw Failure(
                 .invalidParameterValue, "option \"\(fixed)\" cannot be changed", hint: "Create another table.")
         }
+        if table.schema?.connector == "kafka", !copiesKafka,
+            let fixed: String = names.first(where: ["start", "group_id", "brokers"].contains)
+        {
+            throw Failure(
+                .invalidParameterValue, "option \"\(fixed)\" of an external table cannot be changed",
+                hint: "Create the source anew.")
+        }
         options.removeAll { names.contains($0.0) }
         let harmless: [String] = ["retention", "idle_timeout"] + (copiesKafka ? ["start", "on_gap", "group_id"] : [])
         if names.contains(where: { !harmless.contains($0) && !$0.hasPrefix("archive") }) {

@@ -35,33 +35,65 @@ struct EventPath {
         if !passesView { expiring = nil }
     }
 
+    /// The copy of an operator. It has the original's columns, and ``SinkShape/places`` from `places` on.
+    private struct Copy {
+        var id: OperatorID
+        let types: [DataType]
+        let places: Int
+    }
+
     /// Adds the operators again, with ``SinkShape/places`` behind their columns. Returns the last.
     func lower() -> OperatorID {
-        var copies: [OperatorID: OperatorID] = [:]
+        var copies: [OperatorID: Copy] = [:]
         for node in nodes.values.sorted(by: { $0.id < $1.id }) {
             copies[node.id] = copy(node, inputs: node.inputs.compactMap { copies[$0] })
         }
-        return copies[last] ?? last
+        guard let own: Copy = copies[last], let node: GraphNode = nodes[last] else { return last }
+        return withPlacesLast(own, behind: node.types).id
     }
 
-    private func copy(_ node: GraphNode, inputs: [OperatorID]) -> OperatorID {
-        func places(from first: Int) -> [Expression] {
-            zip(first..., SinkShape.places).map { .column($0, type: $1.type) }
-        }
-        let types: [DataType] = node.types + SinkShape.places.map(\.type)
+    private func copy(_ node: GraphNode, inputs: [Copy]) -> Copy {
         let title: String =
             lowering.titles[node.id] ?? "As in \(lowering.catalog.name(of: node.owner)): \(node.kind.name)"
+        // A view has its own dead letters. So here, its failing rows are only left out.
+        let isOfView: Bool = !lowering.isNew(node.id)
         switch node.kind {
         case .source(let table):
             lowering.read(node)
-            let own: [Expression] = node.types.enumerated().map { .column($0, type: $1) }
-            let width: Int = lowering.catalog[table]?.columns.count ?? 0
-            return lowering.node(.project(own + places(from: width)), [node.id], types, "Keep the order")
+            return Copy(id: node.id, types: node.types, places: lowering.catalog[table]?.columns.count ?? 0)
+        case .filter(let condition):
+            return filter(inputs[0], isOfView && condition.mayFail ? .attempt(condition) : condition, title)
         case .project(let values):
-            return lowering.node(
-                .project(values + places(from: nodes[node.inputs[0]]?.types.count ?? 0)), inputs, types, title)
-        case .view, .exchange: return inputs[0]
-        default: return lowering.node(node.kind, inputs, types, title)
+            let tests: [Expression] = values.filter { isOfView && $0.mayFail }.map {
+                .not(.isNull(.attempt(.isNull($0))))
+            }
+            return project(
+                Plan.conjunction(tests).map { filter(inputs[0], $0, "Leave out rows that fail") } ?? inputs[0],
+                values, title)
+        case .unionAll:
+            let parts: [Copy] = inputs.map { withPlacesLast($0, behind: node.types) }
+            var all: Copy = parts[0]
+            all.id = lowering.node(.unionAll, parts.map(\.id), all.types, title)
+            return all
+        default: return inputs[0]
         }
+    }
+
+    private func filter(_ input: Copy, _ condition: Expression, _ title: String) -> Copy {
+        Copy(
+            id: lowering.node(.filter(condition), [input.id], input.types, title), types: input.types,
+            places: input.places)
+    }
+
+    private func project(_ input: Copy, _ values: [Expression], _ title: String) -> Copy {
+        let all: [Expression] = values + zip(input.places..., SinkShape.places).map { .column($0, type: $1.type) }
+        return Copy(
+            id: lowering.node(.project(all), [input.id], all.map(\.type), title), types: all.map(\.type),
+            places: values.count)
+    }
+
+    private func withPlacesLast(_ input: Copy, behind types: [DataType]) -> Copy {
+        input.places == types.count
+            ? input : project(input, types.enumerated().map { .column($0, type: $1) }, "Keep the order")
     }
 }

@@ -6,7 +6,7 @@ extension Deployment {
     private static let optionsOfTarget: [String] = [
         "connection", "path", "url", "brokers", "host", "port", "database", "table", "topic", "exchange", "queue",
         "routing_key", "subject", "stream", "prefix", "key", "bucket", "format", "delivery", "key_columns",
-        "key_format",
+        "key_format", "value_columns",
     ]
 
     /// From the narrowest to the widest.

@@ -147,7 +147,7 @@ STATEMENTS = {
     "CREATE SOURCE {n} WITH (connector = 'file', path = '/nowhere')": "",
     "CREATE SINKS FOR 'teams' WITH (connection = 'shop', table = '*')": "",
     "CREATE SOURCES FOR '*' WITH (connection = 'shop')": "", "VERIFY out": "", "VERIFY teams WITH REPAIR": "",
-    "ALTER SOURCE clicks PAUSE": "operator", "ALTER SOURCE clicks RESET": "",
+    "ALTER SOURCE clicks PAUSE": "operator", "ALTER SOURCE clicks RESET": "", "SHOW OFFSETS FROM clicks": "operator",
     "ALTER SINK out PAUSE": "operator", "ALTER SINK out RESUME": "operator", "ALTER SINK out SKIP": "operator",
     "ALTER SINK out SET FROM teams": "", "ALTER SINK out RESYNC": "", "ALTER SINK out RENAME TO gone": "", "DROP SINK gone": "",
     "DROP VIEW sales": "", "DROP SOURCE clicks CASCADE": "", "BEGIN; DROP TABLE staff CASCADE; ROLLBACK": "",

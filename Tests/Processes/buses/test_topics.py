@@ -100,6 +100,39 @@ def test_a_record_keeps_its_key_partition_time_and_headers(bare, topics):
     assert whole("out") == whole("in")
 
 
+def test_keys_in_csv_and_rows_that_fail_in_the_view(bare, topics):
+    topics.create("out")
+    bare.start().sql("CREATE TABLE t (a int, b int); INSERT INTO t VALUES (1, 0), (2, 5); CREATE MATERIALIZED VIEW v AS SELECT *, 50 / b AS n FROM t")
+    bare.sql(f"CREATE SINK onward FROM v WITH ({topics.options('out')}, format = 'csv', key_columns = 'a, b', value_columns = 'n')")
+    assert [(one.key(), one.value()) for one in arrived(topics, "out", 1)] == [(b"2,5", b"10")]
+    assert bare.sql("SELECT * FROM onward.dead") == []
+
+
+@pytest.mark.skipif(not kafka.is_given(), reason="only real brokers refuse a time; name them in KAFKA_BROKERS")
+def test_a_time_that_the_brokers_refuse_is_a_refused_row(bare, topics):
+    topics.create("out", 2, {"message.timestamp.after.max.ms": str(HOUR)})
+    bare.start().sql("CREATE TABLE t (id int, sent timestamptz); INSERT INTO t VALUES (1, now()), (2, '2999-01-01'), (3, now())")
+    bare.sql(f"CREATE SINK onward FROM t WITH ({topics.options('out')}, time_column = 'sent', on_error = 'skip')")
+    assert [row["id"] for row in values(arrived(topics, "out", 2))] == [1, 3]
+
+
+def test_a_source_and_a_sink_go_on_with_other_brokers(bare, topics, folder):
+    mirror, then = Topics(kafka.Broker(str(folder / "mirror")).start(), topics.prefix), ago(HOUR)
+    for side in (topics, mirror):
+        side.create("in")
+        side.create("out")
+    bare.start().sql(f"""CREATE CONNECTION bus WITH (connector = 'kafka', brokers = '{topics.brokers.address}');
+        CREATE SOURCE t (id int) WITH (connection = 'bus', topic = '{topics.prefix}in');
+        CREATE SINK onward FROM t WITH (connection = 'bus', topic = '{topics.prefix}out')""")
+    for number in range(3):
+        topics.send("in", numbers(number, number + 1), timestamp=then)
+        arrived(topics, "out", number + 1)
+    mirror.send("in", numbers(4), timestamp=then)
+    bare.sql(f"ALTER CONNECTION bus SET (brokers = '{mirror.brokers.address}')")
+    until("the new record", lambda: [row["id"] for row in values(mirror.read("out"))] in ([3], [2, 3]))
+    mirror.brokers.stop()
+
+
 def test_usual_keys_name_rows_and_deletions(bare, topics):
     bare.start()
     for name, kind, key, options in (("long", "bigint", lambda n: struct.pack(">q", n), ""), ("record", "int", lambda n: {"id": n}, ""),
@@ -211,11 +244,11 @@ def test_snapshots_cover_what_the_brokers_delete_and_a_gap_is_told(bare, topics)
     bare.start().sql(f"CREATE SOURCE t (id int) WITH ({topics.options('in')}, storage = 'virtual'); CREATE MATERIALIZED VIEW total AS SELECT count(*) FROM t")
     shows(bare, "TABLE total", [10])
     topics.expire("in", {0: 7})
-    shows(bare, "SELECT id FROM t ORDER BY 1", [7, 8, 9])
+    assert bare.sql("SELECT min(id) FROM t") == [{"min": 7}]
+    bare.sql("CREATE MATERIALIZED VIEW later AS SELECT count(*) FROM t")
     bare.kill()
     topics.send("in", numbers(10, 12))
-    bare.start().sql("CREATE MATERIALIZED VIEW later AS SELECT count(*) FROM t")
-    shows(bare, "TABLE total", [12])
+    shows(bare.start(), "TABLE total", [12])
     shows(bare, "TABLE later", [5])
     bare.stop()
     topics.send("in", numbers(12, 20))

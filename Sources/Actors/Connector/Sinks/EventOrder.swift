@@ -18,12 +18,14 @@ struct EventOrder {
     private(set) var rows: [Row] = []
     private let changes: [Delta]
     private let width: Int
+    private let written: [Int]
     private let encoder: KeyEncoder
 
     init(_ changes: [Delta], of sink: SinkDefinition) {
         self.changes = changes
         width = sink.columns.count
-        encoder = KeyEncoder(types: sink.columns.map(\.type), equality: .exact)
+        written = sink.messageKey + sink.messageValue
+        encoder = KeyEncoder(types: written.map { sink.columns[$0].type }, equality: .exact)
         rows.reserveCapacity(changes.reduce(0) { $0 + $1.count })
         for (index, delta) in changes.enumerated() where delta.count > 0 { add(delta, at: Int32(index)) }
         rows.sort { ($0.partition, $0.offset, $1.time) < ($1.partition, $1.offset, $0.time) }
@@ -35,7 +37,7 @@ struct EventOrder {
     }
 
     private func encode(_ delta: Delta) -> EncodedKeys {
-        encoder.encode(Array(delta.columns[..<width]), count: delta.count)
+        encoder.encode(written.map { delta.columns[$0] }, count: delta.count)
     }
 
     private mutating func add(_ delta: Delta, at index: Int32) {

@@ -9,6 +9,8 @@ package import Reading
 package struct SinkText {
     private let sink: SinkDefinition
     private let writer: any RowWriter
+    /// It knows all columns, also those that only the key has.
+    private let keyWriter: any RowWriter
     /// Whether each row becomes a message with a key.
     private let isMessages: Bool
     /// Whether a removed row needs only its key.
@@ -45,6 +47,9 @@ package struct SinkText {
             preconditionFailure("format \(format.description.name) describes an output, but has no writer")
         }
         (self.sink, self.writer, self.isMessages) = (sink, writer, isMessages)
+        var keyed = FormatOutput(columns: sink.columns, key: sink.messageKey, hasRemovals: false, isMessages: true)
+        keyed.options = output.options
+        keyWriter = keyed.key == output.key && keyed.columns == output.columns ? writer : format.writer(keyed) ?? writer
         changes = repeatsOldBatch ? batch.changes : Self.withoutReplaced(batch.changes, sink)
         if sink.isOrdered == true { cut(into: count) } else { hash(into: count) }
     }
@@ -138,6 +143,8 @@ package struct SinkText {
         let keyFormat: KeyFormat? = isMessages ? sink.keyFormat : .json
         let keyNames = key.map { sink.columns[$0].name }
         let rowEnd = isMessages ? [] : writer.rowEnd
+        // Tables take a line of empty fields for a row only if the file begins with one.
+        let leadsWithNulls: Bool = !ranks.isEmpty && !isMessages && sink.options["format"] == "csv"
         // Places that follow each other are mostly of one delta.
         var last: (delta: Int32, key: [Column], value: [Column]) = (-1, [], [])
         for index in starts[slice]..<starts[slice + 1] {
@@ -153,8 +160,10 @@ package struct SinkText {
             if hasKey, let keyFormat {
                 hasKey = keyFormat.append(keyNames, last.key, row: row, to: &rows.bytes)
             } else if hasKey {
-                writer.appendKey(keyNames, last.key, row: row, to: &rows.bytes)
+                keyWriter.appendKey(keyNames, last.key, row: row, to: &rows.bytes)
             }
+            var rank: Int32 = ranks.isEmpty ? (hasKey ? 1 : 0) : ranks[index]
+            if leadsWithNulls, last.value.allSatisfy({ $0.isNull(row) }) { rank = -1 }
             let text = rows.bytes.count
             if weight > 0 || !hasTombstones {
                 writer.append(last.value, row: row, isRemoved: weight < 0, to: &rows.bytes)
@@ -163,7 +172,7 @@ package struct SinkText {
             rows.entries.append(
                 SinkRows.Entry(
                     start: start, text: text, end: rows.bytes.count, isRemoved: weight < 0,
-                    times: Int(weight.magnitude), place: place, rank: ranks.isEmpty ? (hasKey ? 1 : 0) : ranks[index],
+                    times: Int(weight.magnitude), place: place, rank: rank,
                     hasKey: hasKey
                 ))
         }
