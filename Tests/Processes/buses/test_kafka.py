@@ -126,7 +126,7 @@ def test_topic_made_anew_without_ids_is_known_by_its_records(storage, node, brok
     node.start(wait=PATIENCE_SECONDS)
     until("the reason", lambda: "the topic was made anew" in node.command("status"))
     if storage == "stored":
-        node.sql(stopped(node, "t").split(" say ")[1].replace("…", "t"))
+        node.sql(stopped(node, "t").split(" say ")[-1].replace("…", "t"))
         until("the new records", lambda: ids(node, "v") == [0, 1, 2, *range(100, 105)])
 
 
