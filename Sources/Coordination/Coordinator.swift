@@ -75,16 +75,18 @@ package import Logging
             context, control: control, seat: seat, generation: generation, served: served, past: pastReads)
         indexes = Indexes(context, control: control, served: served)
         sinks = Sinks(context, control: control, seat: seat, generation: generation, served: served)
+        let outside = OutsideRetention(
+            context, control: control, seat: seat, generation: generation, served: served, snapshots: snapshots)
         changes = CatalogChanges(
             context, control: control, seat: seat, generation: generation, served: served, snapshots: snapshots,
-            ticks: ticks)
+            ticks: ticks, outside: outside)
         unread = UnreadTopics(context, control: control)
         deletion = TopicDeletion(
             context, control: control, seat: seat, served: served, changes: changes, unread: unread)
         checks = SnapshotChecks(context, control: control, snapshots: snapshots, replays: replays, changes: changes)
         retention = Retention(
             context, control: control, seat: seat, generation: generation, served: served, holds: readers,
-            snapshots: snapshots, checks: checks, replays: replays)
+            snapshots: snapshots, checks: checks, replays: replays, outside: outside)
         move = MovePreparation(
             context, control: control, seat: seat, generation: generation, snapshots: snapshots, checks: checks)
         generations = Generations(
@@ -105,7 +107,6 @@ package import Logging
     /// Folds the control log, replays, and then drives epochs until the task is cancelled or something fails for good.
     /// Call it once.
     package func run() async throws(CoordinationError) {
-        changes.retention = retention
         served.open()
         reports.busyMeter = BusyMeter(began: MonotonicClock.nanoseconds)
         var failure: CoordinationError?

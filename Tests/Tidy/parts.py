@@ -35,6 +35,7 @@ ORDER = [
     "Verifications",  # computes views anew, and compares their rows
     "Subscriptions",  # hands each epoch's changes to subscribers
     "Sinks",  # runs the sinks, on the driver
+    "OutsideRetention",  # has snapshots cover what Kafka deletes of external tables
     "CatalogChanges",  # `CREATE`, `DROP` and `ALTER`
     "UnreadTopics",  # finds the topics that no table reads
     "TopicDeletion",  # `DROP TOPIC`

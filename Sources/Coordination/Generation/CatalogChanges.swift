@@ -13,16 +13,15 @@ internal import Log
     let served: Served
     let snapshots: Snapshots
     private let ticks: Ticks
+    private let outside: OutsideRetention
     /// The callers that wait until a change has taken effect, by its version.
     private var waiters: [Int64: [CheckedContinuation<Result<Void, CoordinationError>, Never>]] = [:]
 
-    /// It is made later than this.
-    weak var retention: Retention?
-
     nonisolated init(
         _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served,
-        snapshots: Snapshots, ticks: Ticks
+        snapshots: Snapshots, ticks: Ticks, outside: OutsideRetention
     ) {
+        self.outside = outside
         self.ticks = ticks
         self.context = context
         self.control = control
@@ -104,7 +103,7 @@ internal import Log
             else { continue }
             try await context.checkOwnership(of: table.topic)
         }
-        await retention?.noteExpiry(under: deployments)
+        await outside.noteExpiry(under: deployments)
         try checkVersion(request.after)
         try await keepHistory(through: request.operations)
         var change: ControlRecord.Change = record(of: request)

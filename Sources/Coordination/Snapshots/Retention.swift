@@ -8,23 +8,25 @@ internal import Logging
 ///
 /// If a table reads them, they are deleted only after the control log has accepted a `trim` record.
 @NodeActor final class Retention {
-    let context: NodeContext
-    let control: ControlLog
-    let seat: NodeSeat
-    let generation: CurrentGeneration
-    let served: Served
+    private let context: NodeContext
+    private let control: ControlLog
+    private let seat: NodeSeat
+    private let generation: CurrentGeneration
+    private let served: Served
     private let holds: SnapshotHolds
-    let snapshots: Snapshots
+    private let snapshots: Snapshots
     private let checks: SnapshotChecks
     private let replays: Replays
+    private let outside: OutsideRetention
     /// Moves records from the log to the archive, where they still count as kept.
     nonisolated let archiver: Archiver
     private var limited = ByCatalog<[JobOrder]>()
 
     nonisolated init(
         _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served,
-        holds: SnapshotHolds, snapshots: Snapshots, checks: SnapshotChecks, replays: Replays
+        holds: SnapshotHolds, snapshots: Snapshots, checks: SnapshotChecks, replays: Replays, outside: OutsideRetention
     ) {
+        self.outside = outside
         self.context = context
         self.control = control
         self.seat = seat
@@ -37,7 +39,7 @@ internal import Logging
         archiver = Archiver(context, control: control, generation: generation, holds: holds, snapshots: snapshots)
     }
 
-    var state: ControlState { control.state }
+    private var state: ControlState { control.state }
 
     private var kept: Int { context.configuration.snapshots?.kept ?? SnapshotSettings.keptDefault }
 
@@ -53,7 +55,7 @@ internal import Logging
                 JobOrder(
                     Self.job, of: topic.plan.name, key: Self.key(topic), takesTurns: true,
                     Chore { [unowned self] in try await step(topic.plan.name) })
-            } + expiryOrders(state)
+            } + outside.expiryOrders(state)
         }
     }
 
@@ -99,12 +101,12 @@ internal import Logging
     }
 
     /// The topic's tables and all that read them.
-    func relations(of topic: ControlState.Topic) -> [Relation] {
+    private func relations(of topic: ControlState.Topic) -> [Relation] {
         (topic.tables.map(\.schema.id) + state.readers(ofTopic: topic.plan.name)).compactMap { state.catalog[$0] }
     }
 
     /// Why none of the topic's records can be deleted until an operator acts. nil if there is no such reason.
-    func obstacle(of topic: ControlState.Topic) -> String? {
+    private func obstacle(of topic: ControlState.Topic) -> String? {
         if let pause = seat.pause { return pause }
         if context.configuration.snapshots?.interval == nil {
             return "the node makes no snapshots; start it with --snapshots"

@@ -5,7 +5,28 @@ internal import Log
 
 /// The retention of an ``ExpiringTopic``. Its keeper asks nobody. So a snapshot covers records long before they go, and the control log
 /// learns afterwards that they are gone.
-extension Retention {
+@NodeActor final class OutsideRetention {
+    private let context: NodeContext
+    private let control: ControlLog
+    private let seat: NodeSeat
+    private let generation: CurrentGeneration
+    private let served: Served
+    private let snapshots: Snapshots
+
+    nonisolated init(
+        _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served,
+        snapshots: Snapshots
+    ) {
+        self.context = context
+        self.control = control
+        self.seat = seat
+        self.generation = generation
+        self.served = served
+        self.snapshots = snapshots
+    }
+
+    private var state: ControlState { control.state }
+
     nonisolated static let expiryJob: String = "expiry"
 
     func expiryOrders(_ state: ControlState) -> [JobOrder] {
@@ -17,7 +38,7 @@ extension Retention {
     }
 
     @NodeActor private struct Expiry: Job {
-        unowned let retention: Retention
+        let retention: OutsideRetention
         let name: String
 
         nonisolated var pauseMax: Duration { .seconds(10) }
@@ -62,7 +83,8 @@ extension Retention {
         let aging: Frontier = frontier(expiry.aging).merging(gone)
         guard !aging.offsets.isEmpty else { return }
         // Tables without keys keep nothing. A view that has failed must not hold up the others.
-        let keepers: [Relation] = relations(of: topic).filter {
+        let all: [RelationID] = topic.tables.map(\.schema.id) + state.readers(ofTopic: topic.plan.name)
+        let keepers: [Relation] = all.compactMap { state.catalog[$0] }.filter {
             $0.schema?.primaryKey.isEmpty != true
                 && (served.serving?.isActive($0.id) != false && state.suspension(of: $0.id) == nil
                     || state.snapshots.last?.has($0) == true)
@@ -72,12 +94,12 @@ extension Retention {
                 || snapshot.map { Frontier(token: $0.frontier)?.covers(wanted) == true && keepers.allSatisfy($0.has) }
                     == true
         }
-        var reason: String? = obstacle(of: topic)
+        var reason: String? =
+            context.configuration.snapshots?.interval == nil
+            ? "the node makes no snapshots; start it with --snapshots"
+            : keepers.compactMap { generation.progress.lostReason($0.id, state) }.first
         let due: Frontier = generation.committed.frontier.covers(aging) ? aging : gone
-        let canSave: Bool =
-            context.configuration.snapshots?.interval != nil
-            && keepers.allSatisfy { generation.progress.lostReason($0.id, state) == nil }
-        if canSave, !due.offsets.isEmpty, !covers(state.snapshots.last, due),
+        if reason == nil, !due.offsets.isEmpty, !covers(state.snapshots.last, due),
             generation.committed.frontier.covers(due)
         {
             do { _ = try await snapshots.make() } catch { reason = error.message }
@@ -104,6 +126,8 @@ extension Retention {
 extension Coordinator {
     /// Whether an external table is about to lose records that a start would need.
     package var recordsAreExpiring: Bool {
-        control.state.orderedTopics.contains { context.jobs.problem(of: Retention.expiryJob, $0.frontierName) != nil }
+        control.state.orderedTopics.contains {
+            context.jobs.problem(of: OutsideRetention.expiryJob, $0.frontierName) != nil
+        }
     }
 }
