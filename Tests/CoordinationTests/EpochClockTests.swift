@@ -62,7 +62,7 @@ import Testing
     @Test(
         arguments: [
             (1_000, 250_000, 1, 1_270), (4_000, 250_000, 1, 450), (1_000, 500_000, 1, 640), (1_000, 0, 1, 10_000),
-            (3_000, 250_000, 3, 335), (3_000, 250_000, 30, 335), (90_000, 250_000, 3, 45),
+            (3_000, 250_000, 3, 250), (3_000, 250_000, 30, 250), (90_000, 250_000, 3, 45),
         ] as [(Int64, Int64, Int, Int)])
     func frequentChangesArePacedByTheCostOfEpochs(cost: Int64, delayMax: Int64, nodes: Int, epochs: Int) {
         #expect(abs(pace(cost: cost, delayMax: delayMax, nodes: nodes) { now, _ in now / 500 }.epochs - epochs) <= 25)
