@@ -18,9 +18,12 @@ package struct StartCheck: Sendable {
         ]
     }
 
+    /// - Parameter earlier: a check of the same log. Its control records are not folded again.
     /// - Throws: why no node starts on this log, whatever snapshots it has.
-    package init(_ outline: LogOutline, connectors: ConnectorRegistry) throws(CoordinationError) {
-        let state = try Self.fold(outline, connectors)
+    package init(_ outline: LogOutline, connectors: ConnectorRegistry, after earlier: StartCheck? = nil)
+        throws(CoordinationError)
+    {
+        let state = try Self.fold(outline, connectors, after: earlier?.state)
         (self.state, last) = (state, try Self.lastEpoch(outline))
         for partition in state.orderedTopics.filter(\.plan.origin.isStored).flatMap(\.partitions) {
             let (covered, end) = (last?.record.frontier[partition] ?? 0, outline.bounds[partition]?.end ?? 0)
@@ -39,16 +42,21 @@ package struct StartCheck: Sendable {
         sinkRecords = records
     }
 
-    private static func fold(_ outline: LogOutline, _ connectors: ConnectorRegistry) throws(CoordinationError)
+    private static func fold(_ outline: LogOutline, _ connectors: ConnectorRegistry, after earlier: ControlState?)
+        throws(CoordinationError)
         -> ControlState
     {
         var state = ControlState(connectors)
         let topic = PlatformTopic.control.topic
         let records = outline.values(of: PlatformTopic.control)
-        var search: StatePieces.Search = StatePieces.Search()
-        for (offset, time, value) in records { search.add(value, offset: offset, time: time) }
-        // Its pieces follow, so what is wrong with it shows below.
-        if let found: StatePieces.Found = search.found() { _ = state.begin(with: found) }
+        if let earlier, earlier.nextOffset >= records.first?.offset ?? .max {
+            state = earlier
+        } else {
+            var search: StatePieces.Search = StatePieces.Search()
+            for (offset, time, value) in records { search.add(value, offset: offset, time: time) }
+            // Its pieces follow, so what is wrong with it shows below.
+            if let found: StatePieces.Found = search.found() { _ = state.begin(with: found) }
+        }
         for (offset, time, value) in records where offset >= state.nextOffset {
             let isFirstLeft = state.nextOffset == 0 && offset > 0
             _ = state.apply(ControlCodec.decode(value), offset: offset, appendTime: time)

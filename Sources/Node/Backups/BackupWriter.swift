@@ -120,8 +120,10 @@ struct BackupWriter {
                 !isFull && topic.id?.isEmpty == false
                     && topic.files.joined().allSatisfy { sizes[$0.piece.file] == $0.piece.bytes }
             } ?? [:]
+        var earlier: StartCheck?
         for _ in 0..<LogSource.roundsMax {
-            let (bounds, check) = try await log.moment()
+            let (bounds, check) = try await log.moment(after: earlier)
+            earlier = check
             guard try await files.read(check) else { continue }
             var outcome = try outcome(identity, check, files, before)
             guard let manifest = check.snapshots.first(where: { $0.epoch == outcome.findings.epoch }) else {

@@ -19,9 +19,11 @@ struct LogCapture {
         take: (LogSpan, LogPiece) async throws -> Void
     ) async throws {
         var copied = copied
+        var earlier: StartCheck?
         for _ in 0..<LogSource.roundsMax {
             let cut = try source.cut()
-            let check = try StartCheck(cut.outline, connectors: .shared)
+            let check = try StartCheck(cut.outline, connectors: .shared, after: earlier)
+            earlier = check
             var isWhole = try await files.read(check)
             for var rest in cut.compare(copied).lacking {
                 while !rest.isEmpty, let (span, piece) = try source.take(from: &rest, of: cut) {

@@ -79,7 +79,9 @@ struct LogTransfer {
 
 extension StoredLog {
     /// All partitions at a moment from which a node can start, while nodes go on. It leaves out the topics of other systems.
-    func moment() async throws -> (bounds: [TopicPartition: PartitionBounds], check: StartCheck) {
+    func moment(after earlier: StartCheck? = nil) async throws -> (
+        bounds: [TopicPartition: PartitionBounds], check: StartCheck
+    ) {
         for _ in 0..<LogSource.roundsMax {
             // Each of these may only name what the later ones have.
             let outline = try await LogOutline(of: self, reading: StartCheck.topics)
@@ -93,7 +95,7 @@ extension StoredLog {
                 bounds[partition]?.end = max(batches.last?.end ?? 0, earliest)
             }
             guard try await last(1, of: control).last?.end == bounds[control]?.end else { continue }
-            let check = try StartCheck(outline, connectors: .shared)
+            let check = try StartCheck(outline, connectors: .shared, after: earlier)
             let own: Set<String> = check.storedTopics.union(try await tableTopics().map(\.name))
             return (
                 bounds.filter { $0.key.topic.hasPrefix(Coordinator.reservedPrefix) || own.contains($0.key.topic) },

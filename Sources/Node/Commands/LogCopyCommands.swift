@@ -80,8 +80,10 @@ extension LogCommand {
             let (source, scratch) = (try LogSource(directory: directory), ScratchFolder())
             defer { withExtendedLifetime(scratch) {} }
             var files = SnapshotFiles(in: try snapshots.stores(directory, try source.cut(), scratch))
+            var earlier: StartCheck?
             for _ in 0..<LogSource.roundsMax {
-                let check = try StartCheck(try source.cut().outline, connectors: .shared)
+                let check = try StartCheck(try source.cut().outline, connectors: .shared, after: earlier)
+                earlier = check
                 if try await files.read(check) { return files.findings(check) }
             }
             throw LogCapture.tooSlow
