@@ -316,9 +316,9 @@ def test_nats_sink_work_queue_and_new_stream(bare, folder):
     broker.do(lambda stream: stream.add_stream(name="W", subjects=["w.*"]))
     until("the new stream to be noticed", lambda: "made anew" in status(bare, "events"))
     bare.command("connector", "reset", "events")
-    until("a consumer", lambda: broker.do(lambda stream: stream.consumers_info("W")))
+    until("a consumer", lambda: broker.do(lambda stream: stream.stream_info("W")).state.consumer_count)
     bare.sql("DROP SOURCE events")
-    until("no consumer", lambda: not broker.do(lambda stream: stream.consumers_info("W")))
+    until("no consumer", lambda: not broker.do(lambda stream: stream.stream_info("W")).state.consumer_count)
 
 
 def test_redis(bare, folder):
