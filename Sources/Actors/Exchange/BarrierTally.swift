@@ -104,7 +104,7 @@ package struct BarrierTally: Sendable {
         own.next = min(own.next, next)
         progress[edge] = own
         guard own.finishedWorkers == workers else { return }
-        let receivers: [Int] = own.receivers.sorted()
+        let receivers: [Int] = own.receivers.isEmpty ? [] : own.receivers.sorted()
         for receiver in receivers { tell(receiver, .barrier(edge), &effects) }
         if nodes == 1 {
             progress[edge]?.expected = 0

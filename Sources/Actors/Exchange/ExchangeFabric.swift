@@ -80,27 +80,27 @@ package final class ExchangeFabric: Sendable {
 
     /// Sends what a worker has in its outbox: one batch of messages for each local worker and each other node.
     func send(_ outbox: [OutboundMessage], lane: LaneID, step: Int64, from sender: Int) {
-        var near: [[WorkerMessage]] = Array(repeating: [], count: local.count)
         var far: [Int: [OutboundMessage]] = [:]
-        var finished: [(number: Int, next: Int)] = []
+        var hasBarrier: Bool = false
         for entry in outbox {
-            if case .barrier(let number, let next) = entry.message {
-                finished.append((number, next))
-            } else if local.contains(entry.target) {
-                var bytes: Int = 0
-                if case .rows(_, let delta) = entry.message { bytes = delta.byteCount }
-                queued(bytes, from: sender, to: entry.target)
-                near[entry.target - local.lowerBound].append(
-                    .exchange(from: sender, lane: lane, step: step, message: entry.message, bytes: bytes))
-            } else {
-                far[members[entry.target], default: []].append(entry)
+            guard case .rows(_, let delta) = entry.message else {
+                hasBarrier = true
+                continue
             }
+            guard local.contains(entry.target) else {
+                far[members[entry.target], default: []].append(entry)
+                continue
+            }
+            let bytes: Int = delta.byteCount
+            queued(bytes, from: sender, to: entry.target)
+            mailbox(of: entry.target).add(
+                .exchange(from: sender, lane: lane, step: step, message: entry.message, bytes: bytes))
         }
-        for (mailbox, messages) in zip(mailboxes, near) { mailbox.post(messages) }
+        for worker in local where outbox.contains(where: { $0.target == worker }) { mailbox(of: worker).wake() }
         for (member, messages) in far {
             attached.send(messages, lane: lane, step: step, from: sender, toMember: member)
         }
-        guard !finished.isEmpty || !far.isEmpty else { return }
+        guard hasBarrier || !far.isEmpty else { return }
         // The rows are on their way before the tally hears of them, so no barrier can overtake them.
         update { tally, effects in
             for (member, messages) in far {
@@ -108,7 +108,7 @@ package final class ExchangeFabric: Sendable {
                     tally.sentRows(BarrierTally.Edge(lane: lane, step: step, number: entry.barrier), to: member)
                 }
             }
-            for (number, next) in finished {
+            for case .barrier(let number, let next) in outbox.lazy.map(\.message) {
                 tally.finished(BarrierTally.Edge(lane: lane, step: step, number: number), next: next, into: &effects)
             }
         }
@@ -127,12 +127,13 @@ package final class ExchangeFabric: Sendable {
         for (member, notes) in effects.notes { attached.send(notes, toMember: member) }
         guard !effects.complete.isEmpty else { return }
         for worker in local {
-            let barriers: [WorkerMessage] = effects.complete.map {
-                .exchange(
-                    from: worker, lane: $0.edge.lane, step: $0.edge.step,
-                    message: .barrier($0.edge.number, next: $0.next), bytes: 0)
+            for (edge, next) in effects.complete {
+                mailbox(of: worker).add(
+                    .exchange(
+                        from: worker, lane: edge.lane, step: edge.step, message: .barrier(edge.number, next: next),
+                        bytes: 0))
             }
-            mailbox(of: worker).post(barriers)
+            mailbox(of: worker).wake()
         }
     }
 

@@ -33,8 +33,11 @@ package final class Mailbox: Sendable {
         self.executor = executor
     }
 
+    /// The caller must ``wake()`` the worker afterwards.
+    func add(_ message: WorkerMessage) { messages.withLock { $0.append(message) } }
+
     package func post(_ message: WorkerMessage) {
-        messages.withLock { $0.append(message) }
+        add(message)
         executor.wake()
     }
 
@@ -44,12 +47,9 @@ package final class Mailbox: Sendable {
         executor.wake()
     }
 
-    func drain() -> [WorkerMessage] {
-        messages.withLock { messages in
-            let drained = messages
-            messages.removeAll(keepingCapacity: false)
-            return drained
-        }
+    /// Exchanges its messages for an empty array, whose room it uses next.
+    func drain(into empty: inout [WorkerMessage]) {
+        empty = messages.withLock { [empty] in exchange(&$0, with: empty) }
     }
 
     func wake() { executor.wake() }

@@ -25,6 +25,8 @@ package actor Processor {
     private var departed: [LaneID: (sink: RelationID, shard: ViewShard)] = [:]
     /// Messages for the main lane and for the others, the oldest last.
     private var mail = Mail()
+    /// Empty between two looks at the mailbox.
+    private var arrived: [WorkerMessage] = []
     /// When the current slice of work began, or when others last had a turn.
     private nonisolated let turn = Turn()
     /// The main lane is at work further down on this thread's stack.
@@ -220,18 +222,20 @@ package actor Processor {
 
     /// Sorts new messages. If a lane is busy and cannot take a message yet, it must not hold up its sender's main lane.
     private func takeMail(isWithinStep: Bool) {
-        var main: [WorkerMessage] = []
+        fabric.mailbox(of: index).drain(into: &arrived)
+        guard !arrived.isEmpty else { return }
+        var messages: [WorkerMessage] = exchange(&arrived, with: [])
+        mail.main.insert(contentsOf: messages.reversed().lazy.filter { $0.lane == .main }, at: 0)
         var aside: [WorkerMessage] = []
         defer {
-            if !main.isEmpty { mail.main.insert(contentsOf: main.reversed(), at: 0) }
             if !aside.isEmpty { mail.aside.insert(contentsOf: aside.reversed(), at: 0) }
+            messages.removeAll(keepingCapacity: messages.count <= 256)
+            arrived = messages
         }
-        for message in fabric.mailbox(of: index).drain() {
+        for message in messages where message.lane != .main {
             if case .giveUp(let names, let nodes) = message {
                 // What a sink has written is still needed when the view that it came from goes.
                 for lane in readable where lane.copies?.departure == nil { lane.giveUp(names, only: nodes) }
-            } else if message.lane == .main {
-                main.append(message)
             } else if isWithinStep, case .exchange(let sender, let lane, let step, let content, let bytes) = message {
                 fabric.processed(bytes, from: sender, to: index)
                 aside.append(.exchange(from: sender, lane: lane, step: step, message: content, bytes: 0))

@@ -115,6 +115,7 @@ final class IntegerSumState: AggregateState {
         }
 
         var sum: Int128 { unsafeBitCast((low, high), to: Int128.self) }
+        var isBigint: Bool { count != 0 && high == Int64(bitPattern: low) >> 63 }
     }
     private var accumulators = StateArray<Accumulator>()
     private let result: DataType
@@ -163,6 +164,11 @@ final class IntegerSumState: AggregateState {
         if !isAverage, result == .numeric, slots.allSatisfy({ accumulators[Int($0)].count != 0 }) {
             return Column(type: result, count: slots.count) { (out: UnsafeMutableBufferPointer<Decimal>) in
                 for row in 0..<slots.count { out[row] = Decimal(mantissa: accumulators[Int(slots[row])].sum, scale: 0) }
+            }
+        }
+        if result == .bigint, slots.allSatisfy({ accumulators[Int($0)].isBigint }) {
+            return Column(type: result, count: slots.count) { (out: UnsafeMutableBufferPointer<Int64>) in
+                for row in 0..<slots.count { out[row] = Int64(bitPattern: accumulators[Int(slots[row])].low) }
             }
         }
         let builder = ColumnBuilder(type: result, capacity: slots.count)

@@ -62,7 +62,7 @@ final class IndexOperator: Operator {
     }
 
     override func abandonEpoch() {
-        changes = HeldRows()
+        changes.removeAll()
         overlay = nil
         changedKeys = nil
         formerCold = nil

@@ -27,7 +27,8 @@ final class LookupOperator: Operator {
 
     override func flush(_ emit: (Delta) -> Void) {
         if spec.consolidates { waiting.consolidate(types: side.types) }
-        for rows in exchange(&waiting, with: HeldRows()).all where stop?.endsWork() != true { take(rows, emit) }
+        for rows in waiting.all where stop?.endsWork() != true { take(rows, emit) }
+        waiting.removeAll()
     }
 
     private func take(_ all: Delta, _ emit: (Delta) -> Void) {

@@ -56,8 +56,12 @@ extension TableLookup.Found {
         guard !places.isEmpty else { return }
         places.withUnsafeBufferPointer { batch in
             numbers.withUnsafeBufferPointer { stored in
-                [Int64](repeating: 1, count: batch.count).withUnsafeBufferPointer {
-                    body(Pairs(batch: batch, stored: stored, weights: $0, store: store, columns: columns))
+                withUnsafeTemporaryAllocation(of: Int64.self, capacity: batch.count) { ones in
+                    ones.initialize(repeating: 1)
+                    body(
+                        Pairs(
+                            batch: batch, stored: stored, weights: .init(rebasing: ones[..<batch.count]), store: store,
+                            columns: columns))
                 }
             }
         }

@@ -10,6 +10,8 @@ final class TopNOperator: Operator {
     private let keys: KeyTable
     private let rows: OrderedRows
     private let encoded = EncodedKeys()
+    /// The partitions of the last batch's rows.
+    private var slots: [Int32] = []
     private var partitions = StateArray<Partition>()
     private var touched: [(slot: Int32, shown: [Shown])] = []
     /// With ranks: this epoch's changes of the rows in shown ranks, as if no rank had moved.
@@ -40,6 +42,13 @@ final class TopNOperator: Operator {
             ranks.append(rank)
             weights.append(weight)
         }
+
+        mutating func removeAll() {
+            guard rows.count <= Delta.rowsMax else { return self = Changes() }
+            rows.removeAll(keepingCapacity: true)
+            ranks.removeAll(keepingCapacity: true)
+            weights.removeAll(keepingCapacity: true)
+        }
     }
 
     init(_ spec: OperatorKind.TopN, types: [DataType]) {
@@ -58,7 +67,8 @@ final class TopNOperator: Operator {
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
         if let expiry: Expiry = spec.expiry { pace.note(delta.columns[expiry.column]) }
         keys.encoder.encode(spec.partitionBy, of: delta, into: encoded)
-        var slots = [Int32](repeating: 0, count: delta.count)
+        slots.removeAll(keepingCapacity: true)
+        slots += repeatElement(0, count: delta.count)
         keys.findOrInsert(encoded, &slots)
         rows.lists.grow(to: Int(keys.slotEnd))
         partitions.grow(to: Int(keys.slotEnd), with: Partition())
@@ -99,6 +109,7 @@ final class TopNOperator: Operator {
     private func shown(_ slot: Int32) -> (rows: [Shown], end: Int?) {
         var shown: [Shown] = []
         guard isRanked else {
+            shown.reserveCapacity(min(spec.limit, rows.count(of: slot)))
             rows.lists.forEach(slot) { entry in
                 for _ in 0..<max(min(Int(entry.value), spec.limit - shown.count), 0) {
                     shown.append(Shown(entry: entry, number: Int64(shown.count + 1)))
@@ -129,6 +140,8 @@ final class TopNOperator: Operator {
             if spec.inputIsAppendOnly, let end { rows.remove(end..<rows.count(of: slot), of: slot) }
         }
         pass(changes, mayCancel: mayCancel, emit)
+        changes.removeAll()
+        inRanks = changes
         rows.tidy()
         for (slot, _) in touched where rows.count(of: slot) == 0 { keys.remove(slot) }
         touched.removeAll(keepingCapacity: true)

@@ -78,13 +78,20 @@ struct HeldRows {
         all.append(room > 0 ? rows : area.keep(rows))
     }
 
+    /// It keeps its room for a few batches. It must be limited.
+    mutating func removeAll() {
+        guard room > 0, all.count <= 32 else { return self = HeldRows() }
+        all.removeAll(keepingCapacity: true)
+        room = BacklogArea.bytesMin
+    }
+
     /// Leaves out the changes that undo each other.
     mutating func consolidate(types: [DataType]) {
         guard all.contains(where: { $0.weights != nil }) else { return }
         // One row, or one update, needs no table.
         if all.count == 1, all[0].count == 1 { return }
         if all.count == 1, all[0].count == 2, all[0].weight(at: 0) == -1, all[0].weight(at: 1) == 1 {
-            if all[0].withoutEmptyUpdates() == nil { all = [] }
+            if all[0].withoutEmptyUpdates() == nil { all.removeLast() }
             return
         }
         let net: [Delta] = Consolidation.consolidate(all, types: types)

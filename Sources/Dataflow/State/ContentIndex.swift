@@ -18,6 +18,8 @@ final class ContentIndex {
 
     private let rows: RowStore
     private let encoder: KeyEncoder
+    /// For small batches.
+    private let kept = EncodedKeys()
     /// Open addressing with linear probing.
     private var places: UnsafeMutablePointer<Place>
     private var mask: Int = 15
@@ -41,16 +43,22 @@ final class ContentIndex {
         let batch = KeyTable(encoder: encoder)
         batch.reserve(count)
         var groups: [Int32] = Array(repeating: 0, count: count)
-        batch.findOrInsert(encoder.encode(columns, count: count), &groups)
+        batch.findOrInsert(encode(columns, count: count), &groups)
         // The highest bits may tell the vnode, so they say little on one worker.
         let wanted: [UInt32] = (0..<batch.slotEnd).map { UInt32(truncatingIfNeeded: batch.hash(of: $0)) }
         var stored: [Int32] = Array(repeating: -1, count: wanted.count)
         TableRows.forEachBatch(of: candidates(wanted)) { numbers in
             var equals: [Int32] = Array(repeating: -1, count: numbers.count)
-            batch.find(encoder.encode(rows.gather(numbers), count: numbers.count), &equals)
+            batch.find(encode(rows.gather(numbers), count: numbers.count), &equals)
             for (number, group) in zip(numbers, equals) where group >= 0 { stored[Int(group)] = number }
         }
         return Found(groups: groups, stored: stored, hashes: wanted)
+    }
+
+    private func encode(_ columns: [Column], count: Int) -> EncodedKeys {
+        let keys: EncodedKeys = count <= 64 && !rows.hasLongRows ? kept : EncodedKeys(count: count)
+        encoder.encode(columns, count: count, into: keys)
+        return keys
     }
 
     private func candidates(_ wanted: [UInt32]) -> [Int32] {

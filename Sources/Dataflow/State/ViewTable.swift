@@ -18,25 +18,13 @@ package final class ViewTable: ShardRows {
     private var weights: StateArray<Int64>
     package let home: StateHome
     private let encoded = EncodedKeys()
-    private var history: [Change] = []
-    private var historyBytes = 0
+    private var history: ViewHistory
     private var rowTotal: Int64 = 0
     package let indexes: RowIndexes = RowIndexes()
     /// Takes the place of the rows and their history, once they have gone to disk.
     package private(set) var cold: ColdRows?
     /// The memory that a table without rows may keep for later ones.
     private static let emptyBytesMax = 1 << 20
-
-    /// Rows that came together, and their slots. The rows of a slot minus its later changes are the rows it had.
-    private struct Change {
-        var epoch: Int64
-        var delta: Delta
-        var slots: [Int32]
-        /// One past the last slot at that time.
-        var slotEnd: Int32
-        var hashes: [UInt64]
-        var byteCount: Int
-    }
 
     package init(types: [DataType], key: [Int], in home: StateHome = .state) {
         self.home = home
@@ -49,6 +37,7 @@ package final class ViewTable: ShardRows {
         rows = KeyTable(
             encoder: KeyEncoder(
                 types: order.map { types[$0] }, equality: .exact, hashed: isFindable ? key.count : nil), in: home)
+        history = ViewHistory(rows.encoder, order: order)
     }
 
     /// The number of rows, each counted by its weight.
@@ -56,9 +45,9 @@ package final class ViewTable: ShardRows {
     /// The number of different rows.
     package var distinctCount: Int { cold?.store.rowCount ?? rows.count }
 
-    package var byteCount: Int { rows.byteCount + weights.byteCount + historyBytes + coldBytes }
+    package var byteCount: Int { rows.byteCount + weights.byteCount + history.byteCount + coldBytes }
     /// The same without room for more rows.
-    package var usedByteCount: Int { rows.usedByteCount + Int(rows.slotEnd) * 8 + historyBytes + coldBytes }
+    package var usedByteCount: Int { rows.usedByteCount + Int(rows.slotEnd) * 8 + history.byteCount + coldBytes }
 
     private var coldBytes: Int { cold.map { $0.byteCount + $0.store.memoryBytes } ?? 0 }
     package var rowBytes: Int { cold?.rowBytes ?? rows.usedByteCount }
@@ -74,11 +63,12 @@ package final class ViewTable: ShardRows {
         let store: ColdStore = ColdStore(key: key.isEmpty ? Array(types.indices) : key, on: disk)
         store.add(all: stateTable(name: "", place: .unmovable))
         var past: [(epoch: Int64, rows: [Delta])] = []
-        for change in exchange(&history, with: []) {
+        for change in history.changes(after: nil) {
             if past.last?.epoch != change.epoch { past.append((change.epoch, [])) }
             past[past.count - 1].rows.append(change.delta)
         }
-        (rows, rowTotal, historyBytes) = (KeyTable(encoder: rows.encoder, in: home), 0, 0)
+        history.forget(upTo: .max)
+        (rows, rowTotal) = (KeyTable(encoder: rows.encoder, in: home), 0)
         weights = StateArray(in: home)
         cold = ColdRows(store, types: types, past: past)
     }
@@ -106,12 +96,7 @@ package final class ViewTable: ShardRows {
             if rows.isTracked { rows.noteChanges(UnsafeBufferPointer(memory)) }
             weights.grow(to: Int(rows.slotEnd), with: 0)
             if let epoch {
-                let change = Change(
-                    epoch: epoch, delta: delta, slots: Array(memory), slotEnd: rows.slotEnd,
-                    hashes: Array(UnsafeBufferPointer(start: encoded.hashes, count: delta.count)),
-                    byteCount: delta.byteCount + delta.count * 12)
-                history.append(change)
-                historyBytes += change.byteCount
+                history.add(delta, as: encoded, at: UnsafeBufferPointer(memory), slotEnd: rows.slotEnd, epoch: epoch)
             }
             indexes.add(UnsafeBufferPointer(memory)) { delta.columns[$0] }
             guard add(delta, at: UnsafeBufferPointer(memory)) else { return }
@@ -154,12 +139,7 @@ package final class ViewTable: ShardRows {
     /// No epoch before this one will be read again.
     package func forget(before epoch: Int64) {
         cold?.forget(before: epoch)
-        var count = 0
-        while count < history.count, history[count].epoch <= epoch {
-            historyBytes -= history[count].byteCount
-            count += 1
-        }
-        history.removeFirst(count)
+        history.forget(upTo: epoch)
     }
 
     /// The consolidated rows at the end of an epoch that has not been forgotten.
@@ -185,7 +165,7 @@ package final class ViewTable: ShardRows {
 
     /// One past the last slot that has or had a row. A reader can go through all slots in ranges, and the table may
     /// change in between.
-    package var slotEnd: Int32 { cold?.slotEnd ?? history.reduce(rows.slotEnd) { max($0, $1.slotEnd) } }
+    package var slotEnd: Int32 { cold?.slotEnd ?? max(rows.slotEnd, history.slotEnd) }
 
     /// The consolidated rows of some slots at the end of an epoch. Columns that are not `needed` may lack values.
     package func rows(asOf epoch: Int64, slots range: Range<Int32>, needed: Set<Int>? = nil) -> [Delta] {
@@ -193,7 +173,7 @@ package final class ViewTable: ShardRows {
         let range = range.clamped(to: 0..<slotEnd)
         var isTouched: [Bool] = []
         var undone: [Delta] = []
-        for change in history where change.epoch > epoch {
+        for change in history.changes(after: epoch) {
             let changed = change.slots.indices.filter { range.contains(change.slots[$0]) }.map { Int32($0) }
             guard !changed.isEmpty else { continue }
             if isTouched.isEmpty { isTouched = Array(repeating: false, count: range.count) }
@@ -215,7 +195,7 @@ package final class ViewTable: ShardRows {
     package func rows(
         asOf epoch: Int64, indexed slots: [Int32], needed: Set<Int>?
     ) -> (found: [Delta], others: [Delta]) {
-        let later: [Change] = history.filter { $0.epoch > epoch }
+        let later: [ViewHistory.Change] = history.changes(after: epoch)
         guard !later.isEmpty else { return (batches(slots, needed), []) }
         let touched: Set<Int32> = Set(later.flatMap(\.slots))
         let now: [Delta] = batches(touched.filter(rows.isLive).sorted(), nil)
@@ -249,14 +229,15 @@ package final class ViewTable: ShardRows {
     package func rows(asOf epoch: Int64, key values: [Column]) -> [Delta] {
         guard let keyEncoder else { preconditionFailure("rows cannot be found by this key") }
         if let cold { return cold.rows(asOf: epoch, key: values) }
+        let later: [ViewHistory.Change] = history.changes(after: epoch)
         var (slots, hashes): ([Int32], Set<UInt64>) = ([], [])
         for row in 0..<values[0].count {
             let wanted = keyEncoder.encode(values[0].count == 1 ? values : values.map { $0.row(row) }, count: 1)
             slots += rows.slots(beginningWith: wanted)
-            if history.last?.epoch ?? .min > epoch { hashes.insert(wanted.hash(at: 0)) }
+            if !later.isEmpty { hashes.insert(wanted.hash(at: 0)) }
         }
         let (found, only): ([Delta], UInt64?) = (batches(slots, nil), hashes.count == 1 ? hashes.first : nil)
-        let undone = history.filter { $0.epoch > epoch }.compactMap { change -> Delta? in
+        let undone = later.compactMap { change -> Delta? in
             let changed: [Int32] = KeyTable.select(0..<Int32(change.hashes.count)) { row in
                 only.map { $0 == change.hashes[Int(row)] } ?? hashes.contains(change.hashes[Int(row)])
             }
@@ -274,18 +255,13 @@ package final class ViewTable: ShardRows {
         }
         rows.willChangeAll()
         indexes.clear()
-        while let epoch, let last = history.last, last.epoch > epoch {
-            history.removeLast()
-            apply(last.delta.negated(), epoch: last.epoch)
-            history.removeLast()
-        }
+        for change in history.changes(after: epoch ?? .max).reversed() { adopt(change.delta.negated()) }
+        history.forget(upTo: .max)
         let kept = epoch == nil ? [] : batches(rows.liveSlots(), nil)
-        let epoch = epoch ?? .min
         rows = KeyTable(encoder: rows.encoder, in: home)
         weights = StateArray(in: home)
         rowTotal = 0
-        for delta in kept { apply(delta, epoch: epoch) }
-        (history, historyBytes) = ([], 0)
+        for delta in kept { adopt(delta) }
     }
 
     /// The newest rows, for snapshots. It takes them back as those of a finished epoch.
@@ -343,18 +319,18 @@ package final class ViewTable: ShardRows {
 
     /// Applies the changes after an epoch that has not been forgotten to another table too.
     package func copyChanges(after epoch: Int64, to other: ViewTable) {
-        for change in history where change.epoch > epoch { other.apply(change.delta, epoch: change.epoch) }
+        for change in history.changes(after: epoch) { other.apply(change.delta, epoch: change.epoch) }
     }
 
     /// The epochs after one that has not been forgotten, as far as they changed anything.
     package func epochs(after epoch: Int64) -> [Int64] {
-        Set(history.lazy.map(\.epoch).filter { $0 > epoch }).sorted()
+        Set(history.changes(after: epoch).map(\.epoch)).sorted()
     }
 
     /// The net changes after epoch `from` and up to epoch `to`.
     package func changes(from: Int64, to: Int64) -> [Delta] {
         if let cold { return cold.changes(from: from, to: to) }
         return Consolidation.consolidate(
-            history.filter { $0.epoch > from && $0.epoch <= to }.map(\.delta), types: types)
+            history.changes(after: from).filter { $0.epoch <= to }.map(\.delta), types: types)
     }
 }
