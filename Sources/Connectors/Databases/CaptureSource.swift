@@ -68,7 +68,7 @@ struct CaptureSource: SplitSource {
     }
 
     static func copyState(of table: TableSchema, in positions: [String: [UInt8]]) throws(ConnectorError) -> CopyState {
-        guard let state: CaptureState = try StoredJSON.value(positions[CapturedTable.positionName(table.topic)]),
+        guard let state: CaptureState = try state(of: table.topic, in: positions),
             let position: StreamPosition = try StoredJSON.value(positions[streamName])
         else { return CopyState(isComplete: false) }
         // Before that, a column that looks new may turn out to be a renamed one.
@@ -78,6 +78,22 @@ struct CaptureSource: SplitSource {
             isComplete: state.copy == nil && !state.hasGap && Set(table.columnMarks).isSubset(of: state.columns ?? []),
             newColumns: added.filter { !names.contains($0) }.compactMap { state.binding.table[$0]?.schema() }
                 + state.binding.widened(of: table))
+    }
+
+    /// The driver asks for all tables every second, and their states rarely change.
+    private static let decoded = Mutex<[String: (bytes: [UInt8]?, state: CaptureState?)]>([:])
+    private static let decodedMax: Int = 2_000
+
+    private static func state(of topic: String, in positions: [String: [UInt8]]) throws(ConnectorError) -> CaptureState?
+    {
+        let bytes: [UInt8]? = positions[CapturedTable.positionName(topic)]
+        if let known = decoded.withLock({ $0[topic] }), known.bytes == bytes { return known.state }
+        let state: CaptureState? = try StoredJSON.value(bytes)
+        decoded.withLock { all in
+            if all.count >= decodedMax { all = [:] }
+            all[topic] = (bytes, state)
+        }
+        return state
     }
 }
 
