@@ -194,7 +194,7 @@ package struct EpochDriver: Sendable {
         lane.recovered(to: recovery.last, nodeCount: nodeCount)
         pipeline.review(recovery, reports, &lane, &pass)
         lane.isLive = true
-        if !lane.isForced { lane.catchUp.check(lane.committed.frontier, &pass) }
+        if !lane.isForced { lane.catchUp.check(lane.committed.frontier, stopped: lane.sources.stopped, &pass) }
         pipeline.begin(isRestored: recovery.snapshot != nil, &lane, &pass)
         changeOrLook(&pass)
     }
@@ -227,7 +227,11 @@ package struct EpochDriver: Sendable {
             pass.effects.append(.fix(frontier, limited: limited))
         case .wake(let time): changeOrLook(&pass, wait: .until(Instant(microseconds: time)))
         case .rest(let time): changeOrLook(&pass, wait: .rest(Instant(microseconds: time)))
-        case nil: changeOrLook(&pass, wait: .news)
+        case nil:
+            if !lane.sources.stopped.isEmpty {
+                lane.catchUp.check(lane.committed.frontier, stopped: lane.sources.stopped, &pass)
+            }
+            changeOrLook(&pass, wait: .news)
         }
     }
 

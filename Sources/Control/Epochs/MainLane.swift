@@ -180,7 +180,7 @@ package struct MainLane: Sendable {
         _ = clock.handle(.finished(bytesRead: bytesRead), now: pass.now.microseconds)
         pass.effects.append(.committed(after: before, isLive: catchUp.isDone))
         catchUp.reached = record.frontier
-        catchUp.check(record.frontier, &pass)
+        catchUp.check(record.frontier, stopped: sources.stopped, &pass)
     }
 
     /// Between two epochs: the frontier names the topics that tables read, and no others.

@@ -94,8 +94,11 @@ struct CatchUp: Sendable {
         final ?? Progress(done: ends.reduce(0) { $0 + min($1.value, reached[$1.key]) }, total: ends.values.reduce(0, +))
     }
 
-    mutating func check(_ committed: Frontier, _ pass: inout Pass) {
-        guard !isDone, ends.allSatisfy({ committed[$0.key] >= $0.value }) else { return }
+    /// The rest of a topic that has `stopped` will never be read.
+    mutating func check(_ committed: Frontier, stopped: [String: StoppedSource], _ pass: inout Pass) {
+        guard !isDone, ends.allSatisfy({ committed[$0.key] >= $0.value || stopped[$0.key.topic] != nil }) else {
+            return
+        }
         final = total
         pass.effects.append(.caughtUp)
     }

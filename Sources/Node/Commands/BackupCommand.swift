@@ -223,7 +223,11 @@ struct BackupCommand: AsyncParsableCommand {
                             + (isChecked ? "" : ". To test its files too, give --archive now")
                     )
                 }
-                let found = await $0.coordinator.status().views.mapValues { Int($0.rows) }
+                let status: PipelineStatus = await $0.coordinator.status()
+                for (name, failure) in status.sources.compactMapValues(\.failure).sorted(by: <) {
+                    complain("warning: \"\(name)\" has stopped, so its views are not up to date: \(failure)")
+                }
+                let found: [String: Int] = status.views.mapValues(\.rows)
                 rows.with { $0 = found }
             }
             guard let found = rows.with({ $0 }) else {
