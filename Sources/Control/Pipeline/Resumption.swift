@@ -233,7 +233,7 @@ struct ResumePlanner {
         // With seeds, departing skips whatever the views have gone through since, such as what made them too large.
         if !canCatchUp || input.seeds(fromTables: []) != nil {
             way.departure = .init(
-                sink: id, seeds: input.seeds(fromTables: fold.seedingTables), progress: .init(pointsPassed: reached))
+                sink: id, seeds: fold.seeds(of: input), progress: .init(pointsPassed: reached))
         }
         return way
     }
@@ -264,15 +264,24 @@ extension ControlState {
         guard member(below: WireVersions.releases) == nil else { return [] }
         return nodes.filter { if case .upsert = $0.kind { true } else { false } }
     }
+
+    /// A sink of events takes back the rows of their views only if the events cannot be read again.
+    func seeds(of input: SinkInput) -> [StepPlan.Seed]? {
+        input.seeds(fromTables: seedingTables, besideEvents: cutTable(neededBy: input.nodes, catalog) != nil)
+    }
 }
 
 extension SinkInput {
     /// What takes all rows back from the sink. nil unless they come from materialized views or these nodes of tables,
     /// through operators without state.
-    package func seeds(fromTables tables: [GraphNode]) -> [StepPlan.Seed]? {
+    package func seeds(fromTables tables: [GraphNode], besideEvents: Bool = false) -> [StepPlan.Seed]? {
         var seeds: [OperatorID: StepPlan.Seed] = [:]
         var open: [GraphNode] = nodes.suffix(1)
         while let node = open.popLast() {
+            if besideEvents, let seed: StepPlan.Seed = wayBack(into: node) {
+                seeds[seed.output] = seed
+                continue
+            }
             switch node.kind {
             case .sink, .filter, .project, .unionAll, .exchange(_, nil): break
             default: return nil
@@ -292,5 +301,18 @@ extension SinkInput {
             }
         }
         return seeds.values.sorted { $0.output < $1.output }
+    }
+
+    /// The closed input from a view that `EventPath` has put beside that view's events.
+    private func wayBack(into union: GraphNode) -> StepPlan.Seed? {
+        func input(of node: GraphNode) -> GraphNode? { nodes.first { $0.id == node.inputs.last } }
+        guard case .unionAll = union.kind, let padded: GraphNode = input(of: union),
+            let closed: GraphNode = input(of: padded),
+            case .filter(.literal(.boolean(false), _)) = closed.kind, case .view(let view)? = input(of: closed)?.kind,
+            case .sink(let sink)? = nodes.last?.kind, sink.isOrdered == true
+        else { return nil }
+        var seed = StepPlan.Seed(view: view.id, output: closed.id, consumers: [padded.id], epoch: .max)
+        seed.isNegated = true
+        return seed
     }
 }

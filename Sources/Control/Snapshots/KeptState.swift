@@ -42,7 +42,7 @@ extension ControlState {
 
     /// Why it cannot be found out what was written before a new sink. nil if it can, or if it follows no other.
     package func obstacle(toFollowing sink: Relation) -> String? {
-        guard let inputs = sink.history?.inputs, let input = inputs.last, input.seeds(fromTables: seedingTables) == nil,
+        guard let inputs = sink.history?.inputs, let input = inputs.last, seeds(of: input) == nil,
             // Its last batch may be of an earlier input, and no snapshot of this one shows that.
             let table = cutTable(neededBy: input.nodes, catalog)
                 ?? (!inputs.dropLast().allSatisfy(hasAllRecords) ? catalog.ordered.map(\.id).first(where: isCut) : nil)

@@ -75,8 +75,24 @@ struct EventPath {
             var all: Copy = parts[0]
             all.id = lowering.node(.unionAll, parts.map(\.id), all.types, title)
             return all
+        case .view: return withWayBack(inputs[0], from: node)
         default: return inputs[0]
         }
+    }
+
+    /// Adds an input from the view, which no row passes. If the table loses records, a release takes the view's rows back through it.
+    private func withWayBack(_ input: Copy, from view: GraphNode) -> Copy {
+        var all: Copy = withPlacesLast(input, behind: view.types)
+        lowering.read(view)
+        let closed: OperatorID = lowering.node(
+            .filter(.literal(.boolean(false), type: .boolean)), [view.id], view.types,
+            "No rows, unless a release takes them back")
+        let values: [Expression] =
+            view.types.enumerated().map { .column($0, type: $1) }
+            + SinkShape.places.map { .literal(.null, type: $0.type) }
+        let padded: OperatorID = lowering.node(.project(values), [closed], all.types, "Without an order")
+        all.id = lowering.node(.unionAll, [all.id, padded], all.types, "Union")
+        return all
     }
 
     private func filter(_ input: Copy, _ condition: Expression, _ title: String) -> Copy {
