@@ -48,6 +48,18 @@ struct Platform: Sendable {
         return await coordinator.troubles(of: operations.deployments.map(\.relation.id))
     }
 
+    /// Before a source is created: why it will not begin at its option `start`. nil if it will.
+    func unusedStart(of new: Relation) async throws(SessionError) -> String? {
+        guard let table: TableSchema = new.schema, table.connector == "kafka", table.options["start"] != nil,
+            table.options["storage"] != "virtual", new.inheritance == nil
+        else { return nil }
+        do throws(CoordinationError) { guard try await coordinator.hasPosition(of: table) else { return nil } } catch {
+            throw SessionError(error)
+        }
+        return
+            "\"\(new.name)\" goes on behind the records that the log already has, and not at its start. To move it, run ALTER SOURCE … SET (start = …)"
+    }
+
     /// What to tell the client who has created a table over another's topic, or one whose first records were deleted.
     func notice(ofNew relation: Relation, beginsEmpty: Bool) async -> String? {
         if let table: TableSchema = relation.schema, table.options["storage"] != "virtual",

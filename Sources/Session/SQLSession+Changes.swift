@@ -74,11 +74,17 @@ extension SQLSession {
             default: break others
             }
         }
+        func tell(_ notice: String?, at place: Int) {
+            if let notice {
+                results[place].notice = [notice, results[place].notice].compactMap { $0 }.joined(separator: "; ")
+            }
+        }
+        for (new, place) in zip(deployments, places) {
+            tell(try await platform.unusedStart(of: new.relation), at: place)
+        }
         try await platform.change(deployments.map(CatalogOperation.create), after: version)
         for (new, place) in zip(deployments, places) {
-            guard let notice: String = await platform.notice(ofNew: new.relation, beginsEmpty: new.beginsEmpty == true)
-            else { continue }
-            results[place].notice = [notice, results[place].notice].compactMap { $0 }.joined(separator: "; ")
+            tell(await platform.notice(ofNew: new.relation, beginsEmpty: new.beginsEmpty == true), at: place)
         }
         return results
     }

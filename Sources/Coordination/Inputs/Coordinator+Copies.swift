@@ -4,6 +4,14 @@ internal import Log
 
 /// Tables that are copied from other systems.
 extension Coordinator {
+    /// Whether a source has ever run on this table's topic.
+    package func hasPosition(of table: TableSchema) async throws(CoordinationError) -> Bool {
+        let name: String = context.log.ownTopic(ConnectorWriter.positionTopic(table.topic))
+        return try await context.once { () async throws(LogError) in try await context.log.topics() }.contains {
+            $0.name == name
+        }
+    }
+
     /// What the log has of these tables. It leaves out those that are not copied.
     package func copyStates(of tables: [RelationID]) async -> [RelationID: CopyState] {
         var found: [RelationID: CopyState] = [:]

@@ -10,9 +10,9 @@ import fastavro
 import kafka
 import pytest
 from confluent_kafka import TopicPartition
-from node import Refused
+from node import Refused, binary
 from schema_registry import Registry
-from support import PATIENCE_SECONDS, until
+from support import PATIENCE_SECONDS, succeed, until
 from topic_client import Topics
 
 pytestmark = pytest.mark.seconds(15)
@@ -254,6 +254,48 @@ def test_snapshots_cover_what_the_brokers_delete_and_a_gap_is_told(bare, topics)
     topics.send("in", numbers(12, 20))
     topics.expire("in", {0: 15})
     says(bare.start(), "no longer has the records from offset")
+
+
+@pytest.mark.parametrize("tasks", [1, 2])
+def test_a_sink_of_events_is_released_after_their_records_have_gone(bare, topics, tasks):
+    topics.create("in", config={"retention.ms": str(24 * HOUR)})
+    topics.create("out")
+    topics.send("in", numbers(10))
+    bare.start().sql(f"""CREATE SOURCE t (id int) WITH ({topics.options("in")}, storage = 'virtual');
+        CREATE MATERIALIZED VIEW low AS SELECT * FROM t WHERE id < 9; CREATE MATERIALIZED VIEW high AS SELECT * FROM t WHERE id > 0;
+        CREATE SINK onward FROM low WITH ({topics.options("out")}, tasks = {tasks})""")
+    arrived(topics, "out", 9)
+    topics.expire("in", {0: 7})
+    bare.sql("CREATE MATERIALIZED VIEW later AS SELECT count(*) FROM t")
+    bare.sql("ALTER SINK onward SET FROM high")
+    arrived(topics, "out", 11)
+    bare.kill()
+    bare.start()
+    topics.send("in", numbers(10, 11))
+    assert sorted(values(arrived(topics, "out", 12))[9:], key=lambda row: row["id"]) == [{"_deleted": True, "id": 0}, {"id": 9}, {"id": 10}]
+
+
+def test_a_test_restore_ends_and_names_the_records_that_have_gone(bare, topics, folder):
+    topics.create("in", config={"retention.ms": str(24 * HOUR)})
+    topics.send("in", numbers(10))
+    bare.start().sql(f"CREATE SOURCE t (id int) WITH ({topics.options('in')}, storage = 'virtual'); CREATE MATERIALIZED VIEW total AS SELECT count(*) FROM t")
+    shows(bare, "TABLE total", [10])
+    bare.command("backup", "create", folder / "backups", "--data", bare.data)
+    bare.stop()
+    topics.send("in", numbers(10, 20))
+    topics.expire("in", {0: 15})
+    assert '"t" has stopped' in succeed(binary(), "backup", "restore", folder / "backups", "--data", folder / "trial", "--test")
+
+
+def test_a_topic_is_both_copied_and_read_in_place_and_an_unused_start_is_told(bare, topics):
+    topics.create("in")
+    topics.send("in", numbers(3))
+    bare.start()
+    for storage in ("stored", "virtual"):
+        bare.sql(f"CREATE SOURCE {storage} (id int) WITH ({topics.options('in')}, storage = '{storage}')")
+        shows(bare, f"SELECT id FROM {storage} ORDER BY 1", range(3))
+    bare.sql("DROP SOURCE stored")
+    assert "not at its start" in succeed(binary(), "sql", "--url", bare.url, "-c", f"CREATE SOURCE again (id int) WITH ({topics.options('in')}, start = '0:1')")
 
 
 def test_an_alert_comes_while_half_of_the_retention_is_left(bare, topics):

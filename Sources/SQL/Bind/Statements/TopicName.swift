@@ -40,7 +40,7 @@ enum TopicName {
             + "so \"\(table.name)\" reads topic \"\(table.topic)\""
     }
 
-    /// Two Kafka clusters may have topics of one name. The second source then gets another name in the log.
+    /// Two Kafka clusters may have topics of one name, and a topic may be both copied and read in place. The second source then gets another name in the log.
     static func keepApart(_ table: inout TableSchema, after old: TableSchema?, _ catalog: Catalog) {
         guard table.connector == "kafka", table.options["kafka_topic"] == nil else { return }
         func cluster(_ own: TableSchema?) -> String? { own.flatMap { catalog.state.connected($0.options)["brokers"] } }
@@ -48,7 +48,9 @@ enum TopicName {
             table.options["kafka_topic"] = name
             table.topic = old.topic
         } else if old?.topic != table.topic, let own: String = cluster(table),
-            let other: String = cluster(catalog.entries(with: .topic(table.topic)).first?.schema), own != other
+            let first: TableSchema = catalog.entries(with: .topic(table.topic)).first?.schema,
+            let other: String = cluster(first),
+            own != other || (first.options["storage"] == "virtual") != (table.options["storage"] == "virtual")
         {
             table.options["kafka_topic"] = table.topic
             table.topic = valid("\(table.topic)@\(table.name)")
