@@ -68,6 +68,22 @@ private let brokers = ProcessInfo.processInfo.environment["KAFKA_BROKERS"]
         await consumer.close()
     }
 
+    @Test(arguments: [false, true]) func aBatchIsCommittedOnlyIfTheLogHasIt(isRecorded: Bool) async throws {
+        let topic = "sink-\(UUID().uuidString)"
+        let consumer = try KafkaConsumer(KafkaSettings(brokers: brokers ?? ""))
+        try await consumer.createTopic(topic, partitions: 1, replicas: nil, configuration: [:])
+        let target = try Self.target(topic)
+        #expect(try await target.open(nil))
+        for key: Int64 in 1...2 {
+            var batch = Self.batch(Epoch(key), [key])
+            batch.record.note = try await target.prepare(batch)
+            batch.isRecorded = Task { key == 1 || isRecorded }
+            #expect(await ((try? target.publish(batch)) != nil) == (key == 1 || isRecorded))
+        }
+        #expect(try await Self.values(consumer, topic).count == (isRecorded ? 2 : 1))
+        await consumer.close()
+    }
+
     @Test func aVirtualTopicBeginsWhereItsTableSays() async throws {
         let topic = "virtual-\(UUID().uuidString)"
         let settings = KafkaSettings(brokers: brokers ?? "")

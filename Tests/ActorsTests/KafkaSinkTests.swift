@@ -115,9 +115,12 @@ actor ModelOutput: KafkaOutput {
     func mark(of key: String, from start: Int64, to end: Int64) -> [UInt8]? { kafka.mark(of: key, start..<end) }
     func begin(_ id: String?) { producer = (id, kafka.begin(id)) }
 
-    func append(_ rows: RecordSet, in envelopes: [KafkaEnvelope], marks: RecordSet) throws(LogError) -> Int64 {
+    func append(_ rows: RecordSet, in envelopes: [KafkaEnvelope], marks: RecordSet, if isAllowed: Task<Bool, Never>?)
+        async throws(LogError) -> Int64
+    {
         guard let (id, number) = producer else { throw LogError(.closed, "no producer has begun") }
         do throws(LogError) {
+            if await isAllowed?.value == false { throw LogError(.busy, "it was given up") }
             return try kafka.append(rows, marks, id, number)
         } catch {
             producer = nil
@@ -140,7 +143,9 @@ private actor OddOutput: KafkaOutput {
     func mark(of key: String, from start: Int64, to end: Int64) -> [UInt8]? { nil }
     func begin(_ id: String?) {}
 
-    func append(_ rows: RecordSet, in envelopes: [KafkaEnvelope], marks: RecordSet) throws(LogError) -> Int64 {
+    func append(_ rows: RecordSet, in envelopes: [KafkaEnvelope], marks: RecordSet, if isAllowed: Task<Bool, Never>?)
+        throws(LogError) -> Int64
+    {
         appends += 1
         marksMax = max(marksMax, marks.count)
         guard takes else { throw LogError(.recordTooLarge, "a row is too large") }
@@ -162,7 +167,9 @@ private actor SlowOutput: KafkaOutput {
     func mark(of key: String, from start: Int64, to end: Int64) -> [UInt8]? { nil }
     func begin(_ id: String?) {}
 
-    func append(_ rows: RecordSet, in envelopes: [KafkaEnvelope], marks: RecordSet) throws(LogError) -> Int64 {
+    func append(_ rows: RecordSet, in envelopes: [KafkaEnvelope], marks: RecordSet, if isAllowed: Task<Bool, Never>?)
+        throws(LogError) -> Int64
+    {
         guard rows.bytes.count <= bytesMax else {
             failures += 1
             throw LogError(.busy, "it takes too long")

@@ -128,6 +128,7 @@ final class Mortal: SinkTarget {
     }
 
     var knowsArrival: Bool { target.knowsArrival }
+    var awaitsRecord: Bool { target.awaitsRecord }
 
     private func live() throws(ConnectorError) {
         if rng.withLock({ Int.random(in: 0..<odds, using: &$0) }) == 0 { throw ConnectorError("died", isFinal: true) }

@@ -23,8 +23,9 @@ package protocol KafkaOutput: Sendable {
 
     /// Appends rows and marks, all or nothing; where the marks end. An envelope's partition counts modulo those of the topic.
     ///
-    /// After an error nobody knows whether it has, and nothing more is appended before ``begin(_:)``.
-    func append(_ rows: RecordSet, in envelopes: [KafkaEnvelope], marks: RecordSet) async throws(LogError) -> Int64
+    /// The commit waits for `isAllowed`. After an error nobody knows whether it has, and nothing more is appended before ``begin(_:)``.
+    func append(_ rows: RecordSet, in envelopes: [KafkaEnvelope], marks: RecordSet, if isAllowed: Task<Bool, Never>?)
+        async throws(LogError) -> Int64
 }
 
 extension KafkaOutput {
@@ -176,7 +177,9 @@ actor KafkaTopicOutput: KafkaOutput {
         self.producer = producer
     }
 
-    func append(_ rows: RecordSet, in envelopes: [KafkaEnvelope], marks: RecordSet) async throws(LogError) -> Int64 {
+    func append(_ rows: RecordSet, in envelopes: [KafkaEnvelope], marks: RecordSet, if isAllowed: Task<Bool, Never>?)
+        async throws(LogError) -> Int64
+    {
         guard let producer else { throw LogError(.closed, "no producer has begun") }
         var own = KafkaAppend(topic: topic, partition: nil, records: rows)
         own.envelopes = envelopes
@@ -186,6 +189,6 @@ actor KafkaTopicOutput: KafkaOutput {
             KafkaAppend(topic: Self.marks.topic, partition: Self.marks.partition, records: marks),
         ].filter { $0.records.count > 0 }
         guard !appends.isEmpty else { return 0 }
-        return try await producer.append(appends).last?.end ?? 0
+        return try await producer.append(appends, if: isAllowed).last?.end ?? 0
     }
 }

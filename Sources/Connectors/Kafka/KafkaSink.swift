@@ -70,6 +70,7 @@ package actor KafkaSink: SinkTarget {
     }
 
     package nonisolated var knowsArrival: Bool { isExact }
+    package nonisolated var awaitsRecord: Bool { isExact }
 
     package func notes() async -> [String] { await output.notes() }
 
@@ -138,6 +139,8 @@ package actor KafkaSink: SinkTarget {
 
     package func publish(_ batch: SinkBatch) async throws(ConnectorError) {
         guard let producer else { throw ConnectorError("Kafka: a batch was not prepared") }
+        // Nobody could end the transaction of a producer that the log does not know.
+        if !hasMarks, await batch.isRecorded?.value == false { throw ConnectorError("Kafka: the log lacks the batch") }
         let kept: KeptText =
             kept?.ifValid(for: batch)
             ?? KeptText(
@@ -171,7 +174,7 @@ package actor KafkaSink: SinkTarget {
                 marks.append(key: Array(producer.utf8), value: Array(mark.text.utf8))
             }
             do throws(LogError) {
-                let end = try await output.append(rows, in: envelopes.all, marks: marks)
+                let end = try await output.append(rows, in: envelopes.all, marks: marks, if: batch.isRecorded)
                 if isExact { (marksEnd, former, hasMarks) = (end, [], true) }
                 transactionBytes = min(transactionBytes + transactionBytesMax / 64, transactionBytesMax)
             } catch {

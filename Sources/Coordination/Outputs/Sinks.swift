@@ -357,13 +357,17 @@ private struct CommittedChanges: SinkFeed {
     /// Rings at each commit.
     let bell: Doorbell
 
-    @NodeActor func newest() throws(ConnectorError) -> SinkPoint {
+    @NodeActor private func checkInput() throws(ConnectorError) {
         let epochs = generation.progress
         guard epochs.activeSince[sink] == since else {
             throw ConnectorError("its input is built again", isFinal: true)
         }
         // Missing rows must not look like deleted ones.
         if let reason = epochs.lostReason(sink, control.state) { throw ConnectorError(reason) }
+    }
+
+    @NodeActor func newest() throws(ConnectorError) -> SinkPoint {
+        try checkInput()
         let committed = due ?? EpochDriver.Committed()
         let frontier: Frontier =
             committed.frontier.part(of: topics)
@@ -407,7 +411,7 @@ private struct CommittedChanges: SinkFeed {
             throw ConnectorError(error.message)
         }
         // The input may have been built again meanwhile.
-        _ = try newest()
+        try checkInput()
         return (point, changes)
     }
 
@@ -418,12 +422,12 @@ private struct CommittedChanges: SinkFeed {
         served.pin(point.epoch)
         defer { served.release(point.epoch) }
         let count: Int64 = try await take(point)
-        _ = try newest()
+        try checkInput()
         return (point, count)
     }
 
     @NodeActor func laterChanges(after epoch: Epoch) async throws(ConnectorError) -> [Delta] {
-        _ = try newest()
+        try checkInput()
         let end: Epoch = generation.progress.committed.epoch
         served.pin(end)
         defer { served.release(end) }

@@ -86,6 +86,26 @@ package final class KafkaProducer: Sendable {
         try await append(appends, following: nil)
     }
 
+    /// The same, but the transaction is committed only once `isAllowed` gives true.
+    package func append(_ appends: [KafkaAppend], if isAllowed: Task<Bool, Never>?) async throws(LogError)
+        -> [KafkaPlaces]
+    {
+        guard let isAllowed else { return try await append(appends) }
+        let decided = Semaphore()
+        let refusal = KafkaResult()
+        Task {
+            if await !isAllowed.value {
+                refusal.value.withLock { $0 = .failure(LogError(.busy, "Kafka: the log lacks the batch")) }
+            }
+            decided.signal()
+        }
+        return try await append(appends) { _ throws(LogError) in
+            decided.wait()
+            _ = try refusal.value.withLock { $0 }?.get()
+            return []
+        }
+    }
+
     func append(
         _ appends: [KafkaAppend], following: (@Sendable ([KafkaPlaces]) throws(LogError) -> [KafkaAppend])?
     ) async throws(LogError) -> [KafkaPlaces] {

@@ -21,6 +21,9 @@ package protocol SinkTarget: Sendable {
     /// ``SinkRecord/part``, and only that goes out.
     func publish(_ batch: SinkBatch) async throws(ConnectorError)
 
+    /// Whether ``publish(_:)`` may begin while the log records the batch. See ``SinkBatch/isRecorded``.
+    var awaitsRecord: Bool { get }
+
     /// Whether ``open(_:)`` can find out that a batch has arrived. If not, the log notes it. After that the workers may
     /// forget the batch's rows, one after the other, so a snapshot may have only some of them.
     var knowsArrival: Bool { get }
@@ -35,6 +38,7 @@ package protocol SinkTarget: Sendable {
 extension SinkTarget {
     package var knowsArrival: Bool { true }
     package var hasSchema: Bool { false }
+    package var awaitsRecord: Bool { false }
     package func notes() -> [String] { [] }
 }
 
@@ -137,6 +141,8 @@ package struct SinkRecord: Sendable, Hashable {
 package struct SinkBatch: Sendable {
     package var record: SinkRecord
     package var changes: [Delta]
+    /// nil if the log has the record. Otherwise nothing of the batch may become visible before this gives true.
+    package var isRecorded: Task<Bool, Never>?
 
     package init(record: SinkRecord, changes: [Delta]) {
         self.record = record

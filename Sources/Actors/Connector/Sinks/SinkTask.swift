@@ -47,6 +47,8 @@ package actor SinkTask {
     /// Of the batch that is on its way.
     private var changes: [Delta] = []
     private var isNetted: Bool = false
+    /// The outcome of the next step `publish`, if that has run beside `record`.
+    private var published: Result<Void, ConnectorError>?
     /// The sink with that batch's columns.
     private var shaped: SinkDefinition
     /// Whether its rows have stayed on their nodes.
@@ -157,9 +159,15 @@ package actor SinkTask {
                 try await log.append(record, withholding: undone, sending: resent)
             }
             (undone, resent) = ([], [])
+        case .record(let record) where target.awaitsRecord && record.note != SinkRecord.arrived && published == nil:
+            try await recordAndPublish(record)
         case .record(let record): try await logging { () async throws(LogError) in try await log.append(record) }
         case .publish(let record):
-            try await target.publish(SinkBatch(record: record, changes: changes))
+            if let outcome = published.take() {
+                try outcome.get()
+            } else {
+                try await target.publish(SinkBatch(record: record, changes: changes))
+            }
             // The columns may have changed since it was opened.
             notes = await target.notes()
         case .examine(let record): return .examined(hasChanged: try await hasRefusedRowChanged(since: record.to.epoch))
@@ -175,6 +183,23 @@ package actor SinkTask {
         case .end: break
         }
         return .done
+    }
+
+    private func recordAndPublish(_ record: SinkRecord) async throws(ConnectorError) {
+        let recording = Task<ConnectorError?, Never> {
+            do throws(ConnectorError) {
+                try await logging { () async throws(LogError) in try await log.append(record) }
+                return nil
+            } catch {
+                return error
+            }
+        }
+        var batch = SinkBatch(record: record, changes: changes)
+        batch.isRecorded = Task { await recording.value == nil }
+        do throws(ConnectorError) { published = .success(try await target.publish(batch)) } catch {
+            published = .failure(error)
+        }
+        if let failure: ConnectorError = await recording.value { throw failure }
     }
 
     private func take(after epoch: Epoch, upTo end: SinkPoint?, nets: Bool) async throws(ConnectorError)

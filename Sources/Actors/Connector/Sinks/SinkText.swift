@@ -146,15 +146,16 @@ package struct SinkText {
         // Tables take a line of empty fields for a row only if the file begins with one.
         let leadsWithNulls: Bool = !ranks.isEmpty && !isMessages && sink.options["format"] == "csv"
         // Places that follow each other are mostly of one delta.
-        var last: (delta: Int32, key: [Column], value: [Column]) = (-1, [], [])
+        var last: (delta: Int32, key: [Column], value: [Column], weights: Column?) = (-1, [], [], nil)
+        rows.entries.reserveCapacity(starts[slice + 1] - starts[slice])
         for index in starts[slice]..<starts[slice + 1] {
             let place = places[index]
-            let delta = changes[Int(place.delta)]
             if last.delta != place.delta {
-                last = (place.delta, key.map { delta.columns[$0] }, written.map { delta.columns[$0] })
+                let delta: Delta = changes[Int(place.delta)]
+                last = (place.delta, key.map { delta.columns[$0] }, written.map { delta.columns[$0] }, delta.weights)
             }
             let row = Int(place.row)
-            let weight = delta.weight(at: row)
+            let weight: Int64 = last.weights?.withValues(as: Int64.self) { $0[row] } ?? 1
             let start = rows.bytes.count
             var hasKey: Bool = !key.isEmpty
             if hasKey, let keyFormat {
@@ -168,7 +169,7 @@ package struct SinkText {
             if weight > 0 || !hasTombstones {
                 writer.append(last.value, row: row, isRemoved: weight < 0, to: &rows.bytes)
             }
-            rows.bytes.append(contentsOf: rowEnd)
+            if !isMessages { rows.bytes.append(contentsOf: rowEnd) }
             rows.entries.append(
                 SinkRows.Entry(
                     start: start, text: text, end: rows.bytes.count, isRemoved: weight < 0,

@@ -16,6 +16,7 @@ struct ExactSink: SinkTarget {
     let target: any SinkTarget
 
     var knowsArrival: Bool { target.knowsArrival }
+    var awaitsRecord: Bool { target.awaitsRecord }
 
     func notes() async -> [String] { await target.notes() }
     func open(_ last: SinkRecord?) async throws(ConnectorError) -> Bool { try await target.open(last) }

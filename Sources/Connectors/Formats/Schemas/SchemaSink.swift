@@ -148,6 +148,7 @@ struct SchemaSink: SinkTarget {
     }
 
     var knowsArrival: Bool { target.knowsArrival }
+    var awaitsRecord: Bool { target.awaitsRecord }
 
     func notes() async -> [String] {
         let schema: String? = bound.schemas.withLock { $0?.value.layout.schema.text }

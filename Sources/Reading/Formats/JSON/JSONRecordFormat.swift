@@ -90,7 +90,8 @@ final class JSONReader: RecordReader {
 }
 
 private final class JSONWriter: RowWriter {
-    private let names: [String]
+    /// What comes before each value, such as `,"total":`.
+    private let heads: [[UInt8]]
     private let mark: [UInt8]
     private let markColumn: Int?
 
@@ -98,14 +99,23 @@ private final class JSONWriter: RowWriter {
     private static let endOfKept: [UInt8] = Array(",\"\(TombstoneMark.otherName)\":false}".utf8)
 
     init(_ output: FormatOutput) {
-        names = output.columns.map(\.name)
+        heads = output.columns.enumerated().map { place, column in
+            var head: [UInt8] = place == 0 ? [] : [UInt8(ascii: ",")]
+            Array(column.name.utf8).withUnsafeBufferPointer { JSONFormat.appendString($0, to: &head) }
+            return head + [UInt8(ascii: ":")]
+        }
         markColumn = output.markColumn
-        mark = Array(("\"\(TombstoneMark.name)\":true" + (names.isEmpty ? "" : ",")).utf8)
+        mark = Array(("\"\(TombstoneMark.name)\":true" + (heads.isEmpty ? "" : ",")).utf8)
     }
 
     func append(_ columns: [Column], row: Int, isRemoved: Bool, to bytes: inout [UInt8]) {
         let start = bytes.count
-        JSONFormat.appendRow(names, columns, row: row, to: &bytes)
+        bytes.append(UInt8(ascii: "{"))
+        for place in columns.indices {
+            bytes += heads[place]
+            JSONFormat.append(columns[place], row: row, to: &bytes)
+        }
+        bytes.append(UInt8(ascii: "}"))
         guard let markColumn else {
             if isRemoved { bytes.insert(contentsOf: mark, at: start + 1) }
             return
