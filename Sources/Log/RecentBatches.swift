@@ -37,9 +37,23 @@ package final class RecentBatches: Sendable {
         var sweptAt: Int64 = 0
 
         mutating func remove(_ start: Start) { bytes -= entries.removeValue(forKey: start)?.bytes ?? 0 }
+
+        /// Where the batch begins that has this offset. The earlier ones were read from the log, so they go.
+        mutating func start(around offset: Int64, in partition: TopicPartition) -> Int64 {
+            guard entries[Start(partition: partition, offset: offset)] == nil else { return offset }
+            var found: Int64 = offset
+            for (start, entry) in entries.filter({ $0.key.offset < offset && $0.key.partition == partition }) {
+                if start.offset + Int64(entry.records.count) > offset { found = start.offset } else { remove(start) }
+            }
+            return found
+        }
     }
 
     private let state = Mutex(State())
+    /// Whether a read of the log may end within a batch.
+    private let cutsBatches: Bool
+
+    init(cutsBatches: Bool = false) { self.cutsBatches = cutsBatches }
 
     /// How many batches it has ever got.
     package var addedCount: Int { state.withLock { $0.addedCount } }
@@ -84,6 +98,7 @@ package final class RecentBatches: Sendable {
     {
         state.withLock { state in
             var batches: [RecordBatch] = []
+            let offset: Int64 = cutsBatches ? state.start(around: offset, in: partition) : offset
             let bytesBefore = state.bytes
             while bytesBefore - state.bytes < bytesMax {
                 let start = Start(partition: partition, offset: batches.last?.end ?? offset)

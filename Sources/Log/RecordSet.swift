@@ -49,6 +49,8 @@ package struct RecordSet: Sendable, Equatable {
         lengths.append(Lengths(key: key.map { Int32($0.count) } ?? -1, value: value.map { Int32($0.count) } ?? -1))
     }
 
+    package mutating func reserve(bytes count: Int) { bytes.reserveCapacity(count) }
+
     package mutating func append(key: [UInt8]? = nil, value: [UInt8]?) {
         if let key { bytes.append(contentsOf: key) }
         if let value { bytes.append(contentsOf: value) }

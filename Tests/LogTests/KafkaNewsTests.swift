@@ -46,6 +46,18 @@ import Testing
         #expect(driver.commit(3) == nil)
     }
 
+    @Test(arguments: [(5, false), (6, true), (7, false)]) func aReadShowsWhetherThereAreMarkers(
+        next: Int, hasMarkers: Bool
+    ) {
+        var driver = Driver(hasMarkers: false)
+        _ = driver.commit(0)
+        _ = driver.commit(Int64(next))
+        driver.news.note(
+            [RecordBatch(firstOffset: Int64(next), appendTime: 0, records: RecordSet())], of: TopicPartition("t", 0),
+            from: 5)
+        #expect(driver.news.hasMarkers == hasMarkers)
+    }
+
     @Test func theLastMarkerCountsAfterAMoment() {
         var driver = Driver()
         #expect(driver.commit(0) == [5])

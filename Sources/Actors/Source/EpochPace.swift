@@ -9,10 +9,13 @@ package final class EpochPace: Sendable {
 
     package init(delayMax: Duration = .zero) { self.delayMax = delayMax }
 
+    /// Between the batches of a source in Kafka.
+    package var batchInterval: Duration { delayMax / 2 }
+
     /// For sources in Kafka: lets records gather after a batch that began at this time. Each batch costs the brokers a transaction or two, which
     /// no epoch measures.
     package func gather(since began: ContinuousClock.Instant) async {
-        let rest: Duration = began + delayMax / 2 - .now
+        let rest: Duration = began + batchInterval - .now
         if rest > .zero { await Doorbell().wait(atMost: rest) }
     }
 

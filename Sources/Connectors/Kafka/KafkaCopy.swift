@@ -69,12 +69,14 @@ final class KafkaCopy {
         var tombstones: KafkaTombstones? = try await KafkaTombstones(of: schema, asker)
         var written: KafkaPosition = position
         let group = KafkaGroup(of: schema)
+        var hadRecords: Bool = false
         while !Task.isCancelled {
             let began: ContinuousClock.Instant = .now
             let looks: Bool = began >= nextLook
             let batches: [Batch] = looks ? try await look(&tombstones) : try await read()
             let hasBacklog: Bool = !behind.isEmpty
             let hasRecords: Bool = markIdlePartitions() || !batches.isEmpty
+            if !looks { paceFetches(isSteady: exchange(&hadRecords, with: hasRecords) && hasRecords) }
             position.move(to: cursors, before: merge)
             // Where a table begins is settled before its first record comes. And the end of a transaction is no record: once it is
             // deleted, it must not look like one that was missed.
@@ -106,6 +108,13 @@ final class KafkaCopy {
     }
 
     // MARK: Records
+
+    /// In a steady stream, each request of a producer would cause a fetch.
+    private func paceFetches(isSteady: Bool) {
+        let wait: Duration = min(writer.pace.batchInterval / 4, KafkaConsumer.idleWait)
+        let gathers: Bool = isSteady && wait >= .milliseconds(5)
+        consumer.fetch(within: gathers ? wait : KafkaConsumer.idleWait, gather: gathers)
+    }
 
     /// What has come, without waiting.
     private func read() async throws(ConnectorError) -> [Batch] {

@@ -99,9 +99,11 @@ package actor KafkaTopicEnds {
         do throws(LogError) {
             if listener == nil {
                 listener = try KafkaConsumer(
-                    try await source.access.settings(), wait: .milliseconds(200), aheadBytes: 16 << 10)
+                    try await source.access.settings(), aheadBytes: 16 << 10)
             }
             guard let listener else { return }
+            // New cursors wait for the fetch that is under way.
+            listener.fetch(within: cursors.isEmpty ? .milliseconds(100) : KafkaConsumer.idleWait, gather: false)
             for (partition, place) in position.places.enumerated().dropFirst(cursors.count) {
                 cursors.append(try await listener.cursor(topic, partition, from: place.next))
             }

@@ -16,6 +16,7 @@ package final class KafkaConsumer: Sendable {
     /// Further threads, for calls that may overtake others.
     private let sideCalls: [LogThread<@Sendable () -> Void>]
     let arrival = KafkaBell()
+    private let fetching = Mutex<(wait: Duration, gathers: Bool)?>(nil)
     private let nextSide = Atomic<Int>(0)
     private let bells = Mutex<(bells: [ObjectIdentifier: KafkaBell], isClosed: Bool)>(([:], false))
 
@@ -27,6 +28,10 @@ package final class KafkaConsumer: Sendable {
     package static let aheadBytes = 2 << 20
     /// How many bytes of a partition one request asks for. So many may come on top of those that were read ahead.
     static let requestBytes = 1 << 20
+    /// A fetch that gathers records is answered once it has so many bytes.
+    private static let gatheredBytes: Int = 48 << 10
+    /// How long a fetch waits for its first record, unless the caller says otherwise.
+    package static let idleWait: Duration = .milliseconds(500)
 
     /// - Parameters:
     ///   - wait: how long a broker holds back an answer while there is nothing new. The end of a partition is reported
@@ -35,7 +40,7 @@ package final class KafkaConsumer: Sendable {
     ///   - aheadBytes: how many bytes each cursor reads ahead.
     ///   - sideThreads: how many calls may be under way beside those that keep their order.
     package init(
-        _ settings: KafkaSettings, wait: Duration = .milliseconds(500), seesOpen: Bool = false,
+        _ settings: KafkaSettings, wait: Duration = KafkaConsumer.idleWait, seesOpen: Bool = false,
         aheadBytes: Int = KafkaConsumer.aheadBytes, sideThreads: Int = 0
     ) throws(LogError) {
         let configuration = try settings.configuration(
@@ -61,6 +66,22 @@ package final class KafkaConsumer: Sendable {
 
     private static func callThread() -> LogThread<@Sendable () -> Void> {
         LogThread(name: "kafka-calls", jobsMax: callsMax) { jobs in for job in jobs { job() } }
+    }
+
+    /// Sets how long brokers hold the next fetches back. Unless they `gather` records for so long, they answer at the first one.
+    ///
+    /// librdkafka has no call for this, but reads both numbers for each fetch. See docs/decisions/0107-topic-to-topic.md.
+    package func fetch(within wait: Duration, gather: Bool) {
+        fetching.withLock { last in
+            guard last?.wait != wait || last?.gathers != gather else { return }
+            last = (wait, gather)
+            let numbers: [String: Int] = [
+                "fetch.wait.max.ms": Int(wait / .milliseconds(1)), "fetch.min.bytes": gather ? Self.gatheredBytes : 1,
+            ]
+            for (name, number) in numbers where settings.properties[name] == nil {
+                rd_kafka_conf_set(rd_kafka_conf(client.pointer), name, "\(number)", nil, 0)
+            }
+        }
     }
 
     /// Waits until one of its cursors may have news. Only one task may wait.

@@ -254,6 +254,9 @@ extension KafkaCursor {
         bytesMax: Int, atMost limit: Duration = .seconds(1), withHeaders: Bool = false
     ) async throws(LogError) -> KafkaRecords {
         var found = KafkaRecords()
+        if case let waiting:Int = queue.map(rd_kafka_queue_length) ?? 0, waiting > 1 {
+            found.records.reserve(bytes: min(bytesMax, waiting * recordBytes) / 8 * 9)
+        }
         _ = try await take(bytesMax: bytesMax, atMost: limit) { message in
             found.append(message, withHeaders: withHeaders)
         }

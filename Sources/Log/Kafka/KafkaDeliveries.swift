@@ -51,12 +51,12 @@ package struct KafkaPlaces: Sendable, Equatable {
 // SAFETY: librdkafka calls back only within `rd_kafka_flush` and `rd_kafka_poll`, on the producer's one thread.
 final class KafkaDeliveries: @unchecked Sendable {
     /// Indexed by the number of the append.
-    private(set) var places: [KafkaPlaces] = []
+    @exclusivity(unchecked) private(set) var places: [KafkaPlaces] = []
     private(set) var failures: [Int: rd_kafka_resp_err_t] = [:]
     /// Whether a failed record may have been written anyway.
     private(set) var isIndefinite = false
     /// How many records of each append have no report yet.
-    private var missing: [Int] = []
+    @exclusivity(unchecked) private var missing: [Int] = []
 
     func begin(_ appends: [KafkaAppend]) {
         places = Array(repeating: KafkaPlaces(), count: appends.count)

@@ -33,7 +33,7 @@ package final class KafkaLog: EventLog {
     /// The same for the records of sinks' batches.
     let batches: KafkaPlainProducer
     let news = Mutex(KafkaNews())
-    let recent = RecentBatches()
+    let recent = RecentBatches(cutsBatches: true)
     let controlChanges = Atomic<Int64>(0)
     private let known = Mutex(Known())
     let register = Mutex(KafkaRegister())
@@ -331,11 +331,7 @@ package final class KafkaLog: EventLog {
         let reader = BatchReader(from: offset, hasVoid: QuickRecord.canBe(in: partition))
         let position = try await readers.read(kafka(partition), from: offset, bytesMax: bytesMax) { reader.append($0) }
         let batches: [RecordBatch] = reader.end(at: position)
-        if batches.last?.records.count == 0, known.withLock({ $0.committed[partition]?.end }) == position - 1,
-            Self.isInput(partition)
-        {
-            news.withLock { $0.hasMarkers = true }
-        }
+        news.withLock { $0.note(batches, of: partition, from: offset) }
         return batches
     }
 

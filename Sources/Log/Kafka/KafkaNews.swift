@@ -6,13 +6,16 @@ package struct KafkaNews {
     private struct Commit {
         let producer: String
         let end: Int64
-        let time: ContinuousClock.Instant
+        /// Until then, the next commit is expected.
+        let expiry: ContinuousClock.Instant
     }
 
     package private(set) var ends: [TopicPartition: Int64] = [:]
     /// Whether the brokers were seen to end transactions with a marker, which takes an offset. Not every kind of broker does.
     package var hasMarkers: Bool = false
     private var commits: [TopicPartition: Commit] = [:]
+    /// Where the first commits have ended.
+    private var firstEnds: [TopicPartition: Int64] = [:]
     /// The ends that have moved since the last mark. nil until a mark is given out.
     private var moved: [TopicPartition: Int64]?
     /// It grows with each doubt and each mark.
@@ -20,6 +23,8 @@ package struct KafkaNews {
 
     /// The brokers confirm a commit before its partitions show it, and the next one often follows within this time.
     package static let freshTime: Duration = .milliseconds(250)
+    /// Transactions with so many records follow each other more slowly.
+    private static let backlogRecordsMin: Int64 = 5_000
 
     package init() {}
 
@@ -28,7 +33,16 @@ package struct KafkaNews {
     package mutating func forget(_ topic: String) {
         ends = ends.filter { $0.key.topic != topic }
         commits = commits.filter { $0.key.topic != topic }
+        firstEnds = firstEnds.filter { $0.key.topic != topic }
         doubt()
+    }
+
+    /// Takes what a read has found from an offset on. A gap right behind a commit shows that there are markers.
+    package mutating func note(_ batches: [RecordBatch], of partition: TopicPartition, from offset: Int64) {
+        guard !hasMarkers else { return }
+        hasMarkers = zip([offset] + batches.map(\.end), batches).contains { end, next in
+            next.firstOffset == end + 1 && (end == firstEnds[partition] || end == commits[partition]?.end)
+        }
     }
 
     /// Takes an end that cuts no append, from the brokers or from an epoch.
@@ -41,7 +55,7 @@ package struct KafkaNews {
     /// An end from the brokers, without the marker of a recent commit. That alone is not worth an epoch.
     package func withoutMarker(_ end: Int64, of partition: TopicPartition, now: ContinuousClock.Instant) -> Int64 {
         guard hasMarkers, let last: Commit = commits[partition], end == last.end + 1, ends[partition] == last.end,
-            now < last.time + Self.freshTime
+            now < last.expiry
         else { return end }
         return last.end
     }
@@ -64,7 +78,10 @@ package struct KafkaNews {
             follows = follows && (end == run.offset || isBehindMarker && end == run.offset - 1)
             reached[partition] = run.end
         }
-        for (partition, end) in reached { commits[partition] = Commit(producer: producer, end: end, time: now) }
+        let isBacklog: Bool = runs.reduce(0) { $0 + $1.run.count } >= Self.backlogRecordsMin
+        let expiry: ContinuousClock.Instant = now + Self.freshTime * (isBacklog ? 4 : 1)
+        if !hasMarkers { firstEnds.merge(reached) { first, _ in first } }
+        for (partition, end) in reached { commits[partition] = Commit(producer: producer, end: end, expiry: expiry) }
         guard follows else {
             doubt()
             return markers

@@ -28,6 +28,8 @@ final class KafkaReaders: Sendable {
     private let cursorsMax: Int
     /// How long a read waits for records that are known to exist.
     private let patience: Duration
+    /// Whether brokers gather the records for cursors that keep on reading.
+    private let gathers: Bool
 
     /// How many readers of one partition may run at a time. Further ones wait.
     private static let consumersMax = 4
@@ -40,7 +42,8 @@ final class KafkaReaders: Sendable {
     private static let wait: Duration = .milliseconds(20)
 
     /// - Parameter aheadBytes: how many bytes all cursors together may read ahead.
-    init(_ settings: KafkaSettings, aheadBytes: Int, patience: Duration = .seconds(5)) {
+    init(_ settings: KafkaSettings, aheadBytes: Int, patience: Duration = .seconds(5), gathers: Bool = false) {
+        self.gathers = gathers
         self.settings = settings
         self.patience = patience
         cursorsMax = max(1, aheadBytes / (KafkaConsumer.aheadBytes + KafkaConsumer.requestBytes))
@@ -115,6 +118,7 @@ final class KafkaReaders: Sendable {
                 release(number, isBroken: true)
             case .begin(let number, let consumer, let old):
                 do throws(LogError) {
+                    if gathers { consumer.fetch(within: Self.wait, gather: false) }
                     if let old { await consumer.end(old) }
                     let cursor = try await consumer.cursor(partition.topic, partition.partition, from: offset)
                     state.withLock { $0.places[number]?.cursor = cursor }
@@ -146,6 +150,7 @@ final class KafkaReaders: Sendable {
                 let cursor = place.cursor
             {
                 state.places[number]?.isBusy = true
+                if gathers { state.consumers[place.consumer].fetch(within: Self.wait, gather: true) }
                 return .use(Loan(number: number, cursor: cursor))
             }
             if state.places.count >= cursorsMax,

@@ -21,7 +21,7 @@ package final class KafkaTopicReader: Sendable {
         _ settings: KafkaSettings, topic: String, aheadBytes: Int, patience: Duration = .seconds(5)
     ) {
         self.topic = topic
-        readers = KafkaReaders(settings, aheadBytes: aheadBytes, patience: patience)
+        readers = KafkaReaders(settings, aheadBytes: aheadBytes, patience: patience, gathers: true)
         let idle = WeakReaders(readers)
         startThread("kafka-idle") {
             while let readers = idle.readers, !readers.isClosed {

@@ -26,7 +26,7 @@ final class KafkaWatch: @unchecked Sendable {
     /// After this many failed looks, it stops waiting.
     private static let failuresMax = 20
     /// How long to listen while it waits for nothing.
-    private static let idle = Duration.milliseconds(200)
+    private static let idle = Duration.milliseconds(250)
 
     init(_ log: KafkaLog) {
         self.log = log
