@@ -15,6 +15,8 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[3]
 EXAMPLES = ROOT / "examples/plugins"
 BUILT = ROOT / ".build-plugins"
+# The first tier has no time to optimise them.
+CONFIGURATION = "debug" if os.environ.get("TEST_TIER") == "1" else "release"
 
 
 def others() -> list[Path]:
@@ -51,10 +53,10 @@ def build(target: Path) -> None:
             shutil.copytree(source, package / "Sources" / source.name)
         manifest = package / "Package.swift"
         manifest.write_text(manifest.read_text().replace("let names = [", "let names = [" + "".join(f'"{source.name}", ' for source in others())))
-        swift("build", "-c", "release", "-debug-info-format", "none", cwd=package, DATAPRISM_KIT=repository(Path(temporary)))
+        swift("build", "-c", CONFIGURATION, "--disable-index-store", "-debug-info-format", "none", cwd=package, DATAPRISM_KIT=repository(Path(temporary)))
         draft = BUILT / "draft"
         draft.mkdir()
-        for library in (package / ".build/release").glob("*.so"):
+        for library in (package / ".build" / CONFIGURATION).glob("*.so"):
             shutil.copy(library, draft)
         draft.rename(target)
 
@@ -63,7 +65,7 @@ def built() -> Path:
     """The folder with all libraries."""
     places = [ROOT / "Sources/DataprismKit", ROOT / "Sources/CPlugin", EXAMPLES / "Sources", *others()]
     files = [ROOT / "Package.swift", EXAMPLES / "Package.swift"] + sorted(file for place in places for file in place.rglob("*") if file.is_file())
-    target = BUILT / hashlib.sha256(b"".join(file.name.encode() + file.read_bytes() for file in files)).hexdigest()[:16]
+    target = BUILT / hashlib.sha256(CONFIGURATION.encode().join(file.name.encode() + file.read_bytes() for file in files)).hexdigest()[:16]
     BUILT.mkdir(exist_ok=True)
     with open(BUILT / "lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
