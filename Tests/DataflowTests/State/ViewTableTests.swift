@@ -35,6 +35,24 @@ import Testing
         }
     }
 
+    @Test func smallChangesAreReadRightAfterOthersWereForgottenUnread() {
+        let types: [DataType] = [.bigint, .text, .double]
+        let table = ViewTable(types: types, key: [1, 0])
+        var changes = Changes(types, isAppendOnly: false, seed: 1)
+        var versions: [Bag] = [Bag()]
+        for epoch in 1...200 {
+            let input = changes.epoch(3)
+            table.apply(Values.delta(input.map(\.row), types, weights: input.map(\.weight)), epoch: Int64(epoch))
+            versions.append(changes.current)
+            table.forget(before: Int64(epoch - 3))
+            for old in epoch - 3...epoch where epoch % 10 == 0 {
+                var rows = Bag()
+                rows.add(table.rows(asOf: Int64(old)))
+                #expect(rows == versions[old], "epoch \(old) at \(epoch)")
+            }
+        }
+    }
+
     @Test func theBytesOfHistoryGoWhenForgotten() {
         let table = ViewTable(types: [.text], key: [0])
         let empty = table.byteCount
