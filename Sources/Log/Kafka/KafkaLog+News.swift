@@ -18,12 +18,21 @@ extension KafkaLog {
     }
 
     package func note(ends: [TopicPartition: Int64]) {
-        news.withLock { news in
+        let isFollower: Bool = news.withLock { news in
+            news.hasSeenEpoch = true
             // Only the names of virtual topics have this sign.
             for (partition, end) in ends where !partition.topic.utf8.contains(UInt8(ascii: "@")) {
                 news.learn(end, of: partition)
             }
+            return news.isFollower
         }
+        if isFollower { tail.watchers.yield() }
+    }
+
+    /// Of the appends that others have reported, those whose commits must be asked for. A follower hears of a source's from the next epoch.
+    func awaited(among appended: [TopicPartition: Int64]) -> [TopicPartition: Int64] {
+        guard news.withLock({ $0.isFollower }) else { return appended }
+        return appended.filter { !Self.isInput($0.key) && !$0.key.topic.hasPrefix(Self.ownPrefix + "position.") }
     }
 
     /// The ends that partitions are known to have reached. The brokers may not show them yet.

@@ -133,7 +133,7 @@ package final class KafkaLog: EventLog {
             self?.forgetCreated()
             readers.stopIdle()
             var named: [TopicPartition: Int64] = [:]
-            for (partition, end) in appended {
+            for (partition, end) in self?.awaited(among: appended) ?? [:] {
                 named[TopicPartition(prefix + partition.topic, partition.partition)] = end
             }
             return watch.look(named)

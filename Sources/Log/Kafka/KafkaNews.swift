@@ -13,6 +13,7 @@ package struct KafkaNews {
     package private(set) var ends: [TopicPartition: Int64] = [:]
     /// Whether the brokers were seen to end transactions with a marker, which takes an offset. Not every kind of broker does.
     package var hasMarkers: Bool = false
+    var hasSeenEpoch: Bool = false
     private var commits: [TopicPartition: Commit] = [:]
     /// Where the first commits have ended.
     private var firstEnds: [TopicPartition: Int64] = [:]
@@ -27,6 +28,9 @@ package struct KafkaNews {
     private static let backlogRecordsMin: Int64 = 5_000
 
     package init() {}
+
+    /// Whether another node drives the epochs, and so finds the ends of tables.
+    var isFollower: Bool { hasSeenEpoch && moved == nil }
 
     package mutating func doubt() { version += 1 }
 
