@@ -11,6 +11,7 @@ extension Catalog {
         }
         let added: [Constraint] = operations.compactMap { if case .addConstraint(_, let new) = $0 { new } else { nil } }
         return operations.resyncNotice ?? added.notice
+            ?? operations.deployments.last { $0.relation.kind == .sink }?.notice
     }
 
     /// A release is switched or rolled back as a whole, so it needs both versions of all that it changes.

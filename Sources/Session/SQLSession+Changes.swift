@@ -22,6 +22,7 @@ extension SQLSession {
                     try await platform.change([.drop(ids)], after: version)
                     return [result(ofDropping: ids, catalog)]
                 case .change(let operations, let tag):
+                    try checkNewInput(operations, catalog)
                     let troubles: [String] = try await platform.change(operations, after: version)
                     return [
                         StatementResult(
@@ -42,6 +43,19 @@ extension SQLSession {
         }
         throw SessionError(
             CoordinationError(.conflict, "other changes came first \(Self.conflictsMax) times in a row; try again"))
+    }
+
+    /// Refuses a sink's new input if it lacks old rows only because their records were deleted.
+    func checkNewInput(_ operations: [CatalogOperation], _ catalog: Catalog) throws(SessionError) {
+        guard !settings.acceptsLoss, operations.count == 2, let new: Relation = operations.deployments.last?.relation,
+            new.kind == .sink,
+            let old: Relation = catalog[named: new.name], catalog.readsDeletedRecords(new),
+            !catalog.readsDeletedRecords(old)
+        else { return }
+        throw SessionError(
+            .statement, .objectNotInPrerequisiteState,
+            "the new input of sink \"\(new.name)\" lacks records that were deleted, so the sink would remove their rows from its target",
+            hint: "Let it read a materialized view that has them, or first SET accept_loss = on.")
     }
 
     /// Names each relation once, however many of its versions are dropped.

@@ -61,6 +61,7 @@ extension SQLSession {
             return StatementResult(deployment.relation.creation, notice: catalog.notice(of: deployment))
         case .drop(let ids): return result(ofDropping: ids, catalog)
         case .change(let operations, let tag):
+            try checkNewInput(operations, catalog)
             if tag != "ALTER INDEX" { try await validate(operations, in: open) }
             if temporary.split(operations).others.isEmpty { return StatementResult(.session(tag)) }
             let after: Catalog = open.work.catalog ?? catalog

@@ -45,7 +45,8 @@ extension ControlState {
         guard let inputs = sink.history?.inputs, let input = inputs.last, seeds(of: input) == nil,
             // Its last batch may be of an earlier input, and no snapshot of this one shows that.
             let table = cutTable(neededBy: input.nodes, catalog)
-                ?? (!inputs.dropLast().allSatisfy(hasAllRecords) ? catalog.ordered.map(\.id).first(where: isCut) : nil)
+                ?? (!inputs.dropLast().allSatisfy(hasAllRecords)
+                    ? (tables(under: sink.id).map(\.id) + catalog.ordered.map(\.id)).first(where: isCut) : nil)
         else { return nil }
         return
             "sink \"\(sink.name)\" cannot take back what it has written, because the first records of \"\(catalog.name(of: table))\" were deleted and it takes its rows from no materialized view; create another sink"

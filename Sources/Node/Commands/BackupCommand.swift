@@ -225,7 +225,7 @@ struct BackupCommand: AsyncParsableCommand {
                 }
                 let status: PipelineStatus = await $0.coordinator.status()
                 for (name, failure) in status.sources.compactMapValues(\.failure).sorted(by: <) {
-                    complain("warning: \"\(name)\" has stopped, so its views are not up to date: \(failure)")
+                    complain("warning: \"\(name)\" has stopped, so its views are stale or lost: \(failure)")
                 }
                 let found: [String: Int] = status.views.mapValues(\.rows)
                 rows.with { $0 = found }

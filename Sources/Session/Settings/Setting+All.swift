@@ -50,7 +50,8 @@ extension Setting {
             return settings.replacesRows || text.lowercased() == "error"
         },
         Setting(
-            name: "accept_loss", summary: "Whether an amendment may cost views what came of deleted records.",
+            name: "accept_loss",
+            summary: "Whether an amendment or a sink's new input may lose what came of deleted records.",
             kind: .enum,
             choices: ["off", "on"]
         ) {

@@ -44,7 +44,9 @@ extension SQLSession {
         var (work, commit, notices): (TransactionWork, PendingCommit?, [String?]) = (ended.work, nil, [])
         if !work.operations.isEmpty || !amended.isEmpty && !work.topics.isEmpty {
             commit = try await journal(ended)
-            notices = try await changeCatalog(&work, amended, commit, ended.turn, context)
+            for new in work.created.values { notices.append(try await platform.unusedStart(of: new.relation)) }
+            let troubles: [String?] = try await changeCatalog(&work, amended, commit, ended.turn, context)
+            notices += troubles
         } else if !amended.isEmpty {
             notices.append(try await context.amend(amended, acceptsLoss: settings.acceptsLoss))
         }

@@ -267,7 +267,9 @@ def test_a_sink_of_events_is_released_after_their_records_have_gone(bare, topics
     arrived(topics, "out", 9)
     topics.expire("in", {0: 7})
     bare.sql("CREATE MATERIALIZED VIEW later AS SELECT count(*) FROM t")
-    bare.sql("ALTER SINK onward SET FROM high")
+    with pytest.raises(Refused, match="would remove their rows"):
+        bare.sql("ALTER SINK onward SET FROM t")
+    assert "in no order" in succeed(binary(), "sql", "--url", bare.url, "-c", "ALTER SINK onward SET FROM high")
     arrived(topics, "out", 11)
     bare.kill()
     bare.start()
