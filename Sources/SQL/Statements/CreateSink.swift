@@ -90,7 +90,7 @@ struct CreateSink: OwnStatement {
         var made = Deployment(relation: relation, graph: Graph(nodes: lowering.nodes))
         made.notice = path?.expiring.map {
             "the rows of a batch leave in no order, because \"\($0.name)\" deletes old records and a materialized view keeps no order. "
-                + "To keep it, let the sink read a plain view."
+                + "A sink of a plain view keeps it, but lacks the deleted records."
         }
         return (made, lowering)
     }
