@@ -68,7 +68,8 @@ package final class ViewTable: ShardRows {
             past[past.count - 1].rows.append(change.delta)
         }
         history.forget(upTo: .max)
-        (rows, rowTotal) = (KeyTable(encoder: rows.encoder, in: home), 0)
+        rows = KeyTable(encoder: rows.encoder, in: home)
+        rowTotal = 0
         weights = StateArray(in: home)
         cold = ColdRows(store, types: types, past: past)
     }
