@@ -4,11 +4,12 @@ internal import Log
 
 /// Tables that are copied from other systems.
 extension Coordinator {
-    /// Whether a source has ever run on this table's topic.
+    /// Whether an earlier source has left a position for this table's topic.
     package func hasPosition(of table: TableSchema) async throws(CoordinationError) -> Bool {
         let name: String = context.log.ownTopic(ConnectorWriter.positionTopic(table.topic))
-        return try await context.once { () async throws(LogError) in try await context.log.topics() }.contains {
-            $0.name == name
+        return try await context.once { () async throws(LogError) in
+            guard try await context.log.topics().contains(where: { $0.name == name }) else { return false }
+            return try await context.log.last(1, of: TopicPartition(name, 0)).last?.records.records.last?.value != nil
         }
     }
 

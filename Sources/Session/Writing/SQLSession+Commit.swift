@@ -43,8 +43,8 @@ extension SQLSession {
         let amended: [AmendedTable] = try await context.prepare(pending, acceptsLoss: settings.acceptsLoss)
         var (work, commit, notices): (TransactionWork, PendingCommit?, [String?]) = (ended.work, nil, [])
         if !work.operations.isEmpty || !amended.isEmpty && !work.topics.isEmpty {
-            commit = try await journal(ended)
             for new in work.created.values { notices.append(try await platform.unusedStart(of: new.relation)) }
+            commit = try await journal(ended)
             let troubles: [String?] = try await changeCatalog(&work, amended, commit, ended.turn, context)
             notices += troubles
         } else if !amended.isEmpty {

@@ -293,6 +293,10 @@ def test_a_topic_is_both_copied_and_read_in_place_and_an_unused_start_is_told(ba
     topics.create("in")
     topics.send("in", numbers(3))
     bare.start()
+    for _ in range(2):
+        assert "not at its start" not in succeed(binary(), "sql", "--url", bare.url, "-c", f"CREATE SOURCE t (id int) WITH ({topics.options('in')}, start = '7:0')")
+        says(bare, "has no partition 7")
+        bare.sql("DROP SOURCE t")
     for storage in ("stored", "virtual"):
         bare.sql(f"CREATE SOURCE {storage} (id int) WITH ({topics.options('in')}, storage = '{storage}')")
         shows(bare, f"SELECT id FROM {storage} ORDER BY 1", range(3))
