@@ -25,7 +25,7 @@ package actor Processor {
     private var departed: [LaneID: (sink: RelationID, shard: ViewShard)] = [:]
     /// Messages for the main lane and for the others, the oldest last.
     private var mail = Mail()
-    /// Empty between two looks at the mailbox.
+    /// The spare array for the mailbox. It is empty between two looks.
     private var arrived: [WorkerMessage] = []
     /// When the current slice of work began, or when others last had a turn.
     private nonisolated let turn = Turn()

@@ -78,7 +78,7 @@ struct HeldRows {
         all.append(room > 0 ? rows : area.keep(rows))
     }
 
-    /// It keeps its room for a few batches. It must be limited.
+    /// Keeps the array of a few batches for the next ones. Afterwards, the rows are limited.
     mutating func removeAll() {
         guard room > 0, all.count <= 32 else { return self = HeldRows() }
         all.removeAll(keepingCapacity: true)

@@ -18,7 +18,7 @@ final class ContentIndex {
 
     private let rows: RowStore
     private let encoder: KeyEncoder
-    /// For small batches.
+    /// Small batches are encoded here.
     private let kept = EncodedKeys()
     /// Open addressing with linear probing.
     private var places: UnsafeMutablePointer<Place>

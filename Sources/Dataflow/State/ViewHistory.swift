@@ -66,7 +66,7 @@ struct ViewHistory {
         }
     }
 
-    /// nil stands for all.
+    /// Without an epoch, it returns all changes.
     mutating func changes(after epoch: Int64?) -> [Change] {
         if rows.contains(where: { row in epoch.map { row.epoch > $0 } ?? true }) { decode() }
         guard let epoch else { return changes }

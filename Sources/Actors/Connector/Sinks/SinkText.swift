@@ -142,7 +142,7 @@ package struct SinkText {
         let written: [Int] = sink.messageValue
         let keyFormat: KeyFormat? = isMessages ? sink.keyFormat : .json
         let keyNames = key.map { sink.columns[$0].name }
-        let rowEnd = isMessages ? [] : writer.rowEnd
+        let rowEnd: [UInt8] = writer.rowEnd
         // Tables take a line of empty fields for a row only if the file begins with one.
         let leadsWithNulls: Bool = !ranks.isEmpty && !isMessages && sink.options["format"] == "csv"
         // Places that follow each other are mostly of one delta.
