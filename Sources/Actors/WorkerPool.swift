@@ -47,7 +47,7 @@ package final class WorkerPool: Sendable {
         self.service = service
         for (executor, processor) in zip(executors, processors) {
             executor.attach { [weak processor] in
-                processor?.assumeIsolated { $0.step() } ?? false
+                processor?.onOwnThread(with: ()) { processor, _ in processor.step() } ?? false
             } turn: { [weak processor] in
                 processor?.assumeIsolated { $0.giveTurn() }
             }

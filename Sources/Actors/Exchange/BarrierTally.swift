@@ -47,7 +47,7 @@ package struct BarrierTally: Sendable {
     }
 
     private struct Progress {
-        var receivers: Set<Int> = []
+        var receivers = Set<Int>()
         var finishedWorkers: Int = 0
         var barriers: Int = 0
         var expected: Int?
@@ -102,15 +102,12 @@ package struct BarrierTally: Sendable {
         var own: Progress = progress[edge] ?? Progress()
         own.finishedWorkers += 1
         own.next = min(own.next, next)
+        if nodes == 1 { own.expected = 0 }
         progress[edge] = own
         guard own.finishedWorkers == workers else { return }
         let receivers: [Int] = own.receivers.isEmpty ? [] : own.receivers.sorted()
         for receiver in receivers { tell(receiver, .barrier(edge), &effects) }
-        if nodes == 1 {
-            progress[edge]?.expected = 0
-        } else {
-            tell(collector, .sent(edge, to: receivers, next: own.next), &effects)
-        }
+        if nodes > 1 { tell(collector, .sent(edge, to: receivers, next: own.next), &effects) }
         completeIfReady(edge, &effects)
     }
 

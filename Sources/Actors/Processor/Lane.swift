@@ -156,7 +156,7 @@ final class Lane {
         if step == 1 { _ = former?.take() }
         for part in plan.setAside ?? [] { setAside(part) }
         shardClock.begin(epoch: plan.epoch, forgetBefore: plan.forgetBefore)
-        for shard in shards.sinks.values { shard.assumeIsolated { _ = $0.catchUp() } }
+        for shard in shards.sinks.values { shard.onOwnThread(with: ()) { shard, _ in _ = shard.catchUp() } }
         for (table, ends) in plan.deadBelow ?? [:] {
             shards.deadLetters[table]?.assumeIsolated { $0.dropDeadLetters(below: ends) }
         }
@@ -165,7 +165,8 @@ final class Lane {
         }
         for rows in lent { rows.epoch = plan.epoch.rawValue }
         if plan.copiesErrors == true { copyErrors() }
-        let changed: Set<OperatorID>? = plan.changed?.union(plan.seeds.flatMap(\.consumers))
+        var changed: Set<OperatorID>? = plan.changed
+        for seed in plan.seeds { changed?.formUnion(seed.consumers) }
         if plan.isBrief == true {
             for (table, time) in plan.watermarks { planned[table] = time == .min ? nil : time }
         } else {

@@ -50,10 +50,12 @@ package final class StepCollector: Sendable {
     func report(_ lane: LaneID, _ result: Result<StepReport, StepFailure>) {
         let done = state.withLock { state -> Pending? in
             // Another worker's report has already failed the step.
-            guard var entry = state.pending[lane] else { return nil }
+            guard var entry = state.pending.removeValue(forKey: lane) else { return nil }
             entry.missing -= 1
             switch result {
-            case .success(let report): entry.reports.append(report)
+            case .success(let report):
+                entry.reports.reserveCapacity(workerCount)
+                entry.reports.append(report)
             case .failure(let failure): entry.failure = entry.failure ?? failure
             }
             // A failed worker never sends its barriers, so the others would never finish. The first failure ends the

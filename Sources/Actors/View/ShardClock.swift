@@ -19,7 +19,7 @@ final class ShardClock: @unchecked Sendable {
         self.epoch = epoch
         guard exchange(&self.forgetBefore, with: forgetBefore) != forgetBefore else { return }
         let done: [ObjectIdentifier] = changed.compactMap { id, entry in
-            entry.shard?.assumeIsolated { $0.catchUp() } == true ? nil : id
+            entry.shard?.onOwnThread(with: ()) { shard, _ in shard.catchUp() } == true ? nil : id
         }
         for id in done { changed[id] = nil }
     }

@@ -48,7 +48,7 @@ package actor ViewShard {
     func show(_ rows: TableRows) {
         upserted = rows
         rows.epochOfChange = { [unowned self] in
-            self.assumeIsolated { shard in
+            self.onOwnThread(with: ()) { shard, _ in
                 if !shard.hasHistory { shard.clock.note(shard) }
                 return shard.clock.epoch.rawValue
             }
@@ -533,6 +533,6 @@ final class ShardOutlet: Outlet {
     }
 
     func consume(_ delta: Delta) {
-        shard.assumeIsolated { $0.apply(delta) }
+        shard.onOwnThread(with: delta) { $0.apply($1) }
     }
 }

@@ -321,15 +321,23 @@ final class Arrangement {
         endGrowth()
         let index: ContentIndex = index ?? buildIndex()
         var found: ContentIndex.Found = index.find(delta.columns, count: delta.count)
+        defer { index.reuse(found) }
         // Rows that are probably new are stored together. A number that no row takes is given back.
-        let new = (0..<Int32(delta.count)).filter { found.stored[Int(found.groups[Int($0)])] < 0 }
-        var ready = new
-        new.withUnsafeBufferPointer { rows.insert(delta.columns, rows: $0, numbers: &ready) }
-        grow()
         numbers.update(repeating: -1, count: delta.count)
-        for (row, number) in zip(new, ready) {
-            numbers[Int(row)] = number
-            links[Int(number)].weight = 0
+        withUnsafeTemporaryAllocation(of: Int32.self, capacity: 2 * delta.count) { memory in
+            guard let new: UnsafeMutablePointer<Int32> = memory.baseAddress else { return }
+            let ready = new + delta.count
+            var count = 0
+            for row in 0..<delta.count where found.stored[Int(found.groups[row])] < 0 {
+                new[count] = Int32(row)
+                count += 1
+            }
+            rows.insert(delta.columns, rows: UnsafeBufferPointer(start: new, count: count), numbers: ready)
+            grow()
+            for place in 0..<count {
+                numbers[Int(new[place])] = ready[place]
+                links[Int(ready[place])].weight = 0
+            }
         }
         for row in 0..<delta.count {
             let group = Int(found.groups[row])

@@ -1,14 +1,15 @@
 internal import CXXHash
+internal import Glibc
 
 /// Finds the rows of a ``RowStore`` by their whole contents. It keeps only their hashes, and compares with the store.
 final class ContentIndex {
     /// The different rows of a batch.
     struct Found {
         /// For each row of the batch. Equal rows have the same.
-        var groups: [Int32]
+        var groups: [Int32] = []
         /// For each group, the number of the stored row; −1 for none.
-        var stored: [Int32]
-        var hashes: [UInt32]
+        var stored: [Int32] = []
+        var hashes: [UInt32] = []
     }
 
     private struct Place: BitwiseCopyable {
@@ -20,6 +21,12 @@ final class ContentIndex {
     private let encoder: KeyEncoder
     /// Small batches are encoded here.
     private let kept = EncodedKeys()
+    private let keptCandidates = EncodedKeys()
+    /// The arrays for the next small batch. They keep their room.
+    private var spare = Found()
+    private var spareCandidates: [Int32] = []
+    /// So many rows are compared with each other, without a hash table.
+    private static var fewRows: Int { 8 }
     /// Open addressing with linear probing.
     private var places: UnsafeMutablePointer<Place>
     private var mask: Int = 15
@@ -40,6 +47,7 @@ final class ContentIndex {
     var byteCount: Int { (mask + 1) * MemoryLayout<Place>.stride + hashes.byteCount }
 
     func find(_ columns: [Column], count: Int) -> Found {
+        if count <= Self.fewRows, !rows.hasLongRows { return findFew(columns, count: count) }
         let batch = KeyTable(encoder: encoder)
         batch.reserve(count)
         var groups: [Int32] = Array(repeating: 0, count: count)
@@ -47,7 +55,9 @@ final class ContentIndex {
         // The highest bits may tell the vnode, so they say little on one worker.
         let wanted: [UInt32] = (0..<batch.slotEnd).map { UInt32(truncatingIfNeeded: batch.hash(of: $0)) }
         var stored: [Int32] = Array(repeating: -1, count: wanted.count)
-        TableRows.forEachBatch(of: candidates(wanted)) { numbers in
+        var candidates: [Int32] = []
+        addCandidates(for: wanted, to: &candidates)
+        TableRows.forEachBatch(of: candidates) { numbers in
             var equals: [Int32] = Array(repeating: -1, count: numbers.count)
             batch.find(encode(rows.gather(numbers), count: numbers.count), &equals)
             for (number, group) in zip(numbers, equals) where group >= 0 { stored[Int(group)] = number }
@@ -55,15 +65,39 @@ final class ContentIndex {
         return Found(groups: groups, stored: stored, hashes: wanted)
     }
 
+    private func findFew(_ columns: [Column], count: Int) -> Found {
+        encoder.encode(columns, count: count, into: kept)
+        spare.groups.removeAll(keepingCapacity: true)
+        spare.stored.removeAll(keepingCapacity: true)
+        spare.hashes.removeAll(keepingCapacity: true)
+        for row in 0..<count {
+            spare.groups.append(Int32(kept.firstRow(equalTo: row, of: kept) ?? row))
+            spare.stored.append(-1)
+            spare.hashes.append(UInt32(truncatingIfNeeded: kept.hashes[row]))
+        }
+        spareCandidates.removeAll(keepingCapacity: true)
+        addCandidates(for: spare.hashes, to: &spareCandidates)
+        if !spareCandidates.isEmpty {
+            let stored: [Column] = spareCandidates.withUnsafeBufferPointer { rows.gather($0) }
+            encoder.encode(stored, count: spareCandidates.count, into: keptCandidates)
+        }
+        for (place, number) in spareCandidates.enumerated() {
+            if let row: Int = kept.firstRow(equalTo: place, of: keptCandidates) { spare.stored[row] = number }
+        }
+        return exchange(&spare, with: Found())
+    }
+
+    /// Takes back the arrays of a result that is no longer needed.
+    func reuse(_ found: Found) { if found.groups.count <= Self.fewRows { spare = found } }
+
     private func encode(_ columns: [Column], count: Int) -> EncodedKeys {
         let keys: EncodedKeys = count <= 64 && !rows.hasLongRows ? kept : EncodedKeys(count: count)
         encoder.encode(columns, count: count, into: keys)
         return keys
     }
 
-    private func candidates(_ wanted: [UInt32]) -> [Int32] {
+    private func addCandidates(for wanted: [UInt32], to found: inout [Int32]) {
         let (places, mask): (UnsafeMutablePointer<Place>, Int) = (places, mask)
-        var found: [Int32] = []
         found.reserveCapacity(wanted.count)
         for (index, hash) in wanted.enumerated() {
             if index &+ 16 < wanted.count { cache_prefetch(places + Int(wanted[index &+ 16]) & mask) }
@@ -73,7 +107,6 @@ final class ContentIndex {
                 position = (position &+ 1) & mask
             }
         }
-        return found
     }
 
     func insert(_ row: Int32, hash: UInt32) {
@@ -121,5 +154,15 @@ final class ContentIndex {
         }
         places[gap] = Place()
         count -= 1
+    }
+}
+
+extension EncodedKeys {
+    fileprivate func firstRow(equalTo wanted: Int, of other: EncodedKeys) -> Int? {
+        let length = other.offsets[wanted + 1] - other.offsets[wanted]
+        return (0..<count).first { row in
+            hashes[row] == other.hashes[wanted] && offsets[row + 1] - offsets[row] == length
+                && memcmp(bytes + offsets[row], other.bytes + other.offsets[wanted], length) == 0
+        }
     }
 }

@@ -132,6 +132,7 @@ package final class KeyTable {
     }
 
     /// The blocks that a copy takes.
+    @inline(__always)
     var blockSizes: [SpareMemory.Size] {
         let (places, end) = ((mask + 1) * MemoryLayout<Place>.stride, Int(slotEnd))
         let (entry, span) = (MemoryLayout<Entry>.stride, stride == nil ? MemoryLayout<Span>.stride : 0)
