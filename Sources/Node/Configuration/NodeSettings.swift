@@ -179,7 +179,7 @@ struct NodeSettings: Sendable {
             throw ConfigurationFailure("snapshot-interval: \(interval); it must be 1 to 86400 seconds")
         }
         var settings = NodeSettings(
-            data: data, log: try log.map(places.log) ?? .embedded(directory: data + "/log"),
+            data: data, log: try log.map(places.log) ?? places.defaultLog(in: data),
             host: host, port: port, workers: workers,
             memory: try memory.map { try MemoryLimit.bytes($0) } ?? MemoryLimit.standard,
             isInsecure: insecure, allowedOrigins: Set(origins), files: files,
@@ -333,6 +333,16 @@ struct NodeSettings: Sendable {
 }
 
 extension SettingPlaces {
+    /// Whoever gives a log-in for Kafka and names no log has probably forgotten its address.
+    fileprivate func defaultLog(in data: String) throws -> LogLocation {
+        guard let path, let key: String = try ConfigurationFile.kafka(path).keys.min() else {
+            return .embedded(directory: data + "/log")
+        }
+        throw ConfigurationFailure(
+            "\(path): kafka.\(key) has no effect, because no log is named; set log to \(LogLocation.forms), or remove it"
+        )
+    }
+
     /// Every command finds the log-in for an address here.
     fileprivate func log(_ text: String) throws -> LogLocation {
         guard !text.isEmpty else { throw ConfigurationFailure("log: it is empty; write \(LogLocation.forms)") }

@@ -324,3 +324,9 @@ def test_options_without_effect_are_refused(bare, topics):
             bare.sql(f"CREATE SINK onward FROM t WITH ({topics.options('out')}, {options})")
     with pytest.raises(Refused, match="would have no effect"):
         bare.command("log", "topics", "--log", f"kafka://{topics.brokers.address}/x?acks=1")
+
+
+def test_a_log_in_without_a_log_is_refused(bare, folder):
+    (folder / "node.json").write_text('{"kafka.sasl.username": "app"}')
+    with pytest.raises(Refused, match="kafka.sasl.username has no effect"):
+        bare.command("node", "--config", str(folder / "node.json"), "--data", str(folder / "unused"), "--http", "127.0.0.1:0", "--postgres", "off")
