@@ -33,6 +33,7 @@ extension PipelineHarness {
         var refusals: [String]
         var errors: [Delta]
         var spread: Set<OperatorID>
+        var owners: [Int32]
     }
 
     func runMoving(_ records: [TopicRecord]) throws {
@@ -47,7 +48,7 @@ extension PipelineHarness {
         }
         let point = Point(
             epoch: epoch, offsets: offsets, times: decoders.mapValues { $0.map(\.highestEventTime) },
-            refusals: refusals, errors: errors, spread: moves?.spread ?? [])
+            refusals: refusals, errors: errors, spread: moves?.spread ?? [], owners: workers[0].owners)
         let files = workers.map { _ in File() }
         let snapshots = workers.enumerated().map { index, worker in
             let file = files[index]
@@ -63,7 +64,7 @@ extension PipelineHarness {
         if moves?.files.isEmpty == true { moves?.files = workers.map { _ in [] } }
         for (index, file) in files.enumerated() { moves?.files[index].insert(file.blocks, at: 0) }
         for undo in undos + later { undo.end() }
-        guard rng.chance(60) else { return }
+        guard rng.chance(45) else { return try transfer() }
         // Nodes may come and go again before there is another snapshot.
         repeat {
             undos = try move(to: rng.pick([1, 2, 3, 4, 7]), at: point, undos)
@@ -73,15 +74,46 @@ extension PipelineHarness {
         moves?.files = []
     }
 
+    /// Moves random vnodes among the running workers. The next snapshot adds to those before.
+    private func transfer() throws {
+        guard StateMove(catalog.nodes).spread.isSubset(of: moves?.spread ?? []) else { return }
+        let old = workers[0].owners
+        let new = old.map { rng.chance(40) ? Int32(rng.pick(Array(workers.indices))) : $0 }
+        var mail: [(rows: Delta, table: String, list: Int, target: Int)] = []
+        let sender = StateSender { mail.append(($0, $1, $2, $3)) }
+        func forEach(_ index: Int, _ body: ([StateTable]) throws -> Void) throws {
+            try body(views(of: workers[index], index, changingIn: epoch))
+            var failure: (any Error)?
+            for own in workers[index].movingOperators {
+                workers[index].work(on: own.id) { do { try body(own.tables) } catch { failure = error } }
+            }
+            if let failure { throw failure }
+        }
+        for index in workers.indices {
+            let targets = zip(old, new).map { $0 == index && $1 != index ? $1 : -1 }
+            try forEach(index) { try sender.send($0) { $0.place.isByVNode ? .vnodes(targets) : nil } }
+        }
+        for (index, worker) in workers.enumerated() {
+            let renewed = worker.changeOwners(to: new)
+            try forEach(index) { tables in
+                for sent in mail where sent.target == index {
+                    try tables.first { $0.name == sent.table }?.receive(sent.rows, list: sent.list)
+                }
+            }
+            worker.settle(renewed)
+        }
+    }
+
     /// What a worker keeps, its views among it.
     private func tables(of worker: Worker, _ index: Int) -> [StateTable] {
         worker.stateTables + views(of: worker, index)
     }
 
-    private func views(of worker: Worker, _ index: Int) -> [StateTable] {
+    private func views(of worker: Worker, _ index: Int, changingIn epoch: Int64? = nil) -> [StateTable] {
         let (places, derived) = (worker.outletPlaces, worker.derivedViews.map(\.id))
         return outlets[index].views.sorted { $0.key < $1.key }.map { name, view in
-            var table = view.stateTable(name: "view \(name)", place: places[RelationID(name)] ?? .unmovable)
+            var table = view.stateTable(
+                name: "view \(name)", place: places[RelationID(name)] ?? .unmovable, epoch: epoch)
             table.isDerived = derived.contains(RelationID(name))
             return table
         }
@@ -91,12 +123,12 @@ extension PipelineHarness {
     private func move(to count: Int, at point: Point, _ undos: [StateUndo]) throws -> [StateUndo] {
         guard var moves else { return [] }
         moves.spread = point.spread
-        if count != moves.files.count {
+        if Self.owners(count) != point.owners || count != moves.files.count {
             let move = StateMove(catalog.nodes)
             guard move.bound.isEmpty else { throw OracleError(message: "state that cannot move: \(move.bound)") }
             moves.spread.formUnion(move.spread)
         }
-        let former = Self.owners(moves.files.count)
+        let former = point.owners
         // Any of them may have died. The others leave their tables to new workers.
         var left = workers.indices.filter { _ in rng.chance(70) }.map { (workers[$0], outlets[$0].views, undos[$0]) }[
             ...]

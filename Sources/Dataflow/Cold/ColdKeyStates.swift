@@ -12,7 +12,7 @@ final class ColdKeyStates {
         store.add(all: table)
     }
 
-    private func note(_ states: Delta, weight: Int64) {
+    func note(_ states: Delta, weight: Int64) {
         let wakes: [Int64] = states.columns[states.columns.count - 1].withValues(as: Int64.self) { Array($0) }
         let keys: Delta = Delta(columns: store.key.map { states.columns[$0] }, count: states.count).kept {
             wakes[$0] != .max

@@ -314,8 +314,19 @@ final class ColdOperator: Operator {
 
     override var tables: [StateTable] {
         hot?.release(to: stores)
-        return zip(stores, shape.blank.tables).map { StateTable($0, key: $1.key, types: $1.types) }
+        return zip(stores, shape.blank.tables).map { store, blank in
+            var table = StateTable(store, key: blank.key, types: blank.types)
+            guard let reader else { return table }
+            table.willChangeCold = { rows in
+                reader.willChangeCold()
+                reader.cold?.note(rows)
+            }
+            return table
+        }
     }
+
+    /// A move has changed the stores.
+    func forgetLargeKeys() { large = nil }
 
     override var stateEntries: Int { stores.reduce(hot?.operation?.stateEntries ?? 0) { $0 + $1.rowCount } }
     override var stateBytes: Int {

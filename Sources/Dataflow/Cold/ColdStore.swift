@@ -46,6 +46,13 @@ package final class ColdStore {
     /// The sum of the rows' weights, and that of the vnode with the most.
     var rowCount: Int { Int(counts.reduce(0, &+)) }
     var vnodeRowsMax: Int { Int(counts.max() ?? 0) }
+    func rowCount(ofVNode vnode: Int) -> Int { max(Int(counts[vnode]), 0) }
+
+    /// About what its files would take without the keys that have gone.
+    var liveBytes: Int {
+        Int(Double(diskBytes) * min(1, Double(max(rowCount, 0)) / Double(max(files.parts.keyCount, 1)))) + memoryBytes
+    }
+
     var diskBytes: Int { files.parts.reduce(0) { $0 + $1.ownBytes } + copies.reduce(0) { $0 + $1.diskBytes } }
     var memoryBytes: Int {
         files.parts.reduce(open.byteCount + young.byteCount) { $0 + $1.run.index.byteCount }

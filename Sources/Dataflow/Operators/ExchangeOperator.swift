@@ -10,7 +10,8 @@ final class ExchangeOperator: Operator {
     private let encoded = EncodedKeys()
     private let send: (Int, Delta) -> Void
     /// The owner of each vnode.
-    private let owners: [Int32]
+    var owners: [Int32]
+    private let counter: VNodeCounter
     private let combiner: Combiner?
     /// The rows of other vnodes are dropped (``VNodeCut``). nil for none.
     var vnodes: Range<Int>?
@@ -26,7 +27,7 @@ final class ExchangeOperator: Operator {
     /// `send` sends a batch to another worker.
     init(
         key: [Int], combine: OperatorKind.Combine? = nil, types: [DataType], index: Int, workerCount: Int,
-        owners: [Int32], send: @escaping (Int, Delta) -> Void
+        owners: [Int32], counter: VNodeCounter = VNodeCounter(), send: @escaping (Int, Delta) -> Void
     ) {
         self.key = key
         self.index = index
@@ -34,6 +35,7 @@ final class ExchangeOperator: Operator {
         self.send = send
         encoder = KeyEncoder(types: key.map { types[$0] }, equality: .sql)
         self.owners = owners
+        self.counter = counter
         combiner = combine.map { Combiner($0, types: types) }
     }
 
@@ -96,9 +98,12 @@ final class ExchangeOperator: Operator {
                 ends.initialize(repeating: 0)
                 let hashes = encoded.hashes
                 let shift: UInt64 = VNode.shift
+                let counts: UnsafeMutableBufferPointer<Int> = counter.counts
                 owners.withUnsafeBufferPointer { owners in
                     for row in 0..<delta.count {
-                        ends[Int(owners[VNode.of(hash: hashes[row], shift: shift)]) &+ 1] &+= 1
+                        let vnode: Int = VNode.of(hash: hashes[row], shift: shift)
+                        counts[vnode] &+= 1
+                        ends[Int(owners[vnode]) &+ 1] &+= 1
                     }
                     for target in 0..<workerCount { ends[target + 1] += ends[target] }
                     // Each owner's end moves from its start to its end.

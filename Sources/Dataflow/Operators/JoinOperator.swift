@@ -255,7 +255,11 @@ final class JoinOperator: Operator {
     override var tables: [StateTable] {
         [left, right].map { side in
             var table = side.table
-            if spec.constant == nil { table.drop = side.drop(key:) }
+            if spec.constant == nil {
+                table.drop = side.drop(key:)
+            } else {
+                table.removeKeys = { $0.forEach(side.drop(key:)) }
+            }
             return table
         }
     }

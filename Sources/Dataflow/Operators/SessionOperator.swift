@@ -385,7 +385,14 @@ final class SessionOperator: Operator {
         rows.freeRows()
     }
 
-    override var tables: [StateTable] { [rows.table(key: spec.partitionBy, read: takeBack)] }
+    override var tables: [StateTable] {
+        var table: StateTable = rows.table(key: spec.partitionBy, read: takeBack)
+        table.removeKeys = { [self] slots in
+            slots.forEach(remove)
+            rows.freeRows()
+        }
+        return [table]
+    }
 
     override var stateEntries: Int { rows.store.count }
     override var stateBytes: Int {

@@ -156,6 +156,12 @@ final class TemporalOperator: Operator {
             }
             add(changes)
         }
+        table.removeKeys = { [self] _ in
+            guard let own: Int32 = slot.take() else { return }
+            agenda.removeAll(of: own)
+            agenda.freeRows()
+            keys.remove(own)
+        }
         table.wasKeyless = true
         return [table]
     }

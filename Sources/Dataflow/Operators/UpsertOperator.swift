@@ -244,7 +244,19 @@ final class UpsertOperator: Operator {
     override func showAll(_ emit: (Delta) -> Void) { tables[0].showAll(emit) }
 
     override var tables: [StateTable] {
-        [StateTable(rows, keys: keys, key: key, of: self, drop: drop) { [self] slot, add in add(current[slot], 1) }]
+        var table = StateTable(rows, keys: keys, key: key, of: self, drop: drop) { [self] slot, add in
+            add(current[slot], 1)
+        }
+        table.removeKeys = { [self] slots in
+            for slot in slots { set(slot, to: -1) }
+            flushParts { _ in }
+        }
+        return [table]
+    }
+
+    override func takeBack(_ rows: Delta) {
+        process(rows, port: 0) { _ in }
+        flushParts { _ in }
     }
 
     private func drop(_ slot: Int32) {

@@ -105,6 +105,14 @@ final class KeyStates {
         for (place, row) in zip(places, rows) { entries[Int(slots[Int(place)])].row = row }
     }
 
+    func remove(_ slots: [Int32]) {
+        for slot in slots {
+            if entries[Int(slot)].row >= 0 { long.remove(entries[Int(slot)].row) }
+            entries[Int(slot)] = Entry()
+        }
+        dropEmpty(slots)
+    }
+
     /// Forgets those of the keys that have no state.
     func dropEmpty(_ slots: some Sequence<Int32>) {
         for slot in slots where entries[Int(slot)].length == 0 {

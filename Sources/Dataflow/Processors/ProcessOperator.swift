@@ -7,7 +7,7 @@ final class ProcessOperator: Operator {
     private let processor: any KeyedProcessor
     /// The columns that must not be NULL.
     private let required: [(column: Int, name: String)]
-    private let waiting: WaitingRows
+    private var waiting: WaitingRows
     /// With ``cold``, only those of one batch.
     private var states: KeyStates
     private var cold: ColdKeyStates?
@@ -259,14 +259,17 @@ final class ProcessOperator: Operator {
     /// The rows that wait, and each key with its state and its next timer. Both begin with the input's columns.
     override var tables: [StateTable] {
         let hot: [StateTable] = hotTables
-        return cold.map { [hot[0], StateTable($0.store, key: hot[1].key, types: hot[1].types)] } ?? hot
+        guard let cold else { return hot }
+        var stored = StateTable(cold.store, key: hot[1].key, types: hot[1].types)
+        stored.willChangeCold = { cold.note($0, weight: $0.weight(at: 0)) }
+        return [hot[0], stored]
     }
 
     private var hotTables: [StateTable] {
-        let rows: StateTable = StateTable(
+        var rows: StateTable = StateTable(
             name: "", place: .unmovable, types: types, write: { [self] body in waiting.forEach { body(0, $0) } },
             read: { [self] rows, _ in rows.forEachBatch(keep) })
-        let keys: StateTable = StateTable(
+        var keys: StateTable = StateTable(
             keys: states.keys, key: spec.partitionBy, types: types + [.bytea, .bigint],
             write: { [self] all, body in
                 var start: Int = 0
@@ -288,6 +291,8 @@ final class ProcessOperator: Operator {
                 let wakes: [Int64] = rows.columns[types.count + 1].withValues(as: Int64.self) { Array($0) }
                 slots.withUnsafeBufferPointer { states.set(rows.columns[types.count], wakes: wakes, of: $0) }
             })
+        rows.removeKeys = { [self] _ in waiting = WaitingRows(types: types, time: spec.time) }
+        keys.removeKeys = { [self] in states.remove($0) }
         return [rows, keys]
     }
 

@@ -24,6 +24,9 @@ package final class StateLoader {
         /// Keys that newer files say are gone, and those that this one does.
         var gone: KeyTable?
         var goneHere: [[Column]] = []
+        /// The same for whole vnodes. `left` has a flag for each.
+        var left: [Bool]?
+        var leftHere: [Int] = []
         /// Older files do not count; nor do they once this one has been read.
         var isWhole = false
         var isWholeHere = false
@@ -51,6 +54,8 @@ package final class StateLoader {
         /// Another file begins.
         func turn() {
             isWhole = isWhole || isWholeHere
+            if left == nil, !leftHere.isEmpty { left = Array(repeating: false, count: VNode.count) }
+            for vnode in exchange(&leftHere, with: []) { left?[vnode] = true }
             if let keys = table.keys {
                 (current, keysBefore) = (keys.advanceMark(), keys.count)
                 for columns in goneHere where !isWhole {
@@ -129,6 +134,7 @@ package final class StateLoader {
         for entry in entries.values {
             entry.turn()
             (entry.first, entry.gone, entry.isWhole) = (entry.current, nil, false)
+            entry.left = nil
         }
     }
 
@@ -175,13 +181,23 @@ package final class StateLoader {
         case .derived: throw StateError("it leaves out the rows of \(block.table), and this build cannot compute them")
         case .cold: if let version: ColdVersion = block.cold { try take(version, of: block, entry) }
         case .gone: entry.goneHere.append(block.rows.columns)
+        case .left:
+            guard let column: Column = block.rows.columns.first, column.type == .bigint, entry.table.place.isByVNode,
+                case let vnodes = column.withValues(as: Int64.self, { $0.map { Int($0) } }),
+                vnodes.allSatisfy(owners.indices.contains)
+            else { throw StateError("it names vnodes that \(block.table) does not have") }
+            entry.leftHere += vnodes
         case .rows, .added, .changed:
             let types = entry.table.types
             let count = block.list == 0 ? types.count : entry.table.key.count
             guard block.rows.columns.prefix(count).map(\.type) == Array(types.prefix(count)) else {
                 throw StateError("rows of \(block.table) have other columns")
             }
-            let own = placed(entry, block.rows, of: block.vnodes)
+            var own = placed(entry, block.rows, of: block.vnodes)
+            if let left: [Bool] = entry.left, own.count > 0, left[block.vnodes].contains(true) {
+                let vnodes: [Int] = entry.table.place.vnodes(of: own)
+                own = own.kept { !left[vnodes[$0]] }
+            }
             guard block.kind != .changed else { return entry.hold(own, list: block.list) }
             if block.kind == .rows, own.count < block.rows.count, !entry.isPlacedByKey, entry.table.keys != nil {
                 // Older files say nothing of these keys any more, even if all their rows go to other workers.

@@ -128,6 +128,18 @@ package struct StateMove: Sendable, Equatable {
     /// Nodes whose state cannot go elsewhere: what reads them begins anew.
     package private(set) var bound: Set<OperatorID> = []
 
+    /// Whether spreading one of these nodes moves the rows that another one gets. The changes of sinks may lie anywhere.
+    package static func isNested(_ spread: Set<OperatorID>, in nodes: [GraphNode]) -> Bool {
+        var behind: Set<OperatorID> = []
+        for node in nodes where !node.kind.isExchange {
+            if case .sink = node.kind { continue }
+            let isBehind: Bool = node.inputs.contains(where: behind.contains)
+            if isBehind, spread.contains(node.id) { return true }
+            if isBehind || spread.contains(node.id) { behind.insert(node.id) }
+        }
+        return false
+    }
+
     /// Of all nodes in topological order.
     package init(_ nodes: [GraphNode]) {
         var places = RowPlaces()

@@ -82,6 +82,12 @@ package final class StateSnapshot {
                 [].withUnsafeBufferPointer { write(table, $0) }
                 continue
             }
+            if !keys.leftVNodes.isEmpty {
+                let left: [Int64] = exchange(&keys.leftVNodes, with: []).map { Int64($0) }
+                put(
+                    StateBlock(
+                        table: table.name, kind: .left, rows: Delta(columns: [.bigints(left)], count: left.count)))
+            }
             if largeRows == nil, table.wasKeyless { table.forgetSnapshots() }
             for (list, rows) in table.journal?.beginSnapshot(largeRows: largeRows) ?? [] {
                 rowCount += rows.count

@@ -28,6 +28,10 @@ package struct StateTable: @unchecked Sendable {
     var isKeyedByColumns = true
     /// Forgets a key with all that is kept of it, and tells nobody. Without this, the table has no ``StateUndo``.
     var drop: ((_ slot: Int32) -> Void)?
+    /// Takes the place of ``drop`` when keys move to another worker. A table without keys loses all its rows.
+    var removeKeys: ((_ slots: [Int32]) -> Void)?
+    /// Is told of the changes that a move makes in ``cold``.
+    var willChangeCold: ((Delta) -> Void)?
     /// Brings what is kept of these keys into the processor's cache.
     var prefetch: ((UnsafeBufferPointer<Int32>) -> Void)?
     /// Has the rows, if a key may have several.
@@ -93,6 +97,13 @@ package struct StateTable: @unchecked Sendable {
     /// Passes on each slot with the vnode of its key.
     @inline(__always)
     func forVNodes(of slots: [Int32], _ body: (_ slot: Int32, _ vnode: Int) -> Void) {
+        if case .vnode(let column) = place, let position: Int = key.firstIndex(of: column) {
+            return TableRows.forEachBatch(of: slots) { batch in
+                for (slot, vnode) in zip(batch, place.vnodes(count: batch.count) { _ in decode(batch)[position] }) {
+                    body(slot, vnode)
+                }
+            }
+        }
         guard let keys, let places = placeInKey else { preconditionFailure("keys of \(name) tell no vnode") }
         let shift: UInt64 = VNode.shift
         if isKeyedByColumns, keys.encoder.isHashed(by: places) {
@@ -145,6 +156,8 @@ package struct StateBlock: Sendable {
         case cold = 5
         /// Changes of what older snapshots have of their keys, with weights: see ``RowJournal``.
         case changed = 6
+        /// The numbers of vnodes that have left the worker: what its older snapshots say of them does not count.
+        case left = 7
 
         package var hasRows: Bool { self == .rows || self == .added }
     }

@@ -25,6 +25,9 @@ extension Arrangement {
             return era
         }
 
+        /// Some of the rows that no snapshot has may be gone.
+        func noteRemoval() { unsavedCount = .min / 2 }
+
         /// Returns the era that has ended.
         func endEra() -> UInt32 {
             era += 1

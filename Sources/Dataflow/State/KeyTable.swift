@@ -77,6 +77,9 @@ package final class KeyTable {
     private static let goneMin = 1 << 16
     /// Other tables know keys by their slots. So only the owner of all of them may forget snapshots.
     var isReferredTo = false
+    /// The vnodes that have gone to other workers since the last snapshot.
+    var leftVNodes: [Int] = []
+    var vnodes = KeyVNodes()
     /// Snapshots that add to each other have the same number.
     private var chain: UInt16 = 1
     /// No snapshot has anything of the table.
@@ -516,6 +519,12 @@ package final class KeyTable {
     /// The snapshot has said that these keys are gone, so their slots can be used again.
     func release(_ told: ArraySlice<Int32>) { for slot in told { free(slot) } }
 
+    /// These are all keys of some vnodes, and they are about to be removed. No snapshot will name them.
+    func leave(_ slots: [Int32], vnodes: [Int]) {
+        for slot in slots { entries[Int(slot)].savedIn = 0 }
+        leftVNodes = Set(leftVNodes + vnodes).sorted()
+    }
+
     /// The snapshot has all that it is about.
     func endSnapshot() { (snapshotMark, writeNow, isUnsaved) = (0, nil, false) }
 
@@ -604,6 +613,7 @@ package final class KeyTable {
         let slot: Int32
         if !freeSlots.isEmpty {
             slot = freeSlots.removeLast()
+            vnodes.noteReuse(of: slot)
         } else {
             slot = slotEnd
             slotEnd += 1

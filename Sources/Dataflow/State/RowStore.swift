@@ -689,3 +689,13 @@ package final class RowStore {
     @inline(__always)
     private func order<Value: Comparable>(_ x: Value, _ y: Value) -> Int { x < y ? -1 : x > y ? 1 : 0 }
 }
+
+extension RowStore {
+    /// Those of the numbers that have a row.
+    func withoutFree(_ numbers: [Int32]) -> [Int32] {
+        guard !free.isEmpty else { return numbers }
+        var isFree = [Bool](repeating: false, count: Int(rowEnd))
+        for number in free { isFree[Int(number)] = true }
+        return numbers.filter { !isFree[Int($0)] }
+    }
+}

@@ -266,20 +266,30 @@ package final class ViewTable: ShardRows {
     }
 
     /// The newest rows, for snapshots. It takes them back as those of a finished epoch.
-    package func stateTable(name: String, place: StatePlace) -> StateTable {
+    ///
+    /// - Parameter epoch: for a move. The rows that it loses or gets are changes of this epoch.
+    package func stateTable(name: String, place: StatePlace, epoch: Int64? = nil) -> StateTable {
         if let cold {
             var table: StateTable = StateTable(cold.store, key: order, types: types)
             (table.name, table.place) = (name, place)
+            guard let epoch else { return table }
+            table.willChangeCold = { rows in
+                cold.willChange(in: epoch)
+                cold.note(rows)
+            }
             return table
         }
         var table = StateTable(
             keys: rows, key: order, types: types,
             write: { [self] slots, body in for delta in batches(Array(slots), nil) { body(0, delta) } },
-            read: { [self] rows, _ in apply(rows, remembered: nil) })
+            read: { [self] rows, _ in apply(rows, remembered: epoch) })
         (table.name, table.place) = (name, place)
         table.prefetch = { [self] slots in
             rows.prefetch(slots)
             weights.prefetch(slots)
+        }
+        table.removeKeys = { [self] slots in
+            for rows in batches(slots, nil) { apply(rows.negated(), remembered: epoch) }
         }
         table.drop = { [self] slot in
             rowTotal -= weights[Int(slot)]
@@ -294,11 +304,10 @@ package final class ViewTable: ShardRows {
 
     /// Before the first epoch: takes the rows that a former table had at a snapshot, if `undo` leads there.
     ///
-    /// With `spare`, they are copied, because queries read the former table until this one has caught up. Without it,
-    /// the former table cannot be used again.
+    /// They are copied, because queries read the former table until this one has caught up.
     package func inherit(
         _ former: ViewTable, name: String, place: StatePlace, _ undo: StateUndo, on worker: Worker,
-        spare: SpareMemory? = SpareMemory([])
+        spare: SpareMemory? = nil
     )
         -> Bool
     {
@@ -306,13 +315,8 @@ package final class ViewTable: ShardRows {
         else {
             return false
         }
-        if let spare {
-            rows = KeyTable(copying: former.rows, into: spare)
-            weights.copy(former.weights, into: spare)
-        } else {
-            swap(&rows, &former.rows)
-            swap(&weights, &former.weights)
-        }
+        rows = KeyTable(copying: former.rows, into: spare)
+        weights.copy(former.weights, into: spare)
         rowTotal = former.rowTotal
         undo.restore(stateTable(name: name, place: place), own: worker.ownVNodes)
         return true

@@ -21,4 +21,10 @@ package struct OutboundMessage: Sendable {
     package var message: ExchangeMessage
     /// The number of the barrier that must not overtake it.
     package var barrier: Int
+
+    package init(target: Int, message: ExchangeMessage, barrier: Int) {
+        self.target = target
+        self.message = message
+        self.barrier = barrier
+    }
 }

@@ -7,7 +7,7 @@ extension Worker {
         installed.flatMap { Self.tables(of: $0.operation, $0.spec, places) }
     }
 
-    private static func tables(of operation: Operator?, _ spec: GraphNode, _ places: RowPlaces) -> [StateTable] {
+    static func tables(of operation: Operator?, _ spec: GraphNode, _ places: RowPlaces) -> [StateTable] {
         (operation?.tables ?? []).enumerated().map { number, table in
             var table = table
             table.name = "\(spec.id.rawValue).\(number)"
@@ -108,7 +108,7 @@ extension Worker {
     }
 
     /// The node whose rows this exchange spreads. nil for all other nodes.
-    private static func node(behind exchange: OperatorID) -> OperatorID? {
+    static func node(behind exchange: OperatorID) -> OperatorID? {
         exchange.rawValue < 0 ? OperatorID(-exchange.rawValue / 2) : nil
     }
 

@@ -96,23 +96,23 @@ extension Worker {
 }
 
 extension StateTable {
-    private typealias Lists = [(list: Int, rows: Delta)]
+    typealias Lists = [(list: Int, rows: Delta)]
 
     /// The live slots, a batch at a time. A table without keys has one batch without slots.
-    private var batches: LazyMapSequence<StrideTo<Int32>, [Int32]> {
+    var batches: LazyMapSequence<StrideTo<Int32>, [Int32]> {
         stride(from: 0, to: keys?.slotEnd ?? 1, by: Delta.rowsMax).lazy.map { [keys] start in
             keys?.liveSlots(in: start..<start + Int32(Delta.rowsMax)) ?? []
         }
     }
 
-    private func rows(of slots: [Int32]) -> Lists {
+    func rows(of slots: [Int32]) -> Lists {
         var found: Lists = []
         guard keys == nil || !slots.isEmpty else { return found }
         DecimalScratch.scoped { slots.withUnsafeBufferPointer { write($0) { found.append(($0, $1)) } } }
         return found
     }
 
-    private func take(_ lists: Lists, _ choose: (Delta) -> Delta) throws(StateError) {
+    func take(_ lists: Lists, _ choose: (Delta) -> Delta) throws(StateError) {
         for (list, all) in lists {
             let (rows, scratch): (Delta, Int) = (choose(all), DecimalScratch.count)
             defer { DecimalScratch.release(to: scratch) }

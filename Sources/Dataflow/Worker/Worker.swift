@@ -8,7 +8,10 @@ package final class Worker {
     package let index: Int
     package let workerCount: Int
     /// The worker that owns each vnode.
-    private let owners: [Int32]
+    package internal(set) var owners: [Int32]
+    /// See ``spread(below:but:)``.
+    var partlySpread: (end: Int, done: Set<OperatorID>)?
+    private(set) lazy var vnodeRows = VNodeCounter()
     var nodes: [OperatorID: Node] = [:]
     /// In topological order.
     var order: [OperatorID] = [] {
@@ -92,6 +95,7 @@ package final class Worker {
 
     /// The owner of the empty key has the global aggregates.
     private static let emptyKeyHash: UInt64 = KeyEncoder(types: [], equality: .sql).encode([], count: 1).hash(at: 0)
+    static var emptyKeyVNode: Int { VNode.of(hash: emptyKeyHash) }
 
     // MARK: graph
 
@@ -182,7 +186,7 @@ package final class Worker {
     }
 
     func makeOperator(_ spec: GraphNode, _ inputs: [[DataType]]) throws(GraphError) -> Operator {
-        let ownsEmptyKey = Int(owners[VNode.of(hash: Self.emptyKeyHash)]) == index
+        let ownsEmptyKey = Int(owners[Self.emptyKeyVNode]) == index
         switch spec.kind {
         case .source, .scan, .unionAll, .paths: return PassOperator()
         case .index(let key): return IndexOperator(key: key, types: spec.types)
@@ -227,6 +231,10 @@ package final class Worker {
         if node.operation is ColdOperator { return }
         // Lookups may still need the index, and a recursion's operators renew themselves.
         if node.operation is IndexOperator || node.operation is RecursionOperator { return }
+        replaceByEmpty(node)
+    }
+
+    func replaceByEmpty(_ node: Node) {
         let operation: Operator
         do throws(GraphError) {
             operation = try makeOperator(node.spec, node.inputs)
@@ -259,7 +267,7 @@ package final class Worker {
         }
         return ExchangeOperator(
             key: key, combine: combine, types: spec.types, index: index, workerCount: workerCount, owners: owners,
-            send: send)
+            counter: vnodeRows, send: send)
     }
 
     /// Removes nodes with their state; call it between epochs. No other node may consume them.

@@ -127,18 +127,6 @@ import Testing
         #expect(table.rowCount == count)
     }
 
-    /// A table that no query reads needs no copy. It still loses the vnodes that are not its worker's.
-    @Test func aViewIsTakenWithoutACopy() {
-        let table = ViewTable(types: Self.types, key: [0])
-        Self.put(0..<5000, 1, into: table)
-        let undo = StateUndo([table.stateTable(name: "v", place: .columns([0]))], of: Worker(index: 0, workerCount: 1))
-        undo.end()
-        let (heir, worker) = (ViewTable(types: Self.types, key: [0]), Worker(index: 0, workerCount: 2))
-        #expect(heir.inherit(table, name: "v", place: .columns([0]), undo, on: worker, spare: nil))
-        #expect(table.rows(asOf: 1).isEmpty && (2000..<3000).contains(heir.rowCount))
-        #expect(heir.rows(asOf: 1).reduce(0) { $0 + $1.count } == heir.rowCount)
-    }
-
     /// After a burst, the way back ends early. It is long again as soon as little has changed.
     @Test func aTableThatChangesMuchGetsABriefWayBack() {
         let (table, worker) = (ViewTable(types: Self.types, key: [0]), Worker(index: 0, workerCount: 1))

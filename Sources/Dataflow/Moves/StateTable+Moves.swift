@@ -1,0 +1,72 @@
+extension StatePlace {
+    package var isByVNode: Bool {
+        switch self {
+        case .columns, .vnode: true
+        case .anywhere, .everywhere, .unmovable, .nowhere: false
+        }
+    }
+
+    func vnodes(of rows: Delta) -> [Int] { vnodes(count: rows.count) { rows.columns[$0] } }
+
+    /// The vnode of each row. `column` gives those that place it.
+    func vnodes(count: Int, column: (Int) -> Column) -> [Int] {
+        if case .vnode(let place) = self { return column(place).withValues(as: Int16.self) { $0.map { Int($0) } } }
+        guard case .columns(let places) = self else { preconditionFailure("rows that lie \(self) have no vnode") }
+        let columns: [Column] = places.map(column)
+        let keys = KeyEncoder(types: columns.map(\.type), equality: .sql).encode(columns, count: count)
+        let shift = VNode.shift
+        return (0..<count).map { VNode.of(hash: keys.hash(at: $0), shift: shift) }
+    }
+}
+
+/// What a move of vnodes needs of a table.
+extension StateTable {
+    var hasVNodeInKey: Bool {
+        if case .vnode(let column) = place { return keys != nil && key.contains(column) }
+        return keys != nil && placeInKey != nil
+    }
+
+    /// Notes the vnodes of more keys. Returns how many slots it has read, which is fewer than `keysMax` once all are known.
+    package func findVNodes(keysMax: Int) -> Int {
+        guard hasVNodeInKey, let keys else { return 0 }
+        let range = keys.vnodes.end..<keys.vnodes.end + Int32(min(keysMax, Int(keys.slotEnd - keys.vnodes.end)))
+        var known = exchange(&keys.vnodes, with: KeyVNodes())
+        let slots: [Int32] = known.extend(to: range.upperBound).filter(keys.isLive) + keys.liveSlots(in: range)
+        DecimalScratch.scoped { forVNodes(of: slots) { known[$0] = $1 } }
+        keys.vnodes = known
+        return range.count
+    }
+
+    /// The move is over.
+    package func forgetVNodes() { keys?.vnodes = KeyVNodes() }
+
+    /// Passes on all rows, also of a table without keys.
+    package func forEachPart(_ body: (_ list: Int, Delta) -> Void) {
+        if keys == nil { [].withUnsafeBufferPointer { write($0, body) } } else { forEachList(body) }
+    }
+
+    /// Takes rows that another worker has sent.
+    package func receive(_ rows: Delta, list: Int) throws(StateError) {
+        willChangeCold?(rows)
+        try take([(list, rows)]) { $0 }
+    }
+
+    /// Removes keys that another worker has got.
+    ///
+    /// - Parameter targets: set if these are all keys of some vnodes. The next snapshot then names the vnodes, and not each key.
+    func remove(_ slots: [Int32], asVNodes targets: [Int32]? = nil) {
+        if let targets, let keys, isKeyedByColumns, !keys.isReferredTo {
+            keys.leave(slots, vnodes: targets.indices.filter { targets[$0] >= 0 })
+            growing?.growth?.noteRemoval()
+        } else if growing != nil {
+            // Its snapshots cannot name keys that have gone.
+            forgetSnapshots()
+        }
+        if let removeKeys { return removeKeys(slots) }
+        guard let keys, let drop else { return }
+        for (index, slot) in slots.enumerated() where keys.isLive(slot) {
+            if index + 8 < slots.count { keys.prepareRemoval(of: slots[index + 8]) }
+            drop(slot)
+        }
+    }
+}
