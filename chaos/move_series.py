@@ -13,7 +13,7 @@ import pace
 from cluster import until
 from moves import members, shared
 from node import Refused
-from snapshots import order
+from snapshots import count, order
 
 TABLES = """
 CREATE TABLE u (id bigint PRIMARY KEY, g integer, x integer, s text) WITH (partitions = 3);
@@ -66,10 +66,10 @@ class Series:
         self.first.sql(f"DROP MATERIALIZED VIEW IF EXISTS v{number}")
         self.first.sql(f"CREATE MATERIALIZED VIEW v{number} AS {VIEWS[number]}")
 
-    def push(self):
+    def push(self, rows=60):
         pick = self.random.randrange
-        changes = [{"id": pick(300), "g": pick(40), "x": pick(100), "s": "a" * pick(4) or None} for _ in range(60)]
-        events = [{"k": pick(300), "v": pick(100), "at": f"2020-01-01 10:{pick(60):02}:00"} for _ in range(40)]
+        changes = [{"id": pick(300), "g": pick(40), "x": pick(100), "s": "a" * pick(4) or None} for _ in range(rows)]
+        events = [{"k": pick(300), "v": pick(100), "at": f"2020-01-01 10:{pick(60):02}:00"} for _ in range(rows * 2 // 3)]
         until("an append", 60, lambda: self.first.append("u", changes))
         token = until("an append", 60, lambda: self.first.append("e", events))["token"]
         until("its rows", 60, lambda: self.first.sql("SELECT count(*) AS n FROM sums", after=token))
@@ -81,15 +81,19 @@ class Series:
 
     def move(self):
         down = [node for node in self.nodes if node not in self.up]
-        way = self.random.choice(["start"] * bool(down) + ["kill", "kill", "stop"] * (len(self.up) > 1))
+        way = self.random.choice(["start"] * bool(down) + ["kill", "stop"] * (len(self.up) > 1))
         node = self.random.choice(down if way == "start" else self.up[1:])
         self.story.append(f"{way} {node.name}")
+        starts = count(self.first.log_path, "begins from a snapshot")
         if way == "start":
             self.start(node)
         else:
             getattr(node, way)()
             self.up.remove(node)
-        until(", ".join(self.story), 120, lambda: shared(self.up))
+        # Rows keep coming while the vnodes move.
+        until(", ".join(self.story), 120, lambda: shared(self.up) or way != "kill" and self.push(10))
+        if way != "kill" and count(self.first.log_path, "begins from a snapshot") != starts:
+            sys.exit(f"move_series: {', '.join(self.story)}: the nodes have gone back to a snapshot")
 
     def round(self):
         for number in self.random.sample(range(len(VIEWS)), 3):

@@ -8,7 +8,16 @@ package final class WorkerPool: Sendable {
     package let connectors: ConnectorRegistry
     /// The workers of this node.
     package let local: Range<Int>
-    private let executors: [WorkerExecutor]
+    /// The threads end with the last pool that uses them.
+    package final class Threads: Sendable {
+        fileprivate let executors: [WorkerExecutor]
+
+        fileprivate init(_ workers: Range<Int>) { executors = workers.map { WorkerExecutor(index: $0) } }
+
+        deinit { for executor in executors { executor.stop() } }
+    }
+
+    package let threads: Threads
     private let shared: SharedThread
     private let processors: [Processor]
     private let samplers: [WorkerSampler]
@@ -16,17 +25,18 @@ package final class WorkerPool: Sendable {
     private let collector: StepCollector
     package let service: ReadService
 
-    /// Starts the threads of the workers of member number `member` in the placement. A pool that never `answers` queries
-    /// leaves its views themselves to the next one, which then needs no copies.
+    /// Starts the threads of the workers of member number `member` in the placement. A pool that goes on with the shards of
+    /// a closed one needs its `threads`.
     package init(
         _ placement: Placement, member: Int, log: any EventLog, connectors: ConnectorRegistry, edgeBytesMax: Int,
-        memory: ViewMemory? = nil, former: FormerWorkers? = nil, answers: Bool = true
+        memory: ViewMemory? = nil, former: FormerWorkers? = nil, threads: Threads? = nil
     ) {
         self.placement = placement
         self.connectors = connectors
         let local = placement.workers(ofMember: member)
         self.local = local
-        let executors = local.map { WorkerExecutor(index: $0) }
+        self.threads = threads ?? Threads(local)
+        let executors: [WorkerExecutor] = self.threads.executors
         let fabric = ExchangeFabric(
             placement: placement, local: local, executors: executors, edgeBytesMax: edgeBytesMax)
         let collector = StepCollector(workerCount: local.count)
@@ -38,10 +48,10 @@ package final class WorkerPool: Sendable {
                 index: index, executor: executor, shared: shared, fabric: fabric, collector: collector,
                 service: service,
                 memory: memory,
-                former: former.map { FormerWorkers.Place(all: $0, number: index - local.lowerBound, answers: answers) })
+                former: former.map { FormerWorkers.Place(all: $0, number: index - local.lowerBound) })
         }
         samplers = processors.map(WorkerSampler.init)
-        self.executors = executors
+
         self.fabric = fabric
         self.collector = collector
         self.service = service
@@ -52,10 +62,6 @@ package final class WorkerPool: Sendable {
                 processor?.assumeIsolated { $0.giveTurn() }
             }
         }
-    }
-
-    deinit {
-        for executor in executors { executor.stop() }
     }
 
     /// Runs one step of a lane on this node's workers.
@@ -164,6 +170,26 @@ package final class WorkerPool: Sendable {
         await store.noteRestore()
     }
 
+    /// The same for a source that ``SnapshotSource/isInMemory``.
+    package func takeOver(_ source: SnapshotSource) async throws(StateError) {
+        for processor in processors { try await processor.takeOver(source) }
+    }
+
+    /// The state and the work of the vnodes. nil if a step does not end in time.
+    package func vnodeLoad(within limit: Duration) async -> VNodeLoad? {
+        let deadline = ContinuousClock.now + limit
+        var sum = VNodeLoad()
+        var missing: [Processor] = processors
+        while true {
+            for processor in exchange(&missing, with: []) {
+                if let own: VNodeLoad = await processor.load() { sum += own } else { missing.append(processor) }
+            }
+            if missing.isEmpty { return sum }
+            guard .now < deadline, !Task.isCancelled else { return nil }
+            await Doorbell().wait(atMost: .milliseconds(20))
+        }
+    }
+
     /// Ends all work for good. Waiting steps fail, and the workers release their state. The shards can still answer.
     package func close(_ reason: String) async {
         shared.releaseWorkers()
@@ -217,7 +243,7 @@ package final class WorkerPool: Sendable {
 
     /// For each worker, how many nanoseconds its thread has worked, and how many bytes wait on its incoming edges.
     package var load: [WorkerLoad] {
-        zip(local, executors).map { index, executor in
+        zip(local, threads.executors).map { index, executor in
             WorkerLoad(
                 worker: index, busyNanoseconds: executor.busyNanoseconds, pendingBytes: fabric.pendingBytes(to: index))
         }

@@ -40,6 +40,11 @@ package struct ClusterNews {
             self.init(
                 drain.isDraining ? "a node is being drained" : "a node is no longer drained",
                 ["who": "\(name(drain.life))", "reason": "\(drain.reason)"])
+        case .plan(let plan):
+            self.init("work begins to move", ["vnodes": "\(after.move?.vnodes ?? 0)", "reason": "\(plan.reason)"])
+        case .moved:
+            guard let move: Move = before.move, after.move == nil else { return nil }
+            self.init("work has moved", ["vnodes": "\(move.vnodes)", "reason": "\(move.reason)"])
         case .found, .admit, .place, .moveLead, .rebalance:
             return nil
         }

@@ -426,7 +426,9 @@ package import Logging
     ///   was not accepted.
     @discardableResult
     package func perform(_ action: AdminAction, reason: String) async throws(CoordinationError) -> Bool {
+        if action == .rebalance, seat.own != nil, await rebalancePlan().moves.isEmpty { return false }
         try await seat.perform(action, reason: reason)
+        return true
     }
 
     /// The history of decisions up to `asOf`, and the state at that point.

@@ -14,6 +14,8 @@ package enum RareState: Int, Sendable, CaseIterable {
     case viewBuiltAside, viewFedIn, statementRefusedForOlderMember, newStatementAccepted
     case snapshotRestored, snapshotPassedOver, inputTrimmed
     case viewTooLarge, viewSlow, laneRestored
+    case stateHandedOver, snapshotAddedAcrossHandover
+    case killedInTakeover, killedInPreparation, killedInTransfer, killedInEmptying, killedInPause
     case sinkDeparted, rowsRemembered, differenceWritten, rowLeftToNextBatch, batchMadeAgain, sinkFenced
     case sinkHandedOver, releaseSwitched, releaseRolledBack, secondReleaseRefused, killedInRelease
 }

@@ -14,6 +14,7 @@ final class Drive {
     var writer: Int64 = 0
     /// It waits for input, or for a change of the graph.
     var isLooking = false
+    var wakesAt: Instant?
     /// An epoch's record that is not known to be durable.
     var record: EpochRecord?
     /// The next epoch's record, which waits in the log for its input.
@@ -55,6 +56,7 @@ final class Drive {
     var generation: Generation { driver.generation }
     var committed: EpochDriver.Committed { driver.committed }
     var isReady: Bool { driver.isCaughtUp }
+    var progress: EpochProgress { driver.progress }
 
     func makeOffer(after last: EpochRecord?, _ fold: ControlState) {
         offer = last.flatMap { driver.record(after: $0, fold) }
@@ -102,6 +104,7 @@ enum DriveStep {
     case begin(NodeID)
     case open
     case look
+    case endWait(Instant)
     case recorded(EpochRecord)
     case fenced
     /// The manifest of this epoch's snapshot was appended a while ago.
@@ -114,6 +117,8 @@ enum DriveStep {
     case sink(Int64)
     /// Its process is killed in the middle of a release.
     case crash
+    case crashInMove(Int, RareState)
+    case noteMove(ClusterRecord.Moved, Handover?)
 }
 
 /// What a node's workers have done in a generation.
@@ -132,11 +137,16 @@ struct Workers {
     private var positions: [LaneID: Int64] = [:]
     /// What the last step with a snapshot has put out.
     private(set) var saved: (epoch: Epoch, state: SavedState)?
+    private(set) var transfers: [(epoch: Epoch, owners: [Int32])] = []
+    private(set) var hasPaused = false
+
+    func state(of lane: LaneID) -> SavedState { SavedState(frontier: positions[lane] ?? 0, from: built[lane] ?? [:]) }
 
     /// Returns what is wrong with it, if anything is. Records below `trimmed` are gone.
     mutating func carryOut(
-        _ command: EpochDriver.Command, _ lane: LaneID, trimmed: Int64, disk: [String: SavedState]
+        _ command: EpochDriver.Command, _ lane: LaneID, trimmed: Int64, disk: [String: SavedState], kept: SavedState?
     ) -> String? {
+        if hasPaused { return "it works after its pause" }
         switch command {
         case .install(let setup, let isNew):
             let start = setup.sources.flatMap(\.tables).map { $0.start[0] ?? 0 }.min() ?? 0
@@ -148,7 +158,7 @@ struct Workers {
             if isNew { positions[lane] = start }
             if lane == .main { add(firsts) } else { built[lane] = firsts }
         case .restore(let source):
-            guard let state = source.files.first?.first.flatMap({ disk[$0] }),
+            guard let state = kept ?? source.files.first?.first.flatMap({ disk[$0] }),
                 source.files.joined().allSatisfy({ disk[$0] != nil })
             else { return "the snapshot of epoch \(source.epoch) is gone" }
             let position = positions[lane] ?? 0
@@ -175,7 +185,12 @@ struct Workers {
             epoch = plan.epoch
             frontier = plan.bounds[World.input]?.end ?? (plan.isBrief == true ? frontier : 0)
             for (name, first) in views where first == .max { views[name] = epoch }
-            if plan.snapshot != nil { saved = (epoch, SavedState(frontier: end, from: from)) }
+            if plan.move != nil, !built.isEmpty || plan.snapshot != nil {
+                return "vnodes move beside a backfill or a snapshot"
+            }
+            if case .transfer(let owners, _) = plan.move?.action { transfers.append((epoch, owners)) }
+            hasPaused = plan.move?.pauses == true
+            if plan.snapshot != nil || hasPaused { saved = (epoch, SavedState(frontier: end, from: from)) }
         case .remove: break
         }
         return nil

@@ -60,4 +60,14 @@ package enum Mutant: String, Sendable, CaseIterable {
     case gapAtExchange
     /// The last snapshot that has a suspended view expires like any other.
     case forgetSuspended
+    /// A snapshot names the owners that its generation began with.
+    case snapshotForgetsMoves
+    /// So does a notice.
+    case noticeForgetsMoves
+    /// The generation after a pause has the owners that the move is still to bring about.
+    case handOverToTarget
+    /// A generation goes on with paused workers, although one of them has failed.
+    case takeOverAfterFailure
+    /// After a handover, a worker adds to the files of whoever had its number.
+    case chainKeepsNumbers
 }

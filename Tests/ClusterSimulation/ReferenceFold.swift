@@ -20,6 +20,8 @@ struct ReferenceFold {
     private(set) var generation: Generation = 0
     private(set) var assignment: Assignment?
     private(set) var catalogVersion: Int64 = -1
+    /// Who drives the generation, until it has paused.
+    private var driver: Incarnation?
     /// Those that are kept.
     private var snapshots: [(run: String, epoch: Epoch, term: Term)] = []
 
@@ -67,6 +69,7 @@ struct ReferenceFold {
             else { return false }
             generation += 1
             assignment = assign.assignment
+            driver = assign.author
             return true
         case .place(let place):
             guard place.term == term, place.author.rawValue == lead, place.generation == generation,
@@ -82,6 +85,13 @@ struct ReferenceFold {
             return true
         case .moveLead(let move): return life(move.to) != nil
         case .rebalance: return true
+        case .plan(let plan):
+            return plan.term == term && plan.author.rawValue == lead && generation > 0
+                && plan.target.generation == generation + 1
+        case .moved(let moved):
+            guard moved.generation == generation, moved.author == driver else { return false }
+            if moved.next != nil { driver = nil }
+            return true
         }
     }
 
@@ -102,7 +112,11 @@ struct ReferenceFold {
             record.gone.allSatisfy({ epoch in snapshots.contains { $0.epoch == epoch } })
         else { return false }
         if let last = snapshots.last, made.epoch <= last.epoch || made.term < last.term { return false }
-        if made.files.count > 1, !snapshots.contains(where: { $0.run == made.run && $0.epoch == made.files[1] }) {
+        if made.files.count > 1,
+            !snapshots.contains(where: {
+                [made.run, made.earlier?.first?.name].contains($0.run) && $0.epoch == made.files[1]
+            })
+        {
             return false
         }
         snapshots.append((made.run, made.epoch, made.term))

@@ -214,7 +214,9 @@ struct SinkShards {
             if let epoch = plan.cuts?[id] { lane.shards[id]?.cut(upTo: epoch) }
         }
         if plan.departs == true { departed[plan.lane] = lane.shards.values.first }
-        if plan.snapshot != nil { saved = lane.shards.mapValues { $0.saved(at: plan.epoch) } }
+        if plan.snapshot != nil || plan.move?.pauses == true {
+            saved = lane.shards.mapValues { $0.saved(at: plan.epoch) }
+        }
         lanes[plan.lane] = lane
     }
 }

@@ -250,6 +250,7 @@ extension World {
             }
             checkView(of: index, healthy)
         }
+        checkMoveHasEnded()
         for node in assignment.nodes where !lives.contains(node) {
             fail("C5", "\(node), which is broken, owns vnodes in generation \(assignment.generation)")
         }

@@ -26,6 +26,7 @@ extension World {
         case .appendFold:
             if let state = machines[index].core?.state { sendToLog(.control(.state(state.folded)), by: index) }
         case .trim(let offset): sendToLog(.trim(below: offset), by: index)
+        case .measure: measure(index)
         case .readLog:
             wake(index, in: 1_000)
         case .gossip(let message, let node): gossip(message, from: index, to: node)

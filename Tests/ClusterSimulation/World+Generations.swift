@@ -21,6 +21,12 @@ extension World {
         var known = assignments[Int(assignment.generation.rawValue) - 1].assignment
         // Its tasks may have been placed anew meanwhile.
         known.tasks = assignment.tasks
+        // And its vnodes may have moved, if this node has no part.
+        if assignment.owners == machines[index].core?.state.cluster.assignment?.owners,
+            machines[index].core?.own.map(known.contains) == false
+        {
+            known.owners = assignment.owners
+        }
         if assignment != known { fail("C2", "\(machines[index].name) has another generation \(assignment.generation)") }
         rest(index)
         guard let own = machines[index].core?.own, assignment.contains(own) else { return }
@@ -106,9 +112,14 @@ extension World {
         if call.generation < machines[index].core?.state.cluster.generation ?? 0 {
             fail("C3", "\(own) works for generation \(call.generation)")
         }
+        var kept: SavedState?
+        if case .restore(let source) = command, source.isInMemory == true {
+            kept = keptState(of: own, in: call.generation, at: source.epoch)
+            guard kept != nil else { return }
+        }
         let (trimmed, disk) = (inputsTrimmed, disk)
         let problem = progress[call.generation, default: [:]][own, default: Workers()].carryOut(
-            command, lane, trimmed: trimmed, disk: disk)
+            command, lane, trimmed: trimmed, disk: disk, kept: kept)
         if let problem {
             // A replay that had begun before fails, and the next generation begins behind what was deleted.
             let isOlder = assignments[Int(call.generation.rawValue) - 1].readable < inputsTrimmedAt
@@ -213,7 +224,11 @@ extension World {
         case .begin(let node, let delay): step(index, .begin(node), in: delay)
         case .open: step(index, .open, in: 500 + logRandom.below(plan.logDelayMost))
         case .look(.none): look(index)
-        case .look:
+        case .look(let wait):
+            if case .until(let time) = wait {
+                drive.wakesAt = time
+                step(index, .endWait(time), in: max(machines[index].time(of: time) - now, 1))
+            }
             drive.isLooking = true
             if plan.sharesSyncs, let fold = machines[index].core?.state { drive.makeOffer(after: ledger.last, fold) }
         case .hurry: if drive.isLooking { look(index) }
@@ -224,8 +239,13 @@ extension World {
             if mutant == .acknowledgeBeforeFold { step(index, .recorded(record), in: 1) }
         case .command(let command, let lane): self.command(index, drive, command, lane)
         case .save(let manifest, let content): save(index, drive, manifest, content)
-        case .publish(let notice):
+        case .checkpoint(let lane, let draft, let content): checkpoint(index, drive, lane, draft, content)
+        case .noteMove(let record, let handover):
+            step(index, .noteMove(record, handover), in: 500 + logRandom.below(plan.logDelayMost))
+        case .publish(var notice):
             guard notice.isReady else { return }
+            if mutant == .noticeForgetsMoves { notice.owners = nil }
+            checkOwners(notice.owners, in: drive.generation, at: notice.epoch, by: "the notice")
             serve(index, notice)
             checkVersion(index, drive, notice)
             for node in drive.nodes where node != drive.own { call(index, node, .notice(notice)) }
@@ -279,13 +299,14 @@ extension World {
                 drive.logs[sink.id] = sinks.open(sink)
                 written[sink.relation] = drive.logs[sink.id]?.last
             }
-            let snapshot = start(index, drive, written)
+            let snapshot = handedOverStart(index, drive, written) ?? start(index, drive, written)
             guard violation == nil else { return }
-            self.drive(
-                index,
-                .opened(
-                    EpochDriver.Opening(
-                        term: Term(epochWriter), last: ledger.last, clock: nil, sinks: written, snapshot: snapshot)))
+            var opening = EpochDriver.Opening(
+                term: Term(epochWriter), last: ledger.last, clock: nil, sinks: written, snapshot: snapshot)
+            opening.owners = assignment(of: drive.generation).owners.map { Int32($0) }
+            self.drive(index, .opened(opening))
+        case .endWait(let time):
+            if drive.isLooking, drive.wakesAt == time, machines[index].core?.state.cluster.move != nil { look(index) }
         case .look:
             guard machines[index].logCuts == 0 else { return self.step(index, .look, in: 300_000) }
             self.drive(index, .looked(EpochDriver.Look(ends: [Self.input: inputs])))
@@ -300,6 +321,8 @@ extension World {
         case .openSink(let sink): openSink(index, drive, sink)
         case .sink(let id): sinkStep(index, drive, id)
         case .crash: crashInRelease(index)
+        case .crashInMove(let victim, let state): crashInMove(victim, state)
+        case .noteMove(let record, let handover): noteMove(index, drive, record, handover)
         }
     }
 

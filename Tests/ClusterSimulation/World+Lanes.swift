@@ -16,7 +16,9 @@ extension World {
     /// Gives a command to all nodes.
     mutating func command(_ index: Int, _ drive: Drive, _ command: EpochDriver.Command, _ lane: LaneID) {
         var command = command
-        if case .install(var setup, let isNew) = command, let epoch = setup.baseline?.epoch {
+        if case .install(var setup, let isNew) = command,
+            let epoch = setup.baseline?.epoch ?? drive.progress.checkpoint(of: lane)?.epoch
+        {
             guard let source = source(of: epoch, for: &setup, lane, index, drive) else {
                 let failure = CoordinationError(.sourceFailed, "snapshot \(epoch) cannot be read")
                 return step(index, .event(.failed(lane, failure)), in: 1_000)
@@ -24,6 +26,7 @@ extension World {
             drive.restores[lane] = source
             command = .install(setup, isNew: isNew)
         }
+        if case .run(let plan) = command, let order = plan.move { mayCrash(in: order, drive) }
         if sinks.isOn { commandSinks(index, drive, command, lane) }
         machines[index].calls += 1
         let order = machines[index].calls
@@ -54,11 +57,12 @@ extension World {
         of epoch: Epoch, for setup: inout LaneSetup, _ lane: LaneID, _ index: Int, _ drive: Drive
     ) -> SnapshotSource? {
         let kept = machines[index].core?.state.snapshots ?? []
-        guard let manifest = kept.first(where: { $0.epoch == epoch }), let content = contents[manifest.allFiles[0]]
+        guard let manifest = drive.progress.checkpoint(of: lane) ?? kept.first(where: { $0.epoch == epoch }),
+            let content = contents[manifest.allFiles[0]]
         else { return nil }
         // Sometimes the newest of several is damaged.
         if !isLiveness, kept.count > 1, manifest == kept.last, sinks.random.chance(100) { return nil }
-        let owners = assignments[Int(drive.generation.rawValue) - 1].assignment.owners.map { Int32($0) }
+        let owners = drive.progress.owners
         do throws(CoordinationError) {
             return try setup.begin(with: manifest, content, in: lane, owners: owners)
         } catch {

@@ -173,7 +173,7 @@ extension World {
         case .place: .place
         case .drain: .drain
         case .moveLead: .moveLead
-        case .rebalance: .rebalance
+        case .rebalance, .plan, .moved: .rebalance
         }
     }
 
@@ -191,7 +191,8 @@ extension World {
         case .assign(let assign):
             assignments.append((assign.assignment, now))
             drivers[assign.assignment.generation] = assign.author
-            checkAssignment(assign.assignment)
+            if !assign.assignment.isHandedOver { checkAssignment(assign.assignment) }
+        case .plan(let plan): checkAssignment(plan.target)
         case .remove(let remove):
             if remove.term != nil { checkRemoval(remove, before) }
             if remove.reason.hasPrefix("its reports") { occurred(.unreportedRemoved) }
@@ -199,7 +200,7 @@ extension World {
             if before.life(leave.author)?.isDraining == true { occurred(.drained) }
         case .join(let join):
             if !acceptedNonces.insert(join.nonce).inserted { fail("C1", "nonce \(join.nonce) has two lives") }
-        case .place, .found, .admit, .drain, .moveLead, .rebalance: break
+        case .place, .found, .admit, .drain, .moveLead, .rebalance, .moved: break
         }
     }
 
@@ -210,7 +211,7 @@ extension World {
         case .assign: occurred(.assignRefused)
         case .join(let join):
             if acceptedNonces.contains(join.nonce) { occurred(.duplicateJoinRefused) }
-        case .place, .found, .admit, .leave, .remove, .drain, .moveLead, .rebalance: break
+        case .place, .found, .admit, .leave, .remove, .drain, .moveLead, .rebalance, .plan, .moved: break
         }
     }
 

@@ -31,7 +31,12 @@ extension World {
             "\(drive.writer)", Term(drive.writer), assignment.workers.count
         )
         (manifest.bytes, manifest.time) = (manifest.files.count == 1 ? 400 : 100, now)
-        content.owners = assignment.owners.map { Int32($0) }
+        if mutant == .snapshotForgetsMoves { content.owners = assignment.owners.map { Int32($0) } }
+        for place in manifest.earlier?.indices ?? 0..<0 where mutant == .chainKeepsNumbers {
+            let workers = manifest.earlier?[place].workers ?? []
+            manifest.earlier?[place].workers = workers.enumerated().map { min($0, $1) }
+        }
+        checkOwners(content.owners, in: drive.generation, at: manifest.epoch, by: "the snapshot")
         sinks.saved[manifest.stateFiles[0][0]] = drive.shards.saved
         drive.saving = Saving(manifest: manifest, content: content, nodes: Set(drive.nodes))
         if mutant == .manifestBeforeFiles { drive.saving?.nodes = [drive.own] }
@@ -44,6 +49,7 @@ extension World {
         for (worker, id) in assignments[Int(generation.rawValue) - 1].assignment.workers.enumerated()
         where id.node == own {
             disk[SnapshotFile.Owner(run: run, epoch: epoch, worker: worker).file] = saved.state
+            writers[SnapshotFile.Owner(run: run, epoch: epoch, worker: worker).file] = id
         }
         return true
     }
@@ -80,7 +86,8 @@ extension World {
 
     /// Deletes the files that no snapshot names.
     private mutating func collect(_ state: ControlState, upTo writer: Int64) {
-        var named = Set(state.snapshots.flatMap(\.allFiles))
+        var named = Set(
+            (state.snapshots + (state.snapshots.last?.checkpoints ?? []).map(\.manifest)).flatMap(\.allFiles))
         if mutant == .forgetChain {
             named = Set(
                 state.snapshots.flatMap { snapshot in snapshot.allFiles.filter { $0.contains("-\(snapshot.epoch)") } })
@@ -102,6 +109,7 @@ extension World {
         for file in manifest.stateFiles.flatMap({ $0 }) where disk[file] == nil {
             return fail("S1", "the snapshot of epoch \(manifest.epoch) counts, and \(file) is not there")
         }
+        checkChain(of: manifest)
         if contents[manifest.allFiles[0]] == nil {
             fail("S1", "the snapshot of epoch \(manifest.epoch) has no content")
         }

@@ -80,6 +80,9 @@ package struct World {
     var drivers: [Generation: Incarnation] = [:]
     /// What the workers of a life have done in a generation.
     var progress: [Generation: [NodeID: Workers]] = [:]
+    /// What each generation has left that has paused, and who has written each file of a snapshot.
+    var handovers: [Generation: (Handover, [RelationID: SinkShard])] = [:]
+    var writers: [String: WorkerID] = [:]
     var tasks = ["a", "b", "c"]
     /// What has been sent. nil unless a ``Scale`` is measured.
     var bill: Bill?

@@ -24,6 +24,11 @@ import Testing
         #expect(Simulation.run(seed: seed).violation == nil)
     }
 
+    @Test(arguments: [Mutant.snapshotForgetsMoves, .noticeForgetsMoves, .handOverToTarget])
+    func mutantOfMovesIsCaught(_ mutant: Mutant) throws {
+        #expect(try #require(Simulation.firstCatch(of: mutant, seeds: 0..<40)).violation.invariant == "M1")
+    }
+
     /// The target notices each of them.
     @Test(.enabled(if: TestTier.isSecond, "it needs TEST_TIER=2"), arguments: [Mutant.batchTwice, .gapAtExchange])
     func mutantOfSinksIsCaught(_ mutant: Mutant) throws {

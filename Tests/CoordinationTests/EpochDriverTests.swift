@@ -515,20 +515,6 @@ import Testing
         #expect(bench.saves.map(\.manifest.files.count) == [1, 2, 3, 4, 5, 6, 7, 1])
     }
 
-    /// A node that joins reads the move's snapshot. A newer one would make that useless.
-    @Test(arguments: [false, true]) func noSnapshotFollowsThatOfAMove(isMoving: Bool) {
-        var bench = Bench(snapshotInterval: 1)
-        bench.deploy([table, Fixture.view("v", id: 2, of: table)])
-        bench.open()
-        bench.handle(.saved(bytes: 100, grown: 0))
-        bench.handle(isMoving ? .moving : .wanted)
-        bench.append(5)
-        bench.handle(.saved(bytes: 100, grown: 0))
-        let before = bench.saves.count
-        bench.append(5)
-        #expect(bench.saves.count == before + (isMoving ? 0 : 1))
-    }
-
     /// The bug: the epoch has its number already, so the request waits for a later one, which never comes.
     @Test func aRequestWhileAnEpochBeginsIsAnswered() {
         var bench = Bench(snapshotInterval: 1_000_000)
@@ -543,17 +529,6 @@ import Testing
         bench.release { if case .fix = $0 { true } else { false } }
         bench.handle(.saved(bytes: 10))
         #expect(bench.saves.dropFirst().contains { $0.manifest.epoch > begun })
-    }
-
-    @Test func onlyTheSnapshotOfAMovePreparesIt() {
-        var bench = Bench(snapshotInterval: 1_000_000)
-        bench.deploy([table, Fixture.view("v", id: 2, of: table)])
-        bench.open()
-        for event in [EpochDriver.Event.moving, .wanted] {
-            bench.handle(.saved(bytes: 10))
-            bench.handle(event)
-        }
-        #expect(bench.plans.compactMap(\.snapshot).map(\.isBeforeMove) == [nil, true, nil])
     }
 
     @Test func anOperatorsSnapshotNeedsNoInput() {

@@ -1,4 +1,5 @@
 internal import Dataflow
+internal import Log
 
 /// What a lane keeps: written at the end of a step, and taken back before the first one.
 extension Lane {
@@ -7,13 +8,20 @@ extension Lane {
     var stateTables: [StateTable] { worker.stateTables + shardTables }
 
     /// Those of views come first.
-    private var shardTables: [StateTable] {
+    private var shardTables: [StateTable] { rowTables() + sinkTables }
+
+    /// The rows of views, errors and dead letters. For `epoch`, see ``ViewTable/stateTable(name:place:epoch:)``.
+    func rowTables(changingIn epoch: Epoch? = nil) -> [StateTable] {
         let places = worker.outletPlaces
         var tables: [StateTable] = []
         func add(_ shards: [RelationID: ViewShard], _ kind: ShardSet.Kind, _ place: (RelationID) -> StatePlace) {
             for (name, shard) in shards.sorted(by: { $0.key < $1.key }) {
                 let place = place(name)
-                tables.append(shard.assumeIsolated { $0.stateTable("\(kind.rawValue)/\(name.rawValue)", place: place) })
+                if let table = shard.assumeIsolated({
+                    $0.stateTable("\(kind.rawValue)/\(name.rawValue)", place: place, epoch: epoch)
+                }) {
+                    tables.append(table)
+                }
             }
         }
         add(shards.views, .views) { places[$0] ?? .unmovable }
@@ -22,6 +30,12 @@ extension Lane {
         // Where an error lies does not matter to those who read them: they add up those of all workers.
         add(shards.errors, .errors) { _ in .anywhere }
         add(shards.deadLetters, .deadLetters) { _ in .anywhere }
+        return tables
+    }
+
+    var sinkTables: [StateTable] {
+        let places = worker.outletPlaces
+        var tables: [StateTable] = []
         for (name, shard) in shards.sinks.sorted(by: { $0.key < $1.key }) {
             tables.append(shard.changeTable("sinks/\(name.rawValue)", place: places[name] ?? .unmovable))
             for (shape, former) in shard.assumeIsolated({ $0.formers }).sorted(by: { $0.key < $1.key }) {
@@ -54,9 +68,7 @@ extension Lane {
         snapshot = (state, queue)
         guard former != nil else { return }
         undos = undos.suffix(1)
-        undos.append(StateUndo(tables, of: worker, mayBeBrief: order.isBeforeMove != true))
-        spare = nil
-        if order.isBeforeMove == true { spare = (makeSpare(), .now + Self.spareLimit) }
+        undos.append(StateUndo(tables, of: worker, mayBeBrief: true))
     }
 
     /// Memory for the copies of all views that can go back to a snapshot.
@@ -65,20 +77,16 @@ extension Lane {
         return SpareMemory(copied.values.flatMap { $0.assumeIsolated { $0.blockSizes } })
     }
 
-    /// A drain waits 750 ms for its snapshot. This leaves time to finish it.
-    private static let spareLimit = Duration.milliseconds(550)
-
     /// Leaves the state to the next generation. No operator may be at work. Returns the memory for its copies.
     func leave() -> SpareMemory? {
         guard let former, !undos.isEmpty else { return nil }
         snapshot?.state.giveUp()
         snapshot = nil
         for undo in undos { undo.end() }
-        for shard in shards.tables.values { shard.assumeIsolated { $0.leave(answers: former.answers) } }
+        for shard in shards.tables.values { shard.assumeIsolated { $0.leave() } }
         let views = shards.views.mapValues { $0.assumeIsolated { $0.finalRows } }
-        let memory = former.answers ? spare?.memory ?? makeSpare() : nil
+        let memory = makeSpare()
         former.leave(FormerWorkers.State(worker: worker, views: views, undos: undos, spare: memory))
-        spare = nil
         return memory
     }
 
@@ -105,11 +113,11 @@ extension Lane {
 
     /// Writes on a little; whether there is more to do at once.
     func writeOn(besideWork: Bool) -> Bool {
-        guard let (state, queue) = snapshot else { return spare?.memory.advance() == true }
+        guard let (state, queue) = snapshot else { return false }
         guard !queue.isFull else { return false }
         let end = MonotonicClock.nanoseconds + (besideWork ? Self.writeTimes.busy : Self.writeTimes.quiet)
         while state.advance(isBusy: besideWork) { if MonotonicClock.nanoseconds >= end { return true } }
-        if let spare, .now < spare.until, spare.memory.advance() { return true }
+
         snapshot = nil
         queue.end(growth: min(1, Double(max(state.keptCount - savedRows, 0)) / Double(max(state.rowCount, 1))))
         savedRows = max(savedRows, state.keptCount)
@@ -148,9 +156,7 @@ extension Lane {
             }
         }
         if cold.keepsFiles { _ = try attachCold(stateTables, source, from: fetched, inherited, isOver) }
-        for (name, epochs) in source.cuts {
-            for epoch in epochs.sorted() { shards.sinks[name]?.assumeIsolated { $0.cut(upTo: epoch) } }
-        }
+        cutSinks(source)
         resume(at: source.epoch)
         if id != .main {
             for shard in shards.sinks.values { shard.assumeIsolated { $0.forgetVersions() } }
@@ -161,6 +167,12 @@ extension Lane {
         let moved = worker.tablesMoved(since: Set(source.spread ?? []), table: Self.table)
         undos = [StateUndo(stateTables.filter { !moved.contains($0.name) }, of: worker)]
         undos[0].name = source.name
+    }
+
+    func cutSinks(_ source: SnapshotSource) {
+        for (name, epochs) in source.cuts {
+            for epoch in epochs.sorted() { shards.sinks[name]?.assumeIsolated { $0.cut(upTo: epoch) } }
+        }
     }
 
     private func load(

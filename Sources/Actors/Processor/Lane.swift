@@ -61,14 +61,13 @@ final class Lane {
     var snapshot: (state: StateSnapshot, queue: SnapshotQueue)?
     /// The most rows that a snapshot stood for, from the last whole one on. Rows in the place of dropped ones are no growth.
     var savedRows = 0
-    /// Memory for the copies of views that a move makes, and until when its snapshot may wait for it. If no move comes,
-    /// the next snapshot frees it.
-    var spare: (memory: SpareMemory, until: ContinuousClock.Instant)?
+
     /// Where the state goes when the generation ends. nil on a node that is alone for good.
     var former: FormerWorkers.Place?
     /// The ways back to the last two snapshots, the older one first. The newer one may never be committed.
     var undos: [StateUndo] = []
     var cold: LaneDisk = LaneDisk()
+    var move = LaneMove()
     let watched: WatchedLane
     /// Whether it has messages in hand that later ones must not overtake.
     var isReceiving: Bool = false
@@ -98,12 +97,12 @@ final class Lane {
         case failed(StepFailure)
     }
 
-    init(id: LaneID, index: Int, fabric: ExchangeFabric, sign: WorkSign) {
+    init(id: LaneID, index: Int, fabric: ExchangeFabric, owners: [Int32], sign: WorkSign) {
         self.id = id
         self.index = index
         self.fabric = fabric
         worker = Worker(
-            index: index, workerCount: fabric.workerCount, owners: fabric.placement.owners)
+            index: index, workerCount: fabric.workerCount, owners: owners)
         watched = WatchedLane(sign, worker.readers, fabric.placement)
         worker.clock = { MonotonicClock.nanoseconds }
         worker.sign = sign
@@ -114,7 +113,7 @@ final class Lane {
     var isBesideMain: Bool { id > .main }
     var isRunning: Bool { running != nil }
     var workerCount: Int { fabric.workerCount }
-    var owners: [Int32] { fabric.placement.owners }
+    var owners: [Int32] { worker.owners }
 
     /// What to note if the process ends now.
     var trap: Trap? {
@@ -224,7 +223,7 @@ final class Lane {
             return
         }
         precondition(step == self.step, "a message of step \(step) reached lane \(id.rawValue) at step \(self.step)")
-        worker.receive(message)
+        if LaneMove.owns(message) { receiveMoved(message) } else { worker.receive(message) }
         fabric.processed(bytes, from: sender, to: index)
     }
 
@@ -410,17 +409,28 @@ final class Lane {
                 switch advanceFeeds() {
                 case .success(let hasAdvanced): isBusy = hasAdvanced
                 case .failure(let failure):
-                    running = nil
-                    hasFailed = true
-                    watched.end()
-                    return .failed(failure)
+                    return fail(failure)
                 }
             }
         }
         // If no source continues, no more rows will come that could be sent along.
         flush(isWhole: !isBusy || running?.hasFinishedSources == true)
         guard running?.hasFinishedSources == true, worker.isEpochComplete else { return isBusy ? .busy : .idle }
+        if let order: MoveOrder = current.plan.move {
+            looksForSlowAt = .max
+            guard advance(order, in: current.plan.epoch) else { return .idle }
+            if let failure: String = move.failure {
+                return fail(StepFailure(partition: nil, message: "state cannot move: \(failure)"))
+            }
+        }
         return .complete(current.plan)
+    }
+
+    private func fail(_ failure: StepFailure) -> Progress {
+        running = nil
+        hasFailed = true
+        watched.end()
+        return .failed(failure)
     }
 
     /// For each table, the least watermark of the partitions that this worker reads.
@@ -462,6 +472,12 @@ final class Lane {
     /// The least bytes of rows for a message to another worker. A message costs as much as some hundred rows.
     private static let sentBytesMin = 64 << 10
 
+    /// Adds a message of a move to those for the next flush.
+    func post(_ message: ExchangeMessage, to target: Int) {
+        if case .rows(_, let rows) = message { waitingBytes += rows.byteCount }
+        waiting.append(OutboundMessage(target: target, message: message, barrier: LaneMove.barrier))
+    }
+
     /// Sends the worker's rows for others, one batch of messages per receiver. Unless `isWhole`, a few rows wait for
     /// more.
     func flush(isWhole: Bool) {
@@ -493,7 +509,7 @@ final class Lane {
             bytesRead[partition] = (feeds[partition]?.bytesRead ?? before) - before
         }
         var failures = running?.failures ?? [:]
-        let isBrief: Bool = plan.isBrief == true && plan.snapshot == nil
+        let isBrief: Bool = plan.isBrief == true && !plan.keepsState
         let reported: [any SourceFeed] = (isBrief ? Array(plan.bounds.keys) : Array(feeds.keys)).sorted()
             .compactMap { feeds[$0] }
         for feed in reported where failures[feed.partition] == nil {
@@ -507,7 +523,7 @@ final class Lane {
         if plan.isBrief != true { reached = Frontier() }
         for (partition, bound) in plan.bounds { reached[partition] = bound.end }
         var sources = reported.flatMap { $0.reports }
-        for (place, source) in sources.enumerated() where plan.snapshot != nil {
+        for (place, source) in sources.enumerated() where plan.keepsState {
             sources[place].map = (feeds[source.partition] as? StoredFeed)?.map(of: source.table)
         }
         var report = StepReport(worker: index, sources: sources, bytesRead: bytesRead, failures: failures)
@@ -518,6 +534,8 @@ final class Lane {
         report.violated = plan.watched?.filter { shards.views[$0]?.assumeIsolated { $0.size.rows > 0 } == true }
         if taps.pausesAt.take() != nil { report.tapped = taps.tableRows }
         if taps.donorsErr { report.donorsErr = true }
+        if plan.move != nil { report.moved = move.report }
+        if move.wantsLoad { measureLoad() }
         slow = []
         return report
     }

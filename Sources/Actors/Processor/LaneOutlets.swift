@@ -15,6 +15,8 @@ final class LaneOutlets: OutletProvider {
     private let copies: Set<RelationID>
     /// The shards that sinks go on with.
     var inherited: [RelationID: ViewShard]
+    /// The other shards go on as those of a lane that has paused.
+    var paused = ShardSet()
 
     init(worker: Int, executor: WorkerExecutor, copies: Set<RelationID>, inherited: [RelationID: ViewShard]) {
         self.worker = worker
@@ -25,7 +27,9 @@ final class LaneOutlets: OutletProvider {
 
     func outlet(view: OperatorKind.View, types: [DataType]) -> any Outlet {
         if copies.contains(view.id) { return Nowhere() }
-        let shard = ViewShard(id: view.id, worker: worker, types: types, key: view.key, executor: executor)
+        let shard =
+            paused.views[view.id]
+            ?? ViewShard(id: view.id, worker: worker, types: types, key: view.key, executor: executor)
         shards.views[view.id] = shard
         return ShardOutlet(shard)
     }
@@ -44,16 +48,19 @@ final class LaneOutlets: OutletProvider {
 
     func errorOutlet(owner: RelationID) -> any Outlet {
         if let shard = shards.errors[owner] { return ShardOutlet(shard) }
-        let shard = ViewShard(
-            id: owner.deadLetters, worker: worker, types: TableSchema.rowErrorColumns.map(\.type), key: [],
-            home: .backlog,
-            executor: executor)
+        let shard =
+            paused.errors[owner]
+            ?? ViewShard(
+                id: owner.deadLetters, worker: worker, types: TableSchema.rowErrorColumns.map(\.type), key: [],
+                home: .backlog,
+                executor: executor)
         shards.errors[owner] = shard
         return ShardOutlet(shard)
     }
 
     /// Lets queries read the rows of a table with a key.
     func keep(_ rows: TableRows, of table: RelationID) {
+        if let shard: ViewShard = paused.tables[table] { return shards.tables[table] = shard }
         let shard: ViewShard = ViewShard(id: table, worker: worker, types: [], key: [], executor: executor)
         // SAFETY: the lane and the shard share one thread.
         nonisolated(unsafe) let rows: TableRows = rows
@@ -62,9 +69,11 @@ final class LaneOutlets: OutletProvider {
     }
 
     func deadLetters(of table: RelationID) -> ViewShard {
-        let shard = ViewShard(
-            id: table, worker: worker, types: TableSchema.deadLetterColumns.map(\.type), key: [], home: .backlog,
-            executor: executor)
+        let shard =
+            paused.deadLetters[table]
+            ?? ViewShard(
+                id: table, worker: worker, types: TableSchema.deadLetterColumns.map(\.type), key: [], home: .backlog,
+                executor: executor)
         shards.deadLetters[table] = shard
         return shard
     }

@@ -28,6 +28,8 @@ package struct LaneSetup: Hashable, Sendable, Codable {
     package var donors: [RelationID: Set<RelationID>]?
     /// nil unless the lane computes only some vnodes of a view, to verify them.
     package var cut: VNodeCut?
+    /// Set if the lane goes on with the shards of one that has paused. See ``SnapshotSource/isInMemory``.
+    package var takesOver: Bool?
 
     /// Views that a lane computes only to feed its own relations.
     package struct Copies: Hashable, Sendable, Codable {

@@ -19,6 +19,8 @@ package actor Processor {
     /// How much the views of this node may keep. nil if nobody counts.
     private let memory: ViewMemory?
     private let former: FormerWorkers.Place?
+    /// The lane of the last generation that this one goes on with, until it has its state.
+    private var paused: Lane?
     /// Sorted by id, so the main lane comes first.
     private var lanes: [Lane] = []
     /// The changes of sinks that have left an input, until the next one is installed.
@@ -78,7 +80,7 @@ package actor Processor {
             lane.giveUpSlow()
             if !rests(lane), advance(lane) { isBusy = true }
         }
-        if let main = lanes.first, main.id == .main, main.writeOn(besideWork: isBusy) { isBusy = true }
+        for lane in lanes where lane.writeOn(besideWork: isBusy) { isBusy = true }
         countMemory()
         return isBusy
     }
@@ -331,7 +333,8 @@ package actor Processor {
     func openLane(_ id: LaneID) {
         if isClosed { return }
         precondition(!lanes.contains { $0.id == id }, "lane \(id.rawValue) is open")
-        let lane = Lane(id: id, index: index, fabric: fabric, sign: sign)
+        let lane = Lane(
+            id: id, index: index, fabric: fabric, owners: lanes.first?.owners ?? fabric.placement.owners, sign: sign)
         if id == .main { lane.former = former }
         lane.cold.disk = memory?.disk
         lane.worker.pause = { [unowned self, turn] in
@@ -369,9 +372,16 @@ package actor Processor {
     func close() {
         isClosed = true
         for lane in lanes {
-            if lane.id == .main, !isMainWorking { spare = lane.leave() } else { lane.worker.end() }
+            if lane.move.unwritten != nil, !lane.isRunning {
+                former?.leave(FormerWorkers.Paused(lane: lane))
+            } else if lane.id == .main, !isMainWorking {
+                spare = lane.leave()
+            } else {
+                lane.worker.end()
+            }
         }
         (lanes, departed) = ([], [:])
+        paused = nil
         snapshots.cut()
     }
 
@@ -391,6 +401,10 @@ package actor Processor {
         lane.copies = setup.copies
         let outlets = LaneOutlets(
             worker: index, executor: executor, copies: setup.copies?.views ?? [], inherited: inherited)
+        if id == .main, let left: Lane = former?.takePaused()?.lane, setup.takesOver == true {
+            paused = left
+            outlets.paused = left.shards
+        }
         let install: () throws(GraphError) -> Void = { () throws(GraphError) in
             try lane.worker.install(setup.nodes, spread: setup.spread ?? [], outlets: outlets)
         }
@@ -481,6 +495,17 @@ package actor Processor {
         }
     }
 
+    /// The same for a source that ``SnapshotSource/isInMemory``.
+    func takeOver(_ source: SnapshotSource) throws(StateError) {
+        guard !isClosed else { return }
+        guard paused != nil || !lane(.main).owners.contains(Int32(index)) else {
+            throw StateError("worker \(index) has not kept its state")
+        }
+        restoring.insert(.main)
+        defer { restoring.remove(.main) }
+        try lane(.main).takeOver(paused.take(), source)
+    }
+
     /// Removes the operators, shards and sinks of relations, and stops reading for removed tables.
     func remove(_ names: Set<RelationID>, nodes: Set<OperatorID>, from id: LaneID) {
         guard let lane = lanes.first(where: { $0.id == id }) else { return }
@@ -500,6 +525,8 @@ package actor Processor {
         let main = lane(.main)
         let other = lane(id)
         precondition(!main.isRunning && !other.isRunning, "adopting within a step")
+        // The main lane's snapshots do not have what this one's checkpoints have.
+        for table in other.stateTables { table.forgetSnapshots() }
         main.worker.adopt(nodes, from: other.worker)
         main.add(other.shards)
         main.sinks.merge(other.sinks) { $1 }
@@ -557,6 +584,14 @@ package actor Processor {
         let any: ViewShard? = (set.views.first ?? set.deadLetters.first ?? set.sinks.first)?.value
         sample.backlogs = any?.assumeIsolated { $0.backlogs(of: set) } ?? [:]
         return sample
+    }
+
+    /// nil while a step runs. Ask again after its end.
+    func load() -> VNodeLoad? {
+        guard let main: Lane = readable.first, main.id == .main else { return VNodeLoad() }
+        if !main.isRunning, main.move.load == nil { main.measureLoad() }
+        main.move.wantsLoad = main.move.load == nil
+        return main.move.load.take()
     }
 
     /// What all lanes keep.

@@ -78,6 +78,11 @@ package struct StepPlan: Hashable, Sendable, Codable {
     package var isSmall: Bool?
     /// Microseconds until the next epoch is due. nil if it may begin at once.
     package var nextIn: Int64?
+    /// nil unless vnodes are moving.
+    package var move: MoveOrder?
+
+    /// Whether the state at its end outlives the generation. Then the reports say all that a start needs.
+    var keepsState: Bool { snapshot != nil || move?.pauses == true }
 
     /// Relations that are no longer kept up to date. Their operators are removed, and their rows stay unchanged.
     package struct SetAside: Hashable, Sendable, Codable {
@@ -169,6 +174,8 @@ package struct StepReport: Hashable, Sendable, Codable {
 
     /// Only in the answer to a splice.
     package var spliced: SpliceReport?
+    /// nil without a ``StepPlan/move``.
+    package var moved: MoveReport?
 
     package init(
         worker: Int, sources: [SourceReport], bytesRead: [TopicPartition: Int],

@@ -9,10 +9,17 @@ package final class FormerWorkers: Sendable {
         let worker: Worker
         let views: [RelationID: ViewShard.Rows]
         let undos: [StateUndo]
-        /// Memory for copies of the views. nil if no query reads them: then the new worker takes the tables themselves.
-        let spare: SpareMemory?
+        /// Memory for copies of the views.
+        let spare: SpareMemory
     }
 
+    /// A lane that has paused for a change of nodes.
+    // SAFETY: the next generation's worker runs on the same thread.
+    struct Paused: @unchecked Sendable {
+        let lane: Lane
+    }
+
+    private let paused = Mutex<[Int: Paused]>([:])
     /// By the worker's number on its node.
     private let states = Mutex<[Int: State]>([:])
     /// How many tables were taken over since the process began.
@@ -23,18 +30,23 @@ package final class FormerWorkers: Sendable {
     package var tablesTaken: Int { taken.load(ordering: .relaxed) }
 
     /// The node has no part in the next generation.
-    package func removeAll() { states.withLock { $0 = [:] } }
+    package func removeAll() {
+        states.withLock { $0 = [:] }
+        paused.withLock { $0 = [:] }
+    }
 
     /// One worker's place.
     struct Place: Sendable {
         let all: FormerWorkers
         let number: Int
-        /// Whether queries read the worker's views.
-        let answers: Bool
 
         func leave(_ state: State) { all.states.withLock { $0[number] = state } }
 
         func take() -> State? { all.states.withLock { $0.removeValue(forKey: number) } }
+
+        func leave(_ lane: Paused) { all.paused.withLock { $0[number] = lane } }
+
+        func takePaused() -> Paused? { all.paused.withLock { $0.removeValue(forKey: number) } }
 
         func count(tables: Int) { all.taken.add(tables, ordering: .relaxed) }
     }

@@ -5,8 +5,7 @@ package import Log
 package struct SnapshotOrder: Hashable, Sendable, Codable {
     /// Nothing that was written before counts.
     package var isWhole: Bool
-    /// A join or a drain follows.
-    package var isBeforeMove: Bool?
+
     /// Workers of wire version 10 must be told to pack columns, and to leave out the rows of a ``DerivedView``.
     private var packs: Bool = true
     private var derives: Bool = true
@@ -69,6 +68,8 @@ package struct SnapshotSource: Hashable, Sendable, Codable {
     /// Relations that it lacks, and that begin with the state of their former versions. nil for none.
     package var heirs: [RelationID: Inheritance]?
 
+    /// Set if there are no files, because the workers have paused at that epoch and still have their state.
+    package var isInMemory: Bool?
     /// In a ``packed`` one: how many former workers there are.
     private var formerWorkers: Int?
 

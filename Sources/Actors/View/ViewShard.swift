@@ -60,9 +60,9 @@ package actor ViewShard {
 
     /// The worker has stopped, and the next one may take over a table's operator. If the table is small or was read, it
     /// gets a copy, so that queries go on here meanwhile.
-    func leave(answers: Bool) {
+    func leave() {
         guard let upserted else { return }
-        let stays: Bool = answers && (wasRead || upserted.isCold || upserted.rowCount <= 1 << 16)
+        let stays: Bool = wasRead || upserted.isCold || upserted.rowCount <= 1 << 16
         upserted.leave(stay: stays)
         if !stays { last = (nil, ()) }
     }
@@ -148,7 +148,17 @@ package actor ViewShard {
     // MARK: Snapshots
 
     /// The newest rows, as a table of a snapshot.
-    func stateTable(_ name: String, place: StatePlace) -> StateTable { table.stateTable(name: name, place: place) }
+    ///
+    /// - Parameter epoch: for a move. A view that was given up then has no table.
+    func stateTable(_ name: String, place: StatePlace, epoch: Epoch?) -> StateTable? {
+        if epoch != nil {
+            guard last == nil else { return nil }
+            clock.note(self)
+            firstOffsets = nil
+            waitingRows = nil
+        }
+        return table.stateTable(name: name, place: place, epoch: epoch?.rawValue)
+    }
 
     /// A shard's table, for the shard that follows it.
     // SAFETY: it goes to another thread only when it will never change again.

@@ -21,9 +21,9 @@ package struct WorkerID: Hashable, Comparable, Sendable, Codable, CustomStringCo
 
 /// Where the state of a generation begins.
 package struct StartingPoint: Hashable, Sendable, Codable {
-    /// The epoch that every worker goes back to. 0 is the beginning of the log.
+    /// The epoch at which the last generation has paused. 0 if it has not.
     package var epoch: Epoch
-    /// The snapshot with the state at that epoch. nil means to replay from the views' start.
+    /// Not used: the driver chooses the snapshot.
     package var snapshot: String?
 
     package init(epoch: Epoch, snapshot: String?) {
@@ -31,7 +31,7 @@ package struct StartingPoint: Hashable, Sendable, Codable {
         self.snapshot = snapshot
     }
 
-    /// Every view replays from its start.
+    /// The state comes from a snapshot, or from the log.
     package static let beginning = StartingPoint(epoch: 0, snapshot: nil)
 }
 

@@ -1,7 +1,7 @@
 package import Cluster
 internal import Log
 
-/// Plans the next assignment: equal shares for all workers, with as few moves as possible.
+/// Plans the next assignment: an even load, with as few moves as possible.
 package enum AssignmentPlanner {
     /// A node that may own vnodes.
     package struct Candidate: Hashable, Sendable {
@@ -15,17 +15,22 @@ package enum AssignmentPlanner {
             self.workers = workers
             self.zone = zone
         }
+
+        package init(_ life: ClusterState.Life) {
+            self.init(node: life.node, workers: life.description.workers, zone: life.description.zone)
+        }
     }
 
     /// The assignment of generation `previous + 1`. `candidates` must not be empty.
     ///
-    /// Every worker gets ⌊vnodes / workers⌋ or ⌈vnodes / workers⌉ vnodes. While a node's life goes on, its workers keep their
+    /// Under a `load`, see ``Balance``. Without one, or under a light one,
+    /// every worker gets ⌊vnodes / workers⌋ or ⌈vnodes / workers⌉ vnodes. While a node's life goes on, its workers keep their
     /// vnodes, up to their share. So only vnodes without an owner or above a share move. If some workers get one vnode
     /// more than others, it is those that own more now. Tasks stay where they are, unless their node is gone or runs
     /// two more tasks than another. Only the first assignment needs to be told the number of `vnodes`.
     package static func plan(
         candidates: [Candidate], tasks: [String], previous: Assignment?, start: StartingPoint,
-        vnodes: Int = Assignment.vnodes
+        vnodes: Int = Assignment.vnodes, load: ClusterLoad? = nil
     ) -> Assignment {
         precondition(!candidates.isEmpty, "an assignment needs a node")
         let ordered = candidates.sorted { $0.node < $1.node }
@@ -33,10 +38,16 @@ package enum AssignmentPlanner {
         for candidate in ordered {
             for worker in 0..<max(1, candidate.workers) { workers.append(WorkerID(candidate.node, worker)) }
         }
+        var owners: [Int] = owners(workers, previous, count: previous?.owners.count ?? vnodes)
+        if let load, let previous, !Balance(workers, owners: owners, load).isLight {
+            let places = Dictionary(uniqueKeysWithValues: zip(workers, 0...))
+            var balance = Balance(workers, owners: previous.owners.map { places[previous.workers[$0]] }, load)
+            balance.improve()
+            owners = balance.owners
+        }
         return Assignment(
             generation: (previous?.generation ?? 0) + 1, workers: workers,
-            owners: owners(workers, previous, count: previous?.owners.count ?? vnodes),
-            tasks: place(tasks, on: ordered.map(\.node), previous), start: start)
+            owners: owners, tasks: place(tasks, on: ordered.map(\.node), previous), start: start)
     }
 
     // MARK: Vnodes
@@ -85,7 +96,7 @@ package enum AssignmentPlanner {
         place(tasks, on: assignment.nodes, assignment)
     }
 
-    private static func place(
+    static func place(
         _ tasks: [String], on candidates: [NodeID], _ previous: Assignment?
     ) -> [Assignment.TaskPlacement] {
         var before: [String: NodeID] = [:]

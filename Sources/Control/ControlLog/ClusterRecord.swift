@@ -17,6 +17,8 @@ package indirect enum ClusterRecord: Hashable, Sendable {
     case drain(Drain)
     case moveLead(MoveLead)
     case rebalance(Rebalance)
+    case plan(Plan)
+    case moved(Moved)
 
     /// Sets the cluster's id for ever. Only the first such record counts. Nodes whose logs have different ids refuse
     /// each other.
@@ -179,7 +181,7 @@ package indirect enum ClusterRecord: Hashable, Sendable {
         }
     }
 
-    /// The coordinator must assign equal shares in a new generation, even if no node came or went.
+    /// The coordinator must even out the load, even if no node came or went.
     package struct Rebalance: Hashable, Sendable, Codable {
         package var author: Incarnation
         package var reason: String
@@ -203,6 +205,8 @@ package indirect enum ClusterRecord: Hashable, Sendable {
         case .drain(let record): record.author
         case .moveLead(let record): record.author
         case .rebalance(let record): record.author
+        case .plan(let record): record.author
+        case .moved(let record): record.author
         }
     }
 }

@@ -41,8 +41,11 @@ package struct ClusterState: Hashable, Sendable, Codable {
     package private(set) var assignment: Assignment?
     /// The coordinator when the newest generation was assigned. It drives that generation.
     package private(set) var driver: NodeID?
-    /// Whether an operator asked for equal shares since the last assignment.
+    /// Whether an operator has asked to even out the load, and nothing is planned yet.
     package private(set) var wantsRebalance = false
+    package private(set) var move: Move?
+    /// Set once the workers have paused: the assignment that can go on with their state.
+    package private(set) var successor: Assignment?
 
     /// The most names that the log keeps apart, current and past.
     package static let namesMax = 1_024
@@ -101,6 +104,8 @@ package struct ClusterState: Hashable, Sendable, Codable {
         case .lead(let lead): return self.lead(lead)
         case .assign(let assign): return self.assign(assign)
         case .place(let place): return self.place(place)
+        case .plan(let plan): return self.plan(plan, offset: offset)
+        case .moved(let moved): return self.moved(moved)
         case .drain(let drain): return self.drain(drain)
         case .moveLead(let move):
             guard let target = life(move.to) else { return .rejected("incarnation \(move.to) is not current") }
@@ -249,7 +254,40 @@ package struct ClusterState: Hashable, Sendable, Codable {
         if let flaw = assign.assignment.taskFlaw { return .rejected(flaw) }
         assignment = assign.assignment
         driver = lead
+        successor = nil
+        move?.handovers += 1
+        guard !assign.assignment.isHandedOver else { return .accepted }
+        move = nil
         wantsRebalance = false
+        return .accepted
+    }
+
+    private mutating func plan(_ plan: ClusterRecord.Plan, offset: Int64) -> ControlState.Verdict {
+        if let refusal = refusal(term: plan.term, author: plan.author) { return refusal }
+        guard let assignment, plan.target.generation == generation + 1 else {
+            return .stale(expected: plan.target.generation.rawValue - 1)
+        }
+        if let flaw = plan.target.flaw { return .rejected(flaw) }
+        guard plan.target.owners.count == vnodeCount else { return .rejected("it has another number of vnodes") }
+        move = Move(
+            number: offset, target: plan.target, reason: plan.reason,
+            vnodes: AssignmentPlanner.moves(from: assignment, to: plan.target))
+        wantsRebalance = false
+        return .accepted
+    }
+
+    private mutating func moved(_ moved: ClusterRecord.Moved) -> ControlState.Verdict {
+        guard var changed = assignment, changed.generation == moved.generation, successor == nil else {
+            return .stale(expected: moved.generation.rawValue)
+        }
+        guard driver?.incarnation == moved.author else { return .rejected("its author does not drive the generation") }
+        changed.owners = moved.owners
+        if let flaw = changed.flaw ?? moved.next?.flaw { return .rejected(flaw) }
+        guard moved.owners.count == vnodeCount else { return .rejected("it has another number of vnodes") }
+        assignment = changed
+        successor = moved.next
+        move?.obstacle = moved.obstacle
+        if moved.done == move?.number { move = nil }
         return .accepted
     }
 

@@ -12,7 +12,7 @@ package enum ControlCodec {
     /// The kinds of records in the control topic. The last one belongs to the epochs' topic.
     package enum Kind: String, Codable, CaseIterable {
         case deploy, drop, suspend, resume, snapshot, trim, trap, access, state
-        case found, join, admit, leave, remove, lead, assign, place, drain, moveLead, rebalance
+        case found, join, admit, leave, remove, lead, assign, place, drain, moveLead, rebalance, plan, moved
         case epoch
     }
 
@@ -73,6 +73,8 @@ package enum ControlCodec {
         case .drain(let body): try encode(Envelope(version: version, kind: Kind.drain.rawValue, body: body))
         case .moveLead(let body): try encode(Envelope(version: version, kind: Kind.moveLead.rawValue, body: body))
         case .rebalance(let body): try encode(Envelope(version: version, kind: Kind.rebalance.rawValue, body: body))
+        case .plan(let body): try encode(Envelope(version: version, kind: Kind.plan.rawValue, body: body))
+        case .moved(let body): try encode(Envelope(version: version, kind: Kind.moved.rawValue, body: body))
         }
     }
 
@@ -136,6 +138,8 @@ package enum ControlCodec {
         case .drain: return .cluster(.drain(try body(data)))
         case .moveLead: return .cluster(.moveLead(try body(data)))
         case .rebalance: return .cluster(.rebalance(try body(data)))
+        case .plan: return .cluster(.plan(try body(data)))
+        case .moved: return .cluster(.moved(try body(data)))
         case .state: return .state(try body(data))
         // Epochs have a topic of their own.
         case .epoch, nil: return nil

@@ -165,6 +165,21 @@ package struct ControlHistory: Sendable {
         case .rebalance(let rebalance):
             line.kind = "rebalance"
             line.why = rebalance.reason
+        case .plan(let plan):
+            line.kind = "move"
+            line.what =
+                before.assignment.map { plan.target.transfers(from: $0).map(\.description).joined(separator: ", ") }
+                ?? ""
+            line.why = plan.reason
+        case .moved(let moved):
+            line.kind = "moved"
+            line.what =
+                moved.done != nil
+                ? "all vnodes"
+                : moved.next != nil
+                    ? "the nodes change"
+                    : "\(zip(moved.owners, before.assignment?.owners ?? []).count { $0 != $1 }) more vnodes"
+            line.why = moved.obstacle.map { "it waits: \($0)" } ?? before.move?.reason ?? ""
         }
     }
 

@@ -58,7 +58,7 @@ extension ControlState {
     }
 
     /// Of these nodes, those that should work: with all plug-ins and not draining, as far as there are such.
-    func preferred(of lives: [ClusterState.Life]) -> [ClusterState.Life] {
+    package func preferred(of lives: [ClusterState.Life]) -> [ClusterState.Life] {
         let able: [ClusterState.Life] = lives.filter { pluginsLacked(by: $0).isEmpty }
         let staying: [ClusterState.Life] = (able.isEmpty ? lives : able).filter { !$0.isDraining }
         return !staying.isEmpty ? staying : able.isEmpty ? lives : able

@@ -183,7 +183,7 @@ package struct ControlState: Sendable {
                 if case .join = record, wire >= WireVersions.statePieces { cluster.forgetOldNames() }
                 cluster.mix(into: &hash)
                 switch record {
-                case .assign, .place: cluster.mixAssignment(into: &hash)
+                case .assign, .place, .moved: cluster.mixAssignment(into: &hash)
                 default: break
                 }
             case .state:
@@ -597,7 +597,11 @@ package struct ControlState: Sendable {
             guard made.files.first == made.epoch, Frontier(token: made.frontier) != nil else {
                 return .rejected("it names no files or no frontier")
             }
-            if made.files.count > 1, !snapshots.contains(where: { $0.run == made.run && $0.epoch == made.files[1] }) {
+            if made.files.count > 1,
+                !snapshots.contains(where: {
+                    $0.epoch == made.files[1] && $0.run == made.earlierRun(of: $0.epoch)?.name ?? made.run
+                })
+            {
                 return .rejected("the snapshot that it adds to is no longer kept")
             }
             kept.append(made)

@@ -35,6 +35,8 @@ package struct ClusterNode: Sendable {
         case unreported(NodeID)
         /// The move that the last assignment asked for is prepared. That record was not appended.
         case prepared
+        /// The answer to ``Effect/measure``.
+        case measured(ClusterLoad)
         case leave(reason: String)
         /// The time ``ClusterNode/deadline`` has come.
         case tick
@@ -55,6 +57,8 @@ package struct ClusterNode: Sendable {
         case appendQuestion(term: Term)
         /// Read the control log now, because a peer knows more.
         case readLog
+        /// Ask all nodes for their load.
+        case measure
         case gossip(MembershipMessage, to: NodeID)
         case memberChanged(NodeID, from: MemberStatus, to: MemberStatus)
         case began(NodeID)
@@ -126,6 +130,7 @@ package struct ClusterNode: Sendable {
             decide(.restart(generation: generation, reason: reason), &turn, using: &rng)
         case .unreported(let node): decide(.unreported(node), &turn, using: &rng)
         case .prepared: decide(.prepared, &turn, using: &rng)
+        case .measured(let load): decide(.measured(load), &turn, using: &rng)
         case .leave(let reason): live(.leave(reason: reason), &turn, using: &rng)
         case .tick: tick(&turn, using: &rng)
         }
@@ -168,12 +173,6 @@ package struct ClusterNode: Sendable {
             decide(.accepted(author: lead), &turn, using: &rng)
         }
         authors.removeAll(keepingCapacity: true)
-        if let own, turn.cluster.lead == own, let adopted, adopted.generation == turn.cluster.generation,
-            turn.cluster.driver != own
-        {
-            // The coordinator drives. Work that another node drove continues in a new generation.
-            decide(.restart(generation: adopted.generation, reason: "\(own) leads now"), &turn, using: &rng)
-        }
         decide(.look, &turn, using: &rng)
     }
 
@@ -252,6 +251,7 @@ package struct ClusterNode: Sendable {
             case .appendFold: turn.effects.append(.appendFold)
             case .trim(let offset): turn.effects.append(.trim(below: offset))
             case .readLog: turn.effects.append(.readLog)
+            case .measure: turn.effects.append(.measure)
             case .probe(let name): suggest(.probe(name), &turn, using: &rng)
             }
         }

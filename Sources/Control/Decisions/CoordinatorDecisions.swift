@@ -32,6 +32,8 @@ package struct CoordinatorDecisions: Sendable {
         case unreported(NodeID)
         /// The nodes of this generation must go back to the recorded state in a new generation, for this reason.
         case restart(generation: Generation, reason: String)
+        /// The answer to ``Effect/measure``.
+        case measured(ClusterLoad)
     }
 
     package enum Effect: Sendable, Equatable {
@@ -48,6 +50,8 @@ package struct CoordinatorDecisions: Sendable {
         case probe(NodeName)
         /// Read the log. The coordinator's silence counts only if the log shows it.
         case readLog
+        /// Ask all nodes for their load.
+        case measure
     }
 
     /// What a node knows when it decides.
@@ -137,6 +141,12 @@ package struct CoordinatorDecisions: Sendable {
         /// How many control records come between two folded states. The log keeps between one and two times as many.
         package var foldInterval: Int64 = 2_000
 
+        /// The time between two measurements of the load, and how long a move waits for one.
+        package var measureInterval: Int64 = 10_000_000
+        package var measureLimit: Int64 = 3_000_000
+        /// So long a new coordinator waits for the former one to hand its workers over.
+        package var handoverLimit: Int64 = 8_000_000
+
         package init() {}
     }
 
@@ -151,19 +161,22 @@ package struct CoordinatorDecisions: Sendable {
     package var isYielding: Bool { yieldUntil != nil }
 
     private var waiting: [Waiting] = []
-    private var unreported: [NodeID] = []
+    var unreported: [NodeID] = []
     /// Lives that are removed unless they end or recover soon.
     private var condemned: [(node: NodeID, since: Instant)] = []
     /// When this node noticed that the coordinator's life has ended, or that it is dead and silent.
     private var vacantSince: Instant?
     private var yieldUntil: Instant?
     private var hasYielded = false
-    private var leadingSince: Instant?
+    var leadingSince: Instant?
     /// When the change came that now waits for others, to share a generation with them.
-    private var firstChange: Instant?
-    private var lastChange: Instant?
-    private var lastCandidates: [NodeID] = []
-    private var restart: (generation: Generation, reason: String) = (0, "")
+    var firstChange: Instant?
+    var lastChange: Instant?
+    var lastCandidates: [NodeID] = []
+    var restart: (generation: Generation, reason: String) = (0, "")
+    var watch = LoadWatch()
+    /// When it last asked for the load.
+    var measuredAt: Instant?
     /// The last offset below which it asked to trim the control log.
     private var trimmed: Int64 = 0
 
@@ -173,12 +186,13 @@ package struct CoordinatorDecisions: Sendable {
         var retry: Instant
     }
 
-    private enum Key: Hashable, Sendable {
+    enum Key: Hashable, Sendable {
         case lead(after: Term)
         case admit(Incarnation)
         case remove(Incarnation)
         case assign(after: Generation)
         case place(generation: Generation)
+        case plan(after: Int64?, nodes: [NodeID])
         case move(after: Term)
         case fold(after: Int64?)
         case probe(Incarnation)
@@ -208,6 +222,8 @@ package struct CoordinatorDecisions: Sendable {
             if !unreported.contains(node) { unreported.append(node) }
         case .restart(let generation, let reason):
             restart = (generation, reason)
+        case .measured(let load):
+            watch.take(load)
         }
         var effects: [Effect] = []
         deadline = .never
@@ -224,7 +240,7 @@ package struct CoordinatorDecisions: Sendable {
         return effects
     }
 
-    private mutating func wake(at instant: Instant) { deadline = min(deadline, instant) }
+    mutating func wake(at instant: Instant) { deadline = min(deadline, instant) }
 
     private mutating func hasActed(_ now: Instant) {
         lastSign = now
@@ -232,7 +248,7 @@ package struct CoordinatorDecisions: Sendable {
     }
 
     /// Appends the record, unless it was appended a short while ago and may still be read back.
-    private mutating func append(_ key: Key, _ record: ClusterRecord, now: Instant, into effects: inout [Effect]) {
+    mutating func append(_ key: Key, _ record: ClusterRecord, now: Instant, into effects: inout [Effect]) {
         guard !waiting.contains(where: { $0.record == key }) else { return }
         waiting.append(Waiting(record: key, retry: now + settings.appendTimeout))
         effects.append(.append(record))
@@ -250,6 +266,8 @@ package struct CoordinatorDecisions: Sendable {
         unreported = []
         condemned = []
         restart = (0, "")
+        watch = LoadWatch()
+        measuredAt = nil
     }
 
     private mutating func propose(_ facts: Facts, now: Instant, into effects: inout [Effect]) {
@@ -471,84 +489,5 @@ package struct CoordinatorDecisions: Sendable {
         else { return }
         waiting.append(Waiting(record: key, retry: now + settings.appendTimeout))
         effects.append(.appendFold)
-    }
-
-    // MARK: Assigning
-
-    private mutating func assign(_ facts: Facts, now: Instant, into effects: inout [Effect]) {
-        let cluster = facts.cluster
-        let members = cluster.lives.filter { life in
-            // A suspect keeps the work that it has, but gets none if it is new: all would wait for it.
-            let unfit: MemberStatus = cluster.assignment?.contains(life.node) == false ? .suspect : .dead
-            return life.isAdmitted && !unreported.contains(life.node)
-                && (life.node == facts.own || (facts.status(life.node) ?? .alive) < unfit)
-        }
-        let chosen = facts.fold.preferred(of: members)
-        guard !chosen.isEmpty, let reason = reason(facts.fold, chosen: chosen) else {
-            firstChange = nil
-            lastChange = nil
-            lastCandidates = chosen.map(\.node)
-            place(facts, now: now, into: &effects)
-            return
-        }
-        let nodes = chosen.map(\.node)
-        if firstChange == nil || nodes != lastCandidates {
-            lastChange = now
-            firstChange = firstChange ?? now
-            lastCandidates = nodes
-        }
-        if !reason.isUrgent, let firstChange, let lastChange {
-            // A join may take long to prepare.
-            place(facts, now: now, into: &effects)
-            let due = min(lastChange + settings.settle, firstChange + settings.settleMost)
-            guard now >= due else {
-                wake(at: due)
-                return
-            }
-        }
-        let candidates = chosen.map {
-            AssignmentPlanner.Candidate(
-                node: $0.node, workers: $0.description.workers, zone: $0.description.zone)
-        }
-        let assignment = AssignmentPlanner.plan(
-            candidates: candidates, tasks: facts.tasks, previous: cluster.assignment, start: facts.start,
-            vnodes: cluster.vnodeCount)
-        let record = ClusterRecord.assign(
-            ClusterRecord.Assign(
-                assignment: assignment, after: cluster.generation, author: facts.own.incarnation, term: cluster.term,
-                reason: reason.text))
-        append(.assign(after: cluster.generation), record, now: now, into: &effects)
-    }
-
-    /// Tasks can come and go without moving anything else.
-    private mutating func place(_ facts: Facts, now: Instant, into effects: inout [Effect]) {
-        guard let assignment = facts.cluster.assignment else { return }
-        let tasks = AssignmentPlanner.place(facts.tasks, in: assignment)
-        guard tasks != assignment.tasks else { return }
-        let record = ClusterRecord.place(
-            ClusterRecord.Place(
-                tasks: tasks, generation: assignment.generation, author: facts.own.incarnation,
-                term: facts.cluster.term, reason: "the tasks have changed"))
-        append(.place(generation: assignment.generation), record, now: now, into: &effects)
-    }
-
-    /// Why the assignment must change. nil if it can stay. Work that lost its owner does not wait for new nodes.
-    private func reason(
-        _ fold: ControlState, chosen: [ClusterState.Life]
-    ) -> (text: String, isUrgent: Bool)? {
-        let cluster: ClusterState = fold.cluster
-        guard let assignment = cluster.assignment else { return ("the first", false) }
-        let nodes = assignment.nodes
-        if let gone = nodes.first(where: { !cluster.isCurrent($0) }) { return ("\(gone) has ended", true) }
-        if let lost = nodes.first(where: { node in !chosen.contains { $0.node == node } }) {
-            if cluster.life(lost.incarnation).map(fold.pluginsLacked)?.isEmpty == false {
-                return ("\(lost) lacks a plug-in", true)
-            }
-            let isDraining = cluster.life(lost.incarnation)?.isDraining ?? false
-            return (isDraining ? "\(lost) is being drained" : "\(lost) is dead", true)
-        }
-        if restart.generation == assignment.generation { return (restart.reason, true) }
-        if let new = chosen.first(where: { !nodes.contains($0.node) }) { return ("\(new.node) has joined", false) }
-        return cluster.wantsRebalance ? ("an operator asked for equal shares", false) : nil
     }
 }

@@ -65,6 +65,9 @@ struct Backfill: Sendable {
     private(set) var hasMetErrors: Bool = false
     /// Its lane has stopped working by itself, and waits for the end of an epoch.
     private(set) var isEnding: Bool = false
+    /// Whether it writes checkpoints, and the one that it has begun with.
+    var hasCheckpoints: Bool = false
+    private(set) var resumed: SnapshotManifest?
 
     /// How long a step reads the rows of tables, in microseconds. Between steps, progress is told.
     private static let tapTime: Int64 = 1_000_000
@@ -86,6 +89,11 @@ struct Backfill: Sendable {
         self.nodes = nodes
         self.shared = shared
         self.seeds = seeds
+        guard case .adopt = use else { return }
+        // Its state must follow from the log alone.
+        hasCheckpoints =
+            taps == nil && stops.isEmpty && seeds.isEmpty && setup.splice == nil && setup.inherited == nil
+            && setup.baseline?.cuts.isEmpty != false
     }
 
     var lane: LaneID { replay.lane }
@@ -100,6 +108,19 @@ struct Backfill: Sendable {
     var progressNames: [RelationID] {
         if case .replaceSlice(let views) = use { views.map(PartialReplays.progressName) } else { Array(ids) }
     }
+
+    var position: Frontier { Frontier(replay.cursor.position) }
+    var clock: Int64? { replay.clock }
+
+    mutating func resume(from checkpoint: SnapshotManifest, at frontier: Frontier, spread: Set<OperatorID>) {
+        resumed = checkpoint
+        replay.cursor.skip(to: frontier)
+        replay.setup.baseline = nil
+        replay.setup.rows = nil
+        replay.setup.place(asIn: spread)
+    }
+
+    mutating func emptyStep() -> StepPlan { replay.emptyStep() }
 
     func progress(to frontier: Frontier) -> Progress {
         var progress = replay.cursor.progress(to: frontier)

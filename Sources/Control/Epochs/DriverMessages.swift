@@ -38,8 +38,10 @@ extension EpochDriver {
         case wanted
         /// An operator wants a slice of some views built again. It ends like a change of this version.
         case replay(Splice, version: Int64)
-        /// A join or a drain waits for a snapshot.
-        case moving
+        /// The control log says how far a move is.
+        case moveNoted
+        /// The files of a backfill's checkpoint are written. nil if that failed.
+        case checkpointed(LaneID, Checkpoint?)
         /// A file that the newest snapshot needs is damaged.
         case damaged
         /// This node is now the only writer of a sink's log, which has this last batch.
@@ -70,6 +72,10 @@ extension EpochDriver {
         /// The epoch is committed whose state the workers are putting out. Have them write it, and append the manifest to
         /// the control log. Epochs go on meanwhile. Answer: `saved`.
         case save(SnapshotManifest, SnapshotContent)
+        /// The same for a backfill, but without a record. Answer: `checkpointed`.
+        case checkpoint(LaneID, Checkpoint, SnapshotContent)
+        /// Give the handover to all nodes, if there is one. Then append to the control log, and read it back. Answer: `moveNoted`.
+        case noteMove(ClusterRecord.Moved, Handover?)
         /// Become the only writer of the sink's log. Answer: `sinkOpened`.
         case openSink(SinkDefinition)
         /// Write the changes of a sink that the main lane has since an epoch, with the log that was opened last.  Answer: `sinkEnded`.
@@ -146,6 +152,8 @@ extension EpochDriver {
         /// The newest valid epoch. nil before the first.
         package var last: EpochRecord?
         package var beforeLast: EpochRecord?
+        /// For each vnode, the number of its worker.
+        package var owners: [Int32] = []
         /// The last tick below that epoch's frontier.
         package var clock: Int64?
         /// For each sink, the last batch that it wrote.

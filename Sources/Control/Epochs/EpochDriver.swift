@@ -12,6 +12,7 @@ package import Log
 /// looking ──input──► fixing ──► running ──recorded, and done by all──► looking
 /// looking ──a change, between two epochs──► changing ──► looking
 /// looking ──a backfill is nearly done──► closing ──► changing
+/// running ──the nodes change──► paused
 /// ```
 /// The shell carries out the effects in order and reports their results. The main lane does one thing at a time, except
 /// that an epoch's record is written during its step. Backfills go on by themselves.
@@ -33,6 +34,8 @@ package struct EpochDriver: Sendable {
         case changing
         /// The main lane stands still while a backfill takes its state, or runs its last steps.
         case tapping(LaneID), closing(LaneID)
+        /// The workers keep their state for the next generation.
+        case paused
         case over
     }
 
@@ -112,7 +115,8 @@ package struct EpochDriver: Sendable {
         case (.opened(let opening), _): open(opening, &pass)
         case (.looked(let look), .measuring):
             lane.take(look)
-            lane.catchUp.ends = look.ends
+            // After a handover, queries go on at once with the rows that they had.
+            lane.catchUp.ends = recovery.snapshot?.handover?.isCaughtUp == true ? [:] : look.ends
             if recovery.begin(lane, needsStep: pipeline.needsReports, pass.fold) {
                 replay(&pass)
             } else {
@@ -161,7 +165,7 @@ package struct EpochDriver: Sendable {
         case .changing:
             pipeline.changed(reports, &lane, &pass)
             if lane.isLive { changeOrLook(&pass) } else { replay(&pass) }
-        case .resting, .gathering, .opening, .measuring, .looking, .fixing, .tapping, .closing, .over:
+        case .resting, .gathering, .opening, .measuring, .looking, .fixing, .tapping, .closing, .paused, .over:
             preconditionFailure("the main lane had nothing to do")
         }
     }
@@ -179,7 +183,7 @@ package struct EpochDriver: Sendable {
         let (absent, stops) = pipeline.open(opening, &lane, pass.fold)
         recovery = Recovery(last: opening.last, snapshot: opening.snapshot, stops: stops)
         phase = .installing
-        lane.installAll(but: absent, isRestored: opening.snapshot != nil, &pass)
+        lane.installAll(but: absent, from: opening.snapshot, &pass)
     }
 
     private mutating func replay(_ pass: inout Pass) {
@@ -191,11 +195,11 @@ package struct EpochDriver: Sendable {
 
     /// The workers have the state of the last recorded epoch. Epochs and changes follow.
     private mutating func recovered(_ reports: [StepReport], _ pass: inout Pass) {
-        lane.recovered(to: recovery.last, nodeCount: nodeCount)
+        lane.recovered(to: recovery.last, nodeCount: nodeCount, now: pass.now)
         pipeline.review(recovery, reports, &lane, &pass)
         lane.isLive = true
         if !lane.isForced { lane.catchUp.check(lane.committed.frontier, stopped: lane.sources.stopped, &pass) }
-        pipeline.begin(isRestored: recovery.snapshot != nil, &lane, &pass)
+        pipeline.begin(from: recovery.snapshot, &lane, &pass)
         changeOrLook(&pass)
     }
 
@@ -242,7 +246,7 @@ package struct EpochDriver: Sendable {
         var record = EpochRecord(
             epoch: plan.epoch, frontier: lane.clock.frontier, controlVersion: pass.fold.version, generation: generation,
             term: term)
-        pipeline.prepare(&plan, &record, lane, pass)
+        pipeline.prepare(&plan, &record, records: records, &lane, pass)
         pipeline.guardStep(&plan, records: records, lane, pass.fold)
         phase = .running(record, isRecorded: isRecorded, reports: nil)
         if !isRecorded { pass.effects.append(.record(record)) }
@@ -257,7 +261,7 @@ package struct EpochDriver: Sendable {
         let before: Committed = lane.committed
         lane.commit(record, reports, &pass)
         pipeline.committed(reports, after: before, &lane, &pass)
-        changeOrLook(&pass)
+        if pipeline.hasPaused { phase = .paused } else { changeOrLook(&pass) }
     }
 
     /// Between two epochs, makes the next possible change, or else looks for input.
@@ -279,6 +283,7 @@ package struct EpochDriver: Sendable {
     /// A backfill has finished its command. It goes on with steps until it is at most one epoch behind.
     private mutating func advance(_ id: LaneID, _ pass: inout Pass) {
         if case .closing(id) = phase { return close(id, &pass) }
+        if pipeline.checkpoints(id, &lane, &pass) { return }
         let (head, most) = (lane.head, lane.settings.limits.recordsMax)
         let isEnding: Bool = lane.backfills[id]?.endIfNear(head, recordsMax: most, now: pass.now) == true
         if !isEnding { step(id, isClosing: false, &pass) }

@@ -48,6 +48,12 @@ package struct MainLane: Sendable {
     private(set) var leaving: [StepPlan.SetAside] = []
 
     var backfills: [LaneID: Backfill] = [:]
+    var checkpoints = Checkpoints()
+    /// The owners of the vnodes when the generation began, and those at the committed epoch if vnodes have moved since.
+    private(set) var firstOwners: [Int32] = []
+    package internal(set) var owners: [Int32]?
+    /// The last epoch that did something for a move.
+    var movedAt: Epoch?
     private var nextLane = LaneID(1)
     /// The epochs of snapshots that the generation could not begin with. Backfills try them last.
     private(set) var doubtedSnapshots: Set<Epoch> = []
@@ -61,6 +67,9 @@ package struct MainLane: Sendable {
     /// The news for queries and other nodes.
     func notice(switching: Set<Int64>, _ fold: ControlState) -> CommitNotice {
         var progress: [RelationID: Progress] = [:]
+        for checkpoint in checkpoints.saved {
+            for id in checkpoint.relations.keys { progress[id] = checkpoint.progress }
+        }
         for backfill in backfills.values {
             for id in backfill.progressNames { progress[id] = backfill.progress(to: clock.frontier) }
         }
@@ -69,15 +78,24 @@ package struct MainLane: Sendable {
             clock: committed.clock, activeSince: activeSince, isReady: catchUp.isDone, replay: catchUp.total,
             builds: progress, stale: stale.isEmpty ? nil : stale)
         notice.activeVersion = activeVersion
+        notice.owners = owners
         notice.holds = holds.isEmpty ? nil : holds
         notice.switching = switching.isEmpty ? nil : switching
         return notice
+    }
+
+    var snapshotContent: SnapshotContent {
+        var content = SnapshotContent(reports: sources.reports.all, spread: spread.sorted())
+        content.owners = owners ?? firstOwners
+        return content
     }
 
     // MARK: Recovery
 
     mutating func open(_ opening: EpochDriver.Opening, _ fold: ControlState) {
         time = opening.clock
+        firstOwners = opening.owners
+        checkpoints.open(opening, fold)
         doubtedSnapshots = Set(fold.snapshots.map(\.epoch).filter { $0 > opening.snapshot?.manifest.epoch ?? .min })
         guard let snapshot: SnapshotStart = opening.snapshot else { return }
         sources.reports.take([StepReport(worker: 0, sources: snapshot.reports, bytesRead: [:])])
@@ -86,21 +104,23 @@ package struct MainLane: Sendable {
     }
 
     /// Everything accepted until now is in the control state, so it belongs to the generation from its start.
-    mutating func installAll(but absent: Set<RelationID>, isRestored: Bool, _ pass: inout Pass) {
+    mutating func installAll(but absent: Set<RelationID>, from start: SnapshotStart?, _ pass: inout Pass) {
         let missing = Set(pass.fold.nodes(onlyFor: absent).map(\.id))
         recovering = Set(pass.fold.catalog.relations.keys).subtracting(absent)
         var setup = LaneSetup(nodes: pass.fold.nodes.filter { !missing.contains($0.id) }, sources: [])
         setup.spread = spread.isEmpty ? nil : spread
+        setup.takesOver = start?.source.isInMemory
         for topic in pass.fold.orderedTopics where pass.fold.isRead(topic) {
             var source = LaneSetup.Source(topic, tables: topic.tables.filter { !absent.contains($0.schema.id) })
-            if isRestored { source.start(behind: sources.reports) }
+            if start != nil { source.start(behind: sources.reports) }
             if !source.tables.isEmpty { setup.sources.append(source) }
         }
         install(setup, isNew: true, &pass)
     }
 
-    mutating func recovered(to last: EpochRecord?, nodeCount: Int) {
+    mutating func recovered(to last: EpochRecord?, nodeCount: Int, now: Instant) {
         if let last {
+            history = [(last.epoch, now)]
             clock = EpochClock(limits: settings.limits, epoch: last.epoch, frontier: last.frontier)
             committed = EpochDriver.Committed(epoch: last.epoch, frontier: last.frontier, clock: time)
         }

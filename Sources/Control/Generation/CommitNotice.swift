@@ -27,6 +27,8 @@ package struct CommitNotice: Sendable, Codable, Hashable {
     package var switching: Set<Int64>?
     /// nil if no expectation holds views.
     package var holds: [ViewHold]?
+    /// The owners of the vnodes at the epoch. nil if none has moved in this generation, or since the notice that ``changes`` add to.
+    package var owners: [Int32]?
 
     /// The last epoch in which a view's rows are correct.
     package struct Stale: Sendable, Codable, Hashable {
@@ -86,6 +88,7 @@ extension CommitNotice {
             offsets: Frontier.text(of: frontier.moved(since: sent.frontier)),
             gone: isSame ? [] : sent.activeSince.keys.filter { activeSince[$0] == nil })
         brief.frontier = Frontier()
+        if owners == sent.owners { brief.owners = nil }
         brief.activeSince = isSame ? [:] : activeSince.filter { sent.activeSince[$0.key] != $0.value }
 
         return brief
@@ -99,6 +102,7 @@ extension CommitNotice {
         var whole: CommitNotice = self
         whole.activeSince = known.activeSince
         whole.changes = nil
+        whole.owners = owners ?? known.owners
         guard let changes else { return whole }
         guard known.epoch == changes.epoch, let moved = Frontier.offsets(in: changes.offsets) else { return nil }
         whole.frontier = known.frontier

@@ -1,4 +1,4 @@
-internal import Actors
+package import Actors
 package import Dataflow
 package import Log
 
@@ -75,7 +75,18 @@ package struct EpochProgress: Sendable {
     /// nil if the relation is not being built.
     package func progress(ofBuild name: RelationID) -> Progress? {
         lane.backfills.values.first { $0.ids.contains(name) }?.progress(to: begun.frontier)
+            ?? lane.checkpoints.saved.first { $0.builds(name) }?.progress
     }
+
+    /// What a backfill goes on from. nil if it begins at its start.
+    package func checkpoint(of id: LaneID) -> SnapshotManifest? { lane.backfills[id]?.resumed }
+
+    /// The owners of the vnodes at the committed epoch.
+    package var owners: [Int32] { lane.owners ?? lane.firstOwners }
+    /// The last epoch that did something for a move.
+    package var movedAt: Epoch? { lane.movedAt }
+    /// Whether the recovery is over.
+    package var isLive: Bool { lane.isLive }
 
     /// nil unless that partial replay was the last one of this generation, and has taken effect.
     package func report(ofReplay version: Int64) -> SpliceReport? { parts.replays.report(of: version) }

@@ -42,12 +42,21 @@ struct ChangeQueue: Sendable {
     private static let groupCount: Int = 16
 
     /// The same, each by itself: one that is slow holds up none of the others.
-    mutating func backfillEach(of ids: Set<RelationID>, beside others: Set<RelationID>, _ fold: ControlState) {
+    ///
+    /// - Parameter together: relations that share a checkpoint.
+    mutating func backfillEach(
+        of ids: Set<RelationID>, beside others: Set<RelationID>, together: [Set<RelationID>] = [], _ fold: ControlState
+    ) {
         let size: Int = ids.count > Self.singlesMax ? ids.count / Self.groupCount + 1 : 1
         let hasCutTables: Bool = size > 1 && fold.hasCutTables
         var groups: [Set<RelationID>] = []
         var isOpen: Bool = false
         for relation in fold.catalog.ordered where ids.contains(relation.id) {
+            if let group = together.first(where: { $0.contains(relation.id) && $0.isSubset(of: ids) }) {
+                if !groups.contains(group) { groups.append(group) }
+                isOpen = false
+                continue
+            }
             // These could have been created by one change.
             let isPlain: Bool =
                 relation.kind != .sink && relation.inheritance == nil && relation.sharesState != true

@@ -34,8 +34,9 @@ struct GraphChanges: Sendable {
     /// Returns the relations that the main lane does not begin with: the idle ones, and those that are backfilled.
     ///
     /// - Parameter exchanged: sinks that have written rows of a former input. A replay of the log cannot show these.
-    mutating func open(_ opening: EpochDriver.Opening, exchanged: [RelationID], _ fold: ControlState) -> Set<RelationID>
-    {
+    mutating func open(
+        _ opening: EpochDriver.Opening, exchanged: [RelationID], together: [Set<RelationID>], _ fold: ControlState
+    ) -> Set<RelationID> {
         inherited = pending
         let missing: Set<RelationID>
         if let snapshot: SnapshotStart = opening.snapshot {
@@ -47,7 +48,7 @@ struct GraphChanges: Sendable {
                 of: Set((opening.last?.building ?? []).filter { fold.catalog[$0] != nil } + exchanged))
         }
         let idle: Set<RelationID> = fold.idle
-        queue.backfillEach(of: missing.subtracting(idle), beside: idle, fold)
+        queue.backfillEach(of: missing.subtracting(idle), beside: idle, together: together, fold)
         return idle.union(missing)
     }
 
@@ -126,7 +127,8 @@ struct GraphChanges: Sendable {
             underway = .add(ids, reading: views, ends: change.tables == ids ? change.version : nil)
             lane.install(setup, &pass)
             return .changing
-        case .backfill(let backfill):
+        case .backfill(var backfill):
+            guard lane.checkpoints.admit(&backfill, lane, fold) else { return nil }
             if !backfill.hasCopies { lane.spread.subtract(backfill.nodes) }
             lane.spread.formUnion(backfill.setup.spread ?? [])
             lane.begin(backfill, &pass)
@@ -227,6 +229,7 @@ struct GraphChanges: Sendable {
             let error = CoordinationError(.tooLarge, pass.fold.suspension(of: id) ?? "it is suspended")
             finish(backfill.version, error, &lane, &pass)
             queue.backfill(backfill.ids.subtracting(idle), beside: idle, pass.fold)
+        case .failed where backfill.resumed != nil: queue.waiting.append(Activation(again: backfill, pass.fold))
         case .failed(let error):
             guard backfill.hasCopies else { return fail(backfill.ids, backfill.version, error, &lane, &pass) }
             guard let epoch: Epoch = backfill.setup.baseline?.epoch else {

@@ -25,6 +25,7 @@ struct Pipeline: Sendable {
     private var memory = MemoryLimits()
     private var replays = PartialReplays()
     private var slices = PartialVersions()
+    private var moves = VNodeMoves()
 
     init(settings: EpochDriver.Settings, pending: Set<Int64>) {
         changes = GraphChanges(pending: pending)
@@ -38,6 +39,8 @@ struct Pipeline: Sendable {
 
     /// Whether the main lane has the graph of the control state, but for backfills.
     var isSettled: Bool { changes.isSettled }
+
+    var hasPaused: Bool { moves.hasPaused }
 
     func notice(_ lane: MainLane, _ fold: ControlState) -> CommitNotice { changes.notice(lane, fold) }
 
@@ -53,7 +56,7 @@ struct Pipeline: Sendable {
         case .stopped(let topic, let source): lane.sources.stop(topic, source, &pass)
         case .replay(let slice, let version): replays.request(slice, version: version, &changes, &lane, &pass)
         case .wanted: snapshots.request(&lane, &pass)
-        case .moving: snapshots.request(isBeforeMove: true, &lane, &pass)
+
         case .damaged: snapshots.noteDamage()
         default: return false
         }
@@ -66,6 +69,13 @@ struct Pipeline: Sendable {
     )? {
         switch event {
         case .saved(let bytes, let grown): snapshots.saved(bytes: bytes, grown: grown, &lane, &pass)
+        case .moveNoted: moves.noted(&pass)
+        case .checkpointed(let id, let made):
+            guard var backfill: Backfill = lane.backfills[id] else { return nil }
+            lane.checkpoints.written(made, by: &backfill, interval: lane.settings.snapshotInterval ?? 0, now: pass.now)
+            lane.backfills[id] = backfill
+            snapshots.request(&lane, &pass)
+            return (id, [])
         case .sinkOpened(let id, let last): sinks.opened(id, last, changes.queue, lane, &pass)
         case .sinkEnded(let id, let ending): sinks.ended(id, ending, &pass)
         case .suspended(let id):
@@ -90,15 +100,18 @@ struct Pipeline: Sendable {
     mutating func open(_ opening: EpochDriver.Opening, _ lane: inout MainLane, _ fold: ControlState) -> (
         absent: Set<RelationID>, stops: [SinkStop]
     ) {
+        moves.open(opening, lane, fold)
         lane.holds = holds.open(opening, fold)
         let written: [RelationID: SinkRecord] = sinks.open(opening, fold)
-        let absent: Set<RelationID> = changes.open(opening, exchanged: sinks.exchanged(written), fold)
+        let absent: Set<RelationID> = changes.open(
+            opening, exchanged: sinks.exchanged(written),
+            together: lane.checkpoints.saved.map { Set($0.relations.keys) }, fold)
         let stops: [SinkStop] = SinkStop.all(written.filter { !absent.contains($0.key) }, in: fold)
         return (absent, stops.filter { $0.epoch > opening.snapshot?.manifest.epoch ?? .min })
     }
 
     /// Whether the recovery must run a step even if it has nothing to replay.
-    var needsReports: Bool { holds.watched != nil }
+    var needsReports: Bool { holds.watched != nil || moves.first != nil }
 
     /// Between two steps of the recovery, relations can be dropped. Returns whether the main lane does that.
     mutating func changeWithinReplay(_ lane: inout MainLane, _ pass: inout Pass) -> Bool {
@@ -117,8 +130,8 @@ struct Pipeline: Sendable {
         if changes.switches.hasReleases { lane.isForced = true }
     }
 
-    mutating func begin(isRestored: Bool, _ lane: inout MainLane, _ pass: inout Pass) {
-        snapshots.begin(isRestored: isRestored, &lane, &pass)
+    mutating func begin(from start: SnapshotStart?, _ lane: inout MainLane, _ pass: inout Pass) {
+        snapshots.begin(from: start, &lane, &pass)
         publish(lane, &pass)
         changes.finishInherited(&lane, &pass)
     }
@@ -136,11 +149,30 @@ struct Pipeline: Sendable {
     }
 
     /// Adds what the parts have to say to the workers, and to later generations.
-    mutating func prepare(_ plan: inout StepPlan, _ record: inout EpochRecord, _ lane: MainLane, _ pass: Pass) {
+    mutating func prepare(
+        _ plan: inout StepPlan, _ record: inout EpochRecord, records: Int64, _ lane: inout MainLane, _ pass: Pass
+    ) {
         holds.prepare(&plan, &record, pass.fold)
         changes.prepare(&plan, &record, lane, pass.fold)
         deadLetters.prepare(&plan)
-        plan.snapshot = snapshots.order(lane, pass)
+        lane.checkpoints.forgetDropped(pass.fold)
+        if !moves.isSpreading, !lane.checkpoints.isWriting { plan.snapshot = snapshots.order(lane, pass) }
+        if allowsMoves { plan.move = moves.order(records: records, &lane, pass) }
+        if plan.move != nil { plan.isSmall = nil }
+    }
+
+    private var allowsMoves: Bool { snapshots.epoch == nil && slices.views.isEmpty }
+
+    /// Relations whose state is of no use to another generation.
+    private var unfit: Set<RelationID> {
+        changes.queue.ids.union(slices.views).union(sinks.unreadable).union(changes.queue.failed.keys)
+    }
+
+    /// Between two steps of a backfill. Returns true if it waits for a checkpoint.
+    func checkpoints(_ id: LaneID, _ lane: inout MainLane, _ pass: inout Pass) -> Bool {
+        guard var backfill: Backfill = lane.backfills[id] else { return false }
+        defer { lane.backfills[id] = backfill }
+        return lane.checkpoints.advance(&backfill, isFree: snapshots.epoch == nil && !snapshots.isWanted, lane, &pass)
     }
 
     /// Adds the limits that every step has. It reads so many `records`.
@@ -151,6 +183,7 @@ struct Pipeline: Sendable {
         plan.viewTime = slowViews.viewTime(records: records, canRestore: canRestore, lane, fold)
         if !sinks.sinks.isEmpty { plan.resumesSinks = true }
         plan.watched = holds.watched
+        if plan.step == 1, let first: MoveOrder = moves.first { plan.move = first }
     }
 
     /// A lane has done a step, maybe without some views. Returns false if the step does not count yet.
@@ -172,8 +205,14 @@ struct Pipeline: Sendable {
         lane.holds = holds.review(
             reports, after: before, lane, partial: partial, isSwitching: changes.switches.isUnderway, pass.fold)
         slowViews.committed(lane, pass)
-        snapshots.save(lane, &pass) { [changes, sinks] in
-            changes.queue.ids.union(partial).union(sinks.unreadable).union(changes.queue.failed.keys)
+        snapshots.save(lane, &pass) { unfit }
+        switch moves.committed(reports, &lane, pass)?.action {
+        case .pause(let leaving):
+            moves.handOver(snapshots.manifest(lane, pass.fold, unfit: unfit), snapshots, leaving: leaving, lane, &pass)
+        // Until the next snapshot, a failure would make all workers read all their state.
+        case .transfer(_, isLast: true): snapshots.noteChange()
+        case .spread where snapshots.isWanted: lane.isForced = true
+        default: break
         }
         changes.endReleases(partial: partial, sinks, &lane, pass.fold)
         publish(lane, &pass)
@@ -182,7 +221,10 @@ struct Pipeline: Sendable {
 
     // MARK: Between two epochs
 
-    mutating func change(orWait wait: EpochDriver.Wait, _ lane: inout MainLane, _ pass: inout Pass) -> Next {
+    mutating func change(orWait given: EpochDriver.Wait, _ lane: inout MainLane, _ pass: inout Pass) -> Next {
+        let due: Instant? = moves.review(isFree: allowsMoves, &lane, &pass)
+        let wait: EpochDriver.Wait = due.map { $0 <= pass.now } == true ? .none : given.ending(at: due)
+        if moves.isSpreading { return changes.dropAny(&lane, &pass) ? .changing : .look(wait) }
         replays.begin(&changes, &lane, &pass)
         guard let slice: Splice = slices.takeDue(&changes, &lane, &pass) else {
             return changes.next(orWait: wait, &sinks, &lane, &pass)
@@ -193,6 +235,7 @@ struct Pipeline: Sendable {
 
     /// What the main lane does with a backfill that has ended.
     mutating func use(_ backfill: Backfill, _ lane: inout MainLane, _ pass: inout Pass) -> EpochDriver.Command {
+        lane.checkpoints.end(backfill)
         switch (backfill.use, backfill.aborted) {
         case (.adopt(let tables), nil):
             slices.add(backfill, tables: tables, since: lane.clock.epoch + 1)

@@ -107,6 +107,13 @@ package struct Replay: Sendable {
             watermarks: watermarks, clock: clock, forgetBefore: ViewShard.replayEpoch + step - 1)
     }
 
+    /// Begins a step that reads nothing.
+    mutating func emptyStep() -> StepPlan {
+        let kept: ReplayCursor = cursor
+        defer { cursor = kept }
+        return nextStep(until: Frontier(), clock: clock, most: 0, now: kept.began)
+    }
+
     /// - Throws: `sourceFailed` if a source has not given all records of the step.
     package mutating func finishStep(_ stepReports: [StepReport]) throws(CoordinationError) {
         if let failure: SourceFailure = stepReports.flatMap(\.failures.values).first(where: \.isShort) {

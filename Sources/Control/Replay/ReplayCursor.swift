@@ -40,6 +40,12 @@ package struct ReplayCursor: Sendable {
         return bounds
     }
 
+    /// An earlier replay has read up to there.
+    mutating func skip(to frontier: Frontier) {
+        for (partition, from) in position { position[partition] = max(from, frontier[partition]) }
+        finished = position
+    }
+
     mutating func finishStep() { finished = position }
 
     mutating func stopReading(_ topic: String) { position = position.filter { $0.key.topic != topic } }

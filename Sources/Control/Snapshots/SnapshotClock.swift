@@ -15,22 +15,16 @@ package struct SnapshotClock: Sendable {
     /// The next epoch has one, because the relations have changed.
     private var isDue = false
     /// An operator waits for one.
-    private var isWanted = false
-    /// A join or a drain waits for one.
-    private var isBeforeMove = false
+    private(set) var isWanted = false
+
     /// One of the files was found damaged, so nothing more is added to them.
     private(set) var isDamaged = false
     /// From then until a snapshot without these files is saved.
     private(set) var isInDoubt: Bool = false
     /// The epoch whose state is being written. nil if none is.
     package private(set) var epoch: Epoch?
-    /// The epochs whose files the newest snapshot needs, its own first.
-    private var files: [Epoch] = []
-    /// See ``SnapshotManifest/coldSince``.
-    private var coldSince: Epoch?
+    private(set) var chain = SnapshotChain()
     private var nextRewrite: Instant = Instant(microseconds: 0)
-    /// About what a whole snapshot would take, and what the files have beyond that.
-    private var bytes = (whole: 0, more: 0)
     private var next = Instant(microseconds: 0)
     /// When one may begin because of a change.
     private var soon = Instant(microseconds: 0)
@@ -44,9 +38,6 @@ package struct SnapshotClock: Sendable {
     private static let filesMax = 64
     /// Microseconds after which another change has a snapshot of its own.
     private static let changeInterval: Int64 = 1_000_000
-    /// Microseconds that a join may take to prepare. The next snapshot waits as long, because the node that joins reads
-    /// this one.
-    package static let moveTime: Int64 = 30_000_000
     /// After failures, the interval grows up to 2 to the power of this many times.
     private static let delayMost: Int64 = 5
 
@@ -59,10 +50,11 @@ package struct SnapshotClock: Sendable {
     init(interval: Int64?) { self.interval = interval }
 
     /// The workers have the state of the last recorded epoch, and have nothing written yet.
-    mutating func begin(isRestored: Bool, _ lane: inout MainLane, _ pass: inout Pass) {
+    mutating func begin(from start: SnapshotStart?, _ lane: inout MainLane, _ pass: inout Pass) {
         guard let interval else { return }
         (next, nextRewrite) = (pass.now + interval, pass.now + Self.rewriteInterval)
-        isDue = !isRestored
+        isDue = start == nil || start?.handover != nil
+        chain = start?.handover?.chain ?? SnapshotChain()
         // After a long replay, there is one even without input, so that the next start is short.
         let (reached, restored) = (lane.catchUp.reached, lane.catchUp.restored)
         let replayed: Int64 = reached.offsets.reduce(0) { $0 + $1.value - restored[$1.key] }
@@ -70,9 +62,9 @@ package struct SnapshotClock: Sendable {
     }
 
     /// The next epoch has one, and begins even without input.
-    mutating func request(isBeforeMove: Bool = false, _ lane: inout MainLane, _ pass: inout Pass) {
+    mutating func request(_ lane: inout MainLane, _ pass: inout Pass) {
         isWanted = true
-        if isBeforeMove { self.isBeforeMove = true }
+
         lane.force(&pass)
     }
 
@@ -100,18 +92,17 @@ package struct SnapshotClock: Sendable {
         next = now + (pause + interval << min(failures, Self.delayMost))
         soon = now + (pause + Self.changeInterval)
         // So that at most twice the state is written, and read by a start.
-        if files.count >= Self.filesMax || bytes.more > bytes.whole || isDamaged { files = [] }
+        if chain.files.count >= Self.filesMax || chain.moreBytes > chain.wholeBytes || isDamaged {
+            chain = SnapshotChain(coldSince: chain.coldSince)
+        }
         let rewrites: Bool = exchange(&isDamaged, with: false) || now >= nextRewrite
         if rewrites { nextRewrite = now + Self.rewriteInterval }
-        files.insert(epoch, at: 0)
-        var order = SnapshotOrder(isWhole: files.count == 1)
+        chain.files.insert(epoch, at: 0)
+        var order = SnapshotOrder(isWhole: chain.files.count == 1)
 
         order.writesChanges = pass.fold.member(below: WireVersions.rowChanges) == nil
         order.cold = rewrites ? .rewritten : .shared
-        if order.cold == .rewritten { coldSince = epoch }
-        guard isBeforeMove else { return order }
-        (order.isBeforeMove, isBeforeMove) = (true, false)
-        next = max(next, now + Self.moveTime)
+        if order.cold == .rewritten { chain.coldSince = epoch }
         return order
     }
 
@@ -119,9 +110,13 @@ package struct SnapshotClock: Sendable {
     ///
     /// - Parameter unfit: relations whose state is of no use, although the main lane may have some under their names.
     func save(_ lane: MainLane, _ pass: inout Pass, unfit: () -> Set<RelationID>) {
-        let (committed, fold) = (lane.committed, pass.fold)
-        guard epoch == committed.epoch else { return }
-        let unfit: Set<RelationID> = unfit()
+        guard epoch == lane.committed.epoch else { return }
+        pass.effects.append(.save(manifest(lane, pass.fold, unfit: unfit()), lane.snapshotContent))
+    }
+
+    /// What the main lane has at the committed epoch.
+    func manifest(_ lane: MainLane, _ fold: ControlState, unfit: Set<RelationID>) -> SnapshotManifest {
+        let committed = lane.committed
         let without: [Relation] = fold.catalog.ordered.filter { relation in
             unfit.contains(relation.id) || !lane.isCommitted(relation.id)
                 || lane.sources.stoppedTables(under: relation.id, fold).contains(where: \.source.isLost)
@@ -130,24 +125,32 @@ package struct SnapshotClock: Sendable {
         let stopped: [Relation] = fold.catalog.releases.kept.flatMap(\.stoppedSinks).map(\.relation)
         var manifest = SnapshotManifest(
             epoch: committed.epoch, frontier: committed.frontier.token, clock: committed.clock,
-            controlVersion: fold.version, without: (without + stopped).map(\.sequence), files: files)
-        manifest.coldSince = coldSince
-        pass.effects.append(
-            .save(manifest, SnapshotContent(reports: lane.sources.reports.all, spread: lane.spread.sorted())))
+            controlVersion: fold.version, without: (without + stopped).map(\.sequence), files: chain.files)
+        manifest.coldSince = chain.coldSince
+        if !chain.earlier.isEmpty { manifest.earlier = chain.earlier }
+        if !lane.checkpoints.saved.isEmpty { manifest.checkpoints = lane.checkpoints.saved }
+        return manifest
     }
 
     /// The snapshot is in the control log, with so many bytes. nil if it failed: then the next one is whole.
     mutating func saved(bytes written: Int?, grown: Int, _ lane: inout MainLane, _ pass: inout Pass) {
         epoch = nil
+        // Vnodes move only between two snapshots.
+        if pass.fold.cluster.move != nil {
+            next = max(next, pass.now + (interval ?? 0))
+            pass.effects.append(.hurry)
+        }
         // Somebody has asked for a later one meanwhile.
         if isWanted { lane.force(&pass) }
         guard let written else {
             failures += 1
-            (files, coldSince) = ([], nil)
+            chain = SnapshotChain()
             return
         }
         failures = 0
         isInDoubt = isDamaged
-        bytes = files.count == 1 ? (written, 0) : (bytes.whole + grown, bytes.more + written - grown)
+        let new: Int = chain.files.count == 1 ? written : grown
+        chain.wholeBytes += new
+        chain.moreBytes += written - new
     }
 }

@@ -21,6 +21,10 @@ package struct SnapshotManifest: Hashable, Sendable, Codable {
     package var files: [Epoch]
     /// The files of cold state have nothing of rows that had gone by this epoch. nil if that is not known.
     package var coldSince: Epoch?
+    /// The generations that have handed their state over since the oldest of those epochs, the newest first. nil for none.
+    package var earlier: [Run]?
+    /// How far backfills were. These files stay only while it is the newest snapshot. nil for none.
+    package var checkpoints: [Checkpoint]?
 
     // Whoever writes it adds this.
 
@@ -54,7 +58,13 @@ package struct SnapshotManifest: Hashable, Sendable, Codable {
     /// Per worker, the files with its state: the newest first.
     package var stateFiles: [[String]] {
         (0..<workers).map { worker in
-            files.map { SnapshotFile.Owner(run: run, epoch: $0, worker: worker).file }
+            files.compactMap { epoch in
+                guard let former: Run = earlierRun(of: epoch) else {
+                    return SnapshotFile.Owner(run: run, epoch: epoch, worker: worker).file
+                }
+                guard let number: Int = former.workers.dropFirst(worker).first, number >= 0 else { return nil }
+                return SnapshotFile.Owner(run: former.name, epoch: epoch, worker: number).file
+            }
         }
     }
 

@@ -9,8 +9,10 @@ package struct SnapshotStart: Sendable {
     package let frontier: Frontier
     package let relations: Set<RelationID>
     package let reports: [SourceReport]
-    package let spread: Set<OperatorID>
-    package let source: SnapshotSource
+    package private(set) var spread: Set<OperatorID>
+    package private(set) var source: SnapshotSource
+    /// nil unless the state is in the memory of workers that have paused.
+    package private(set) var handover: Handover?
 
     /// - Parameters:
     ///   - owners: per vnode, the number of the worker that has it now.
@@ -32,7 +34,9 @@ package struct SnapshotStart: Sendable {
         }
         var missing = Set(fold.catalog.ordered.filter { !manifest.has($0) }.map(\.id))
         var spread = Set(content.spread)
-        if content.owners != owners {
+        // The owners do not show whether the last workers are still there, if these had no vnodes.
+        let hadIdleWorkers: Bool = manifest.workers > Int(content.owners.max() ?? 0) + 1
+        if content.owners != owners || hadIdleWorkers {
             let move = StateMove(fold.nodes)
             spread.formUnion(move.spread)
             if !move.bound.isEmpty { missing.formUnion(fold.readers { move.bound.contains($0.id) }) }
@@ -58,6 +62,21 @@ package struct SnapshotStart: Sendable {
             cold: manifest.cold, cuts: cuts
         )
         if !content.spread.isEmpty { source.spread = content.spread }
+        if hadIdleWorkers { source.isSpreadFurther = true }
         self.source = source
+    }
+
+    package init(_ handover: Handover, _ fold: ControlState, sinks: [RelationID: SinkRecord]) throws(CoordinationError)
+    {
+        try self.init(
+            handover.manifest, handover.content, fold, owners: handover.content.owners, clock: nil, sinks: sinks,
+            isComplete: false)
+        self.handover = handover
+        source.isInMemory = true
+        guard let target: Assignment = fold.cluster.move?.target,
+            fold.cluster.assignment?.hasSameOwners(as: target) == false
+        else { return }
+        spread.formUnion(StateMove(fold.nodes).spread)
+        if spread.count > handover.content.spread.count { source.isSpreadFurther = true }
     }
 }

@@ -61,7 +61,7 @@ internal import Synchronization
     // MARK: Requests
 
     /// The next epoch has a snapshot, and begins even without input.
-    func requestSnapshot(beforeMove: Bool = false) { tell(beforeMove ? .moving : .wanted) }
+    func requestSnapshot() { tell(.wanted) }
 
     /// The next snapshot adds to no earlier one.
     func requestWholeSnapshot() { tell(.damaged) }
@@ -155,7 +155,7 @@ internal import Synchronization
         noteEnd(of: record, before)
         // The log's own news came before the fold had the record. Dead letters may have to go now.
         switch record {
-        case .change, .trim: bell.ring()
+        case .change, .trim, .cluster(.plan): bell.ring()
         default: break
         }
         // The next snapshot cannot add to one that is no longer kept.

@@ -9,7 +9,8 @@ extension Generations {
     /// Carries out an effect that needs no answer. Returns false for other effects.
     func doAtOnce(_ effect: EpochDriver.Effect) -> Bool {
         switch effect {
-        case .begin, .open, .look, .fix, .record, .suspend, .command, .save, .openSink: return false
+        case .begin, .open, .look, .fix, .record, .suspend, .command, .save, .checkpoint, .noteMove, .openSink:
+            return false
         case .runSink(let sink, _):
             sinks.expectRun(of: sink)
             return false
@@ -69,6 +70,11 @@ extension Generations {
                 return .done(lane, try await carryOut(command, lane, part.group))
             case .save(let manifest, let content):
                 return await snapshots.save(manifest, content, part)
+            case .checkpoint(let id, let draft, let content):
+                return .checkpointed(id, await snapshots.save(draft, content, of: id, part))
+            case .noteMove(let record, let handover):
+                try await note(record, handover, part)
+                return .moveNoted
             case .openSink(let sink): return await sinks.open(sink, part)
             case .runSink(let sink, let since):
                 return .sinkEnded(sink.id, await sinks.run(sink, since: since, part))
@@ -134,7 +140,10 @@ extension Generations {
             if !state.traps.isEmpty { setup.suspects = state.traps.values.joined().compactMap(\.records) }
             if isNew { try await group.perform(OpenLane(lane: lane)) }
             let start: SnapshotSource? =
-                lane == .main ? nil : try await replays.prepare(&setup, in: lane, owners: group.placement.owners)
+                lane == .main
+                ? nil
+                : try await replays.prepare(
+                    &setup, in: lane, owners: current.progress.owners, from: current.progress.checkpoint(of: lane))
             try await sources.open(setup, group)
             try await install(setup, lane, group)
             if let start { try await group.perform(RestoreLane(source: start)) }
@@ -241,11 +250,15 @@ extension Generations {
         try await control.readOn()
         try await suspendTrapping()
         let (sinks, unreadable) = try await sinks.open()
-        let snapshot = try await snapshots.start(
-            last, clock: clock, sinks: sinks, owners: part.placement.owners, term: Term(writer.epoch))
+        snapshots.beginRun(of: Term(writer.epoch))
+        var snapshot: SnapshotStart? = try await handedOverStart(after: last, sinks: sinks, part)
+        if snapshot == nil {
+            snapshot = try await snapshots.start(last, clock: clock, sinks: sinks, owners: part.placement.owners)
+        }
         var opening = EpochDriver.Opening(
             term: Term(writer.epoch), last: last, clock: clock, sinks: sinks, snapshot: snapshot)
         (opening.unreadableSinks, opening.beforeLast) = (unreadable, beforeLast)
+        opening.owners = part.placement.owners
         return opening
     }
 

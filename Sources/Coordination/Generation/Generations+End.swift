@@ -34,7 +34,7 @@ extension Generations {
 
     private func plannedEnd(of part: Part) -> String? {
         let newest = control.state.cluster.generation
-        if newest > part.generation { return "generation \(newest) was assigned" }
+        if newest > part.generation { return seat.lastReason ?? "the nodes have changed" }
         let gone = control.state.cluster.assignment?.nodes.first { !control.state.cluster.isCurrent($0) }
         return gone.map { "\($0) has ended" }
     }

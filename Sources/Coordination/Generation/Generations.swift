@@ -35,8 +35,8 @@ internal import Synchronization
     private(set) var lastEnd: (generation: Generation, reason: String)?
     /// The generation has failed for a reason that the next one avoids: a damaged snapshot, or a view that is suspended now.
     var mayBeginAgain = false
-    /// Workers that read a snapshot before this node takes part.
-    var preloading: WorkerPool?
+    private var kept: Kept?
+    nonisolated let meter: LoadMeter
     /// When connections to other nodes ended recently.
     var closings: [NodeName: Instant] = [:]
 
@@ -59,6 +59,7 @@ internal import Synchronization
         self.sinks = sinks
         self.changes = changes
         self.retention = retention
+        meter = LoadMeter(context, control: control, seat: seat, generation: current)
     }
 
     var state: ControlState { control.state }
@@ -91,10 +92,10 @@ internal import Synchronization
             }
         }
         while !Task.isCancelled, !seat.hasLeft {
-            await preloading?.close("another generation has begun")
             guard let assignment = seat.adopted, let own = seat.own, assignment.contains(own) else {
                 // This node has no part any more. Other nodes keep the rows.
                 current.begin(nil)
+                kept = nil
                 formerWorkers.removeAll()
                 changes.abandon()
                 await current.partBell.wait()
@@ -113,7 +114,7 @@ internal import Synchronization
             leads: true, exchange: nil)
     }
 
-    private func localMember(_ placement: Placement, index: Int) -> LocalMember {
+    private func localMember(_ placement: Placement, index: Int, kept: Kept? = nil) -> LocalMember {
         let memory = context.configuration.memory
         // The edges that begin here may fill an eighth of what is not for views.
         let workers: Int = placement.members[index].workers
@@ -121,9 +122,12 @@ internal import Synchronization
         let pool = WorkerPool(
             placement, member: index, log: context.log, connectors: context.connectors,
             edgeBytesMax: min(context.configuration.edgeBytesMax, memory.others / 8 / edges),
-            memory: ViewMemory(limit: memory.views, disk: .shared), former: context.cluster == nil ? nil : formerWorkers
+            memory: ViewMemory(limit: memory.views, disk: .shared),
+            former: context.cluster == nil ? nil : formerWorkers, threads: kept?.threads
         )
-        return LocalMember(pool, memory: memory, snapshots: snapshots.store, pace: context.pace) {
+        return LocalMember(
+            pool, memory: memory, snapshots: snapshots.store, pace: context.pace, inherited: kept?.handover
+        ) {
             [weak self] epoch, error in
             self?.resignation.withLock { $0 = (epoch, error) }
             self?.current.partBell.ring()
@@ -135,7 +139,9 @@ internal import Synchronization
         let nodes = assignment.nodes
         let placement = Placement(assignment)
         guard let index = nodes.firstIndex(of: own) else { preconditionFailure("\(own) is not in its assignment") }
-        let member = localMember(placement, index: index)
+        let left: Kept? = kept.take()
+        let goesOn: Bool = assignment.isHandedOver && left?.handover.generation == assignment.generation - 1
+        let member = localMember(placement, index: index, kept: goesOn ? left : nil)
         let fabric: ExchangeFabric = member.pool.fabric
         let breakOff: @Sendable (String) -> Void = { [weak current] in current?.breakOff(assignment.generation, $0) }
 
@@ -172,7 +178,7 @@ internal import Synchronization
                 await board.run()
                 return .background
             }
-            if part.leads, context.cluster != nil { group.addTask { await self.tellNodesWithoutPlugins(part) } }
+            if part.leads, context.cluster != nil { group.addTask { await self.tellWaitingNodes(part) } }
             if current.runsEpochs {
                 group.addTask {
                     await self.context.jobs.run(listing: .seconds(1)) { await self.orders() }
@@ -313,12 +319,13 @@ internal import Synchronization
         }
     }
 
-    /// A node that lacks a plug-in joins without a new generation. It must hear of epochs too, to answer its clients.
-    private func tellNodesWithoutPlugins(_ part: Part) async -> Outcome {
+    /// A node that lacks a plug-in, or whose move waits, has no part. It must hear of epochs too, to answer its clients.
+    private func tellWaitingNodes(_ part: Part) async -> Outcome {
         var (told, sender): ([NodeID], Task<Void, Never>?) = ([], nil)
         while !Task.isCancelled {
             let late: [NodeID] = state.cluster.lives.filter {
-                !state.pluginsLacked(by: $0).isEmpty && !board.tells($0.node)
+                (!state.pluginsLacked(by: $0).isEmpty || state.cluster.move?.obstacle != nil || told.contains($0.node))
+                    && !board.tells($0.node) && $0.node != seat.own
             }
             .map(\.node)
             if late != told {
@@ -338,6 +345,7 @@ internal import Synchronization
     private func end(_ part: Part) async {
         current.endWork()
         await part.member.close("generation \(part.generation) is over")
+        kept = await part.member.handover.map { Kept(handover: $0, threads: part.member.pool.threads) }
         part.exchange?.close()
         snapshots.end(CoordinationError(.superseded, "the generation of workers has ended: ask again"))
         served.retain(part)

@@ -37,12 +37,15 @@ struct Serving: Sendable {
     var controlVersion: Int64
     var switching: Set<Int64>
     var holds: [ViewHold]
+    /// The worker that has each vnode's rows of the newest epoch.
+    var owners: [Int32]
 
     init(_ notice: CommitNotice, in group: WorkerGroup) {
         (self.group, frontier) = (group, notice.frontier)
         (epoch, clock, activeSince, stale) = (notice.epoch, notice.clock, notice.activeSince, notice.stale ?? [:])
         (controlVersion, switching) = (notice.controlVersion, notice.switching ?? [])
         holds = notice.holds ?? []
+        owners = notice.owners ?? group.placement.owners
     }
 
     /// Whether the names of a change have not switched yet.

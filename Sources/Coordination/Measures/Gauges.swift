@@ -78,7 +78,9 @@ struct Gauges {
         takeMembers(sample)
         let (records, totals) = takeTables(all, sample, bytesRead, state)
         for relation in state.catalog.ordered where !relation.isInlined { complete(relation, all, sample, state) }
-        measures.skew = Skew(measures, wiring, owners: sample.placement.owners, records: records)
+        measures.skew = Skew(
+            measures, wiring, owners: sample.epochs.owners.isEmpty ? sample.placement.owners : sample.epochs.owners,
+            records: records)
         // Records that are not processed at all say nothing about their cost.
         let covered: Double = totals.covered > 0 ? totals.covered : .infinity
         let due: Set<OperatorID> = Set(sample.setAside.flatMap { wiring.own[$0] ?? [] })

@@ -18,17 +18,23 @@ package actor LocalMember: Member {
     /// See ``StageNodes``.
     var staged: [LaneID: LaneSetup] = [:]
     nonisolated let sinks: SinkHost
+    /// What the last generation has left to these workers, and what they leave to the next.
+    nonisolated let inherited: Handover?
+    var handover: Handover?
+    /// Whether the workers have their first state. Until then, they may not answer.
+    var hasRun: Bool = false
     /// The shards of versions that no longer serve, and since when. Subscribers read them even if they are dropped at once.
     private var superseded: [RelationID: (shards: [ViewShard], since: ContinuousClock.Instant)] = [:]
     private static let supersededTime: Duration = .seconds(10)
 
     package init(
         _ pool: WorkerPool, memory: MemoryBudget = MemoryBudget(), snapshots: SnapshotStore? = nil,
-        pace: EpochPace = EpochPace(),
+        pace: EpochPace = EpochPace(), inherited: Handover? = nil,
         resign: @escaping @Sendable (Epoch, CoordinationError) -> Void = { _, _ in }
     ) {
         self.resign = resign
         self.pace = pace
+        self.inherited = inherited
         self.memory = memory
         self.snapshots = snapshots
         self.pool = pool

@@ -48,6 +48,12 @@ extension MemberPort {
         await table.method("member.restore", of: Self.self) {
             try await $0.restore(0, SnapshotSource(epoch: 0, clock: nil, owners: [], files: []))
         }
+        await table.method("member.keepState", of: Self.self) {
+            let manifest = SnapshotManifest(epoch: 0, frontier: "", clock: nil, controlVersion: 0, files: [])
+            try await $0.keepState(
+                0, Handover(generation: 0, manifest: manifest, content: SnapshotContent(reports: []), keepers: []))
+        }
+        await table.method("member.canTakeOver", of: Self.self) { _ = try await $0.canTakeOver(0, [], snapshot: nil) }
         await table.method("member.writeSnapshot", of: Self.self) {
             _ = try await $0.writeSnapshot(0, run: "", epoch: 0)
         }
@@ -313,6 +319,7 @@ struct RunStep: MemberCommand {
 
     func perform(by member: isolated LocalMember) async throws(CoordinationError) -> [StepReport] {
         member.pace.begin(plan)
+        member.hasRun = true
         member.pool.service.begin(plan)
         if let ids: Set<RelationID> = plan.superseded { member.keep(superseded: ids) }
         do throws(StepFailure) {
@@ -343,10 +350,16 @@ struct RestoreLane: MemberCommand {
 
     /// - Throws: `sourceFailed` if the snapshot is damaged, and `superseded` if this node cannot get at it.
     func perform(by member: isolated LocalMember) async throws(CoordinationError) {
+        if source.isInMemory == true {
+            do throws(StateError) { return try await member.pool.takeOver(source) } catch {
+                throw CoordinationError(.superseded, "the state was not handed over: \(error)")
+            }
+        }
         let store = member.snapshots
         do throws(SnapshotError) {
             guard let store else { throw SnapshotError("it has no place for snapshots") }
             try await member.pool.restore(source, from: store)
+            member.hasRun = true
         } catch {
             // Only what is built aside depends on it.
             if source.only != nil || source.lane != nil { throw CoordinationError(.sourceFailed, error.message) }
@@ -404,5 +417,50 @@ extension MemberPort {
         _ generation: Generation, run: String, epoch: Epoch
     ) async throws -> [SnapshotPart] {
         try await perform(WriteSnapshot(run: run, epoch: epoch), generation)
+    }
+}
+
+// MARK: Handovers
+
+/// The workers have paused. The node keeps them for the next generation.
+struct KeepState: MemberCommand {
+    let handover: Handover
+
+    func perform(by member: isolated LocalMember) async { member.handover = handover }
+
+    func call(_ port: MemberPort, _ generation: Generation) async throws {
+        try await port.keepState(generation, handover)
+    }
+}
+
+/// Asks each of the keepers whether it has its state, and each other node whether it sees this file of a snapshot.
+struct CanTakeOver: MemberCommand {
+    let keepers: Set<String>
+    let snapshot: String?
+
+    func perform(by member: isolated LocalMember) async -> Bool {
+        let placement: Placement = member.pool.placement
+        if keepers.contains(placement.members[placement.member(ofWorker: member.pool.local.lowerBound)].name) {
+            return member.inherited != nil
+        }
+        guard let snapshot else { return true }
+        // If not, the generation begins from the snapshot, and the node says what is wrong.
+        do { return try await member.snapshots?.names().contains(snapshot) == true } catch { return false }
+    }
+
+    func call(_ port: MemberPort, _ generation: Generation) async throws -> Bool {
+        try await port.canTakeOver(generation, keepers, snapshot: snapshot)
+    }
+}
+
+extension MemberPort {
+    package distributed func keepState(_ generation: Generation, _ handover: Handover) async throws {
+        try await perform(KeepState(handover: handover), generation)
+    }
+
+    package distributed func canTakeOver(_ generation: Generation, _ keepers: Set<String>, snapshot: String?)
+        async throws -> Bool
+    {
+        try await perform(CanTakeOver(keepers: keepers, snapshot: snapshot), generation)
     }
 }

@@ -38,9 +38,7 @@ package distributed actor MemberPort {
         var table = ActorMethodTable()
         await table.method("member.begin", of: Self.self) { try await $0.begin(0) }
         await table.method("member.connect", of: Self.self) { try await $0.connect(0) }
-        await table.method("member.preload", of: Self.self) {
-            try await $0.preload(Assignment(generation: 0, workers: [], owners: []))
-        }
+        await table.method("member.load", of: Self.self) { _ = try await $0.load() }
         await addCommands(to: &table)
         await table.method("member.facts", of: Self.self) { _ = try await $0.facts(0) }
         await table.method("member.commit", of: Self.self) {
@@ -78,11 +76,6 @@ package distributed actor MemberPort {
     /// Opens the node's edges to the others. All nodes have begun by then.
     package distributed func connect(_ generation: Generation) async throws {
         try await generations.openEdges(of: try await part(generation))
-    }
-
-    /// Returns when a node that is about to join has read its share of the newest snapshot.
-    package distributed func preload(_ next: Assignment) async throws {
-        try await generations.preload(next, for: ClusterActorSystem.caller)
     }
 
     /// Takes note of what is committed.
@@ -131,6 +124,8 @@ package distributed actor MemberPort {
         guard let caller: NodeID = ClusterActorSystem.caller else { return .no }
         return try await turns.answer(request, from: caller)
     }
+
+    package distributed func load() async -> NodeLoad { await generations.meter.own() }
 
     package distributed func status() async -> PipelineStatus { await reports.pipeline() }
 

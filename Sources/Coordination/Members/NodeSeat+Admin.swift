@@ -8,25 +8,25 @@ package enum AdminAction: Sendable, Hashable {
     case drain(NodeName, Bool)
     /// Ends a node's life, even if the node cannot do so itself.
     case remove(NodeName, isForced: Bool)
-    /// Gives all nodes equal shares.
+    /// Evens out the load.
     case rebalance
     /// Makes this node the coordinator.
     case moveLead(NodeName)
 }
 
 extension NodeSeat {
-    /// Appends an operator's request and reads it back. Returns false if there was nothing to do.
+    /// Appends an operator's request and reads it back.
     ///
     /// - Throws: ``CoordinationError``: `refused` with the reason if the request is not possible, or `conflict` if it
     ///   was not accepted.
-    func perform(_ action: AdminAction, reason: String) async throws(CoordinationError) -> Bool {
+    func perform(_ action: AdminAction, reason: String) async throws(CoordinationError) {
         // After all nodes have lost their disks, no member is left to remove another.
         if own == nil, refusal != nil, case .remove(let name, isForced: true) = action,
             let life = control.state.cluster.life(named: name)
         {
             _ = try await control.decide(
                 .cluster(.leave(ClusterRecord.Leave(author: life.node.incarnation, reason: reason))))
-            return true
+            return
         }
         guard let own else {
             let reason = refusal.map { "the cluster refuses this node: \($0)" }
@@ -35,26 +35,9 @@ extension NodeSeat {
         }
         // The request before may have gone to another node.
         try await control.readOn()
-        if action == .rebalance, isBalanced { return false }
+
         let record = try record(of: action, author: own.incarnation, reason: reason)
         _ = try await control.decide(.cluster(record))
-        return true
-    }
-
-    /// Whether a new assignment would equal the present one. A new generation would then replay for nothing.
-    private var isBalanced: Bool {
-        guard let assignment = control.state.cluster.assignment else { return false }
-        let candidates = control.state.cluster.lives.filter { life in
-            life.isAdmitted && !life.isDraining && (membership?[life.node.name]?.status ?? .alive) < .dead
-        }.map {
-            AssignmentPlanner.Candidate(
-                node: $0.node, workers: $0.description.workers, zone: $0.description.zone)
-        }
-        guard !candidates.isEmpty else { return false }
-        let next = AssignmentPlanner.plan(
-            candidates: candidates, tasks: assignment.tasks.map(\.task), previous: assignment,
-            start: assignment.start)
-        return next.workers == assignment.workers && next.owners == assignment.owners && next.tasks == assignment.tasks
     }
 
     private func record(

@@ -16,6 +16,8 @@ internal import Logging
     /// Rings when a decision may be due earlier than planned.
     private nonisolated let bell = Doorbell()
     nonisolated let events = Events<Event>()
+    /// This node leads, and waits for ``ClusterNode/Event/measured(_:)``.
+    nonisolated let wantsLoad = Events<Void>()
 
     enum Event {
         /// This node's life has ended.
@@ -40,12 +42,15 @@ internal import Logging
             let vnodes: Int = seat.control.state.cluster.vnodeCount
             if vnodes != accepted.before.cluster.vnodeCount { VNode.use(count: vnodes) }
             if case .cluster(let record) = accepted.record { seat.feed(.accepted(record)) }
+            if case .cluster(.assign(let assign)) = accepted.record { seat.lastReason = assign.reason }
             seat.tellLack()
         }
     }
 
     // MARK: State
 
+    /// Why the newest generation was assigned.
+    private(set) var lastReason: String?
     /// When each current node was last heard.
     private var heard: [NodeID: Instant] = [:]
     /// The newest lives that have ended, and for how many microseconds each had been silent then.
@@ -214,6 +219,7 @@ internal import Logging
         case .appendSign(let term): enqueue(.sign(term: term))
         case .appendQuestion(let term): enqueue(.question(term: term))
         case .readLog: control.bell.ring()
+        case .measure: wantsLoad.send(())
         case .gossip(let message, let to):
             context.cluster?.gossip(
                 MembershipCodec.encodeAsUsed(message, cluster: clusterHash), message.kind.pingSequence, to)

@@ -116,16 +116,27 @@ struct SinkTasks: SinkNodes {
     private let part: Part
     /// For each task, the places of its members. It runs on the first.
     private let members: [[Int]]
-    let owners: [Int]
+    /// The task of each worker.
+    private let tasks: [Int]
+    private let generation: CurrentGeneration
 
-    init(of sink: SinkDefinition, in part: Part) {
+    var taskCount: Int { members.count }
+
+    var owners: [Int] {
+        get async { await generation.progress.owners.map { tasks.indices.contains(Int($0)) ? tasks[Int($0)] : 0 } }
+    }
+
+    init(of sink: SinkDefinition, in part: Part, _ generation: CurrentGeneration) {
+        self.generation = generation
         let (placement, count): (Placement, Int) = (part.placement, part.placement.members.count)
         // Different sinks begin with different nodes.
         let order: [Int] = (0..<count).map { ($0 + Int(sink.id >> 16) % count) % count }
         let tasks: Int = min(sink.tasks, count)
         self.part = part
         members = (0..<tasks).map { task in stride(from: task, to: count, by: tasks).map { order[$0] } }
-        owners = placement.owners.map { (order.firstIndex(of: placement.member(ofWorker: Int($0))) ?? 0) % tasks }
+        self.tasks = (0..<placement.workerCount).map {
+            (order.firstIndex(of: placement.member(ofWorker: $0)) ?? 0) % tasks
+        }
     }
 
     func name(of task: Int) -> String { part.placement.members[members[task][0]].name }

@@ -139,7 +139,7 @@ internal import Logging
         }
         let target: any SinkTarget
         do {
-            let nodes: SinkTasks? = sink.tasks > 1 ? SinkTasks(of: sink, in: part) : nil
+            let nodes: SinkTasks? = sink.tasks > 1 ? SinkTasks(of: sink, in: part, generation) : nil
             target =
                 nodes == nil && sink.input == nil
                 ? try context.connectors.target(sink) : try SinkWriters(sink, context.connectors, nodes: nodes)
@@ -391,6 +391,13 @@ private struct CommittedChanges: SinkFeed {
             await bell.wait()
         }
         return try newest()
+    }
+
+    @NodeActor func hasMoved(since epoch: Epoch) -> Bool {
+        // A first batch has all changes, also those from before a move in an earlier generation.
+        let isOld: Bool =
+            epoch < since && control.state.cluster.generation > 1 && since == generation.progress.inherited?.epoch
+        return isOld || control.state.cluster.move != nil || generation.progress.movedAt.map { $0 > epoch } == true
     }
 
     func wait(after epoch: Epoch) async {

@@ -109,10 +109,17 @@ internal import Log
     /// Holds what a lane of the driver reads, until it is released. Returns what its workers must restore, if anything.
     ///
     /// - Throws: `sourceFailed`, because only the lane's relations are affected.
-    func prepare(_ setup: inout LaneSetup, in lane: LaneID, owners: [Int32]) async throws(CoordinationError)
-        -> SnapshotSource?
+    func prepare(_ setup: inout LaneSetup, in lane: LaneID, owners: [Int32], from checkpoint: SnapshotManifest?)
+        async throws(CoordinationError) -> SnapshotSource?
     {
         do throws(CoordinationError) {
+            if let checkpoint {
+                var source = try await begin(
+                    &setup, with: checkpoint, try snapshots.storeAside(), in: lane, owners: owners)
+                source.epoch = ViewShard.replayEpoch
+                try await hold(setup, nil, in: lane, for: "a view that is being built", where: \.losesRecords)
+                return source
+            }
             let manifest: SnapshotManifest? = try snapshot(of: setup)
             try await hold(setup, manifest, in: lane, for: "a view that is being built", where: \.losesRecords)
             guard let manifest else { return nil }

@@ -37,7 +37,7 @@ extension Reads {
         guard places.knows(output) else { return nil }
         let values = zip(key, relation.key).map { Column.repeating($0, type: relation.columns[$1].type, count: 1) }
         guard let vnode = places.vnode(of: output, key: relation.key, values) else { return nil }
-        let worker = Int(serving.group.placement.owners[vnode])
+        let worker = Int(serving.owners[vnode])
         let member = serving.group.members[serving.group.placement.member(ofWorker: worker)]
         served.pin(serving.epoch)
         defer { served.release(serving.epoch) }

@@ -104,15 +104,14 @@ package struct ViewRead: Sendable {
             } catch {
                 // This epoch is no longer readable, but a newer one may be.
                 guard error.code == .superseded else { throw error }
-                guard .now < deadline, let newer = served.serving,
-                    newer.epoch > serving.epoch || newer.group.placement != serving.group.placement
-                else {
+                guard await served.awaitNewer(than: serving, until: deadline) else {
                     context.logger.debug("rows could not be read", metadata: ["reason": "\(error.message)"])
                     let progress = served.replay
                     throw CoordinationError(
                         .notReady, "rows on another node cannot be reached, because the cluster is recovering",
                         progress: progress.done < progress.total ? progress : nil)
                 }
+                await served.awaitBuilds(of: all, atMost: deadline - .now)
                 // A view may have been set aside meanwhile.
                 if let rows = try await staleRows(all, for: query, after: served.relevant(after), before: deadline) {
                     return rows

@@ -231,6 +231,14 @@ internal import Synchronization
         }
     }
 
+    /// Waits while the cluster recovers. Returns whether to read again, which is also worth it after a broken connection.
+    func awaitNewer(than old: Serving, until deadline: ContinuousClock.Instant) async -> Bool {
+        _ = await News(.epochs, context).wait(atMost: min(deadline - .now, .milliseconds(500))) {
+            phase == .stopped || serving?.epoch != old.epoch || serving?.group.placement != old.group.placement
+        }
+        return .now < deadline && phase != .stopped && !Task.isCancelled
+    }
+
     /// Waits for the rows of a transaction that has made any of these relations.
     func awaitCommit(of relations: [RelationID], atMost timeout: Duration) async throws(CoordinationError) {
         guard !control.state.catalog.commits.isEmpty,

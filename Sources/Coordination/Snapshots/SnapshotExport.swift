@@ -15,12 +15,14 @@ struct SnapshotLabel: Codable {
     /// Whether it names only files in the store, and has no numbers that no node writes.
     var isValid: Bool {
         Self.isValid(manifest)
-            && sizes.count == 1 + manifest.workers * manifest.files.count + (manifest.cold?.count ?? 0)
+            && manifest.files.count <= 64 && sizes.count == manifest.allFiles.count
             && sizes.allSatisfy { $0 > 0 && $0 < 1 << 40 }
     }
 
     static func isValid(_ manifest: SnapshotManifest) -> Bool {
-        manifest.run.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "-") }
+        (manifest.run + (manifest.earlier ?? []).map(\.name).joined()).allSatisfy {
+            $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "-")
+        }
             && manifest.time >= 0 && (-1..<Int64.max / 2).contains(manifest.controlVersion)
             && (1...65_536).contains(manifest.workers) && (manifest.cold ?? []).allSatisfy(SnapshotFile.isCold)
     }

@@ -75,14 +75,18 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
 
     // MARK: Starting
 
+    /// This node drives another generation.
+    func beginRun(of term: Term) {
+        run = ("\(term)-" + String(UInt64.random(in: .min ... .max), radix: 36), term)
+        end(CoordinationError(.superseded, "another generation has begun: ask again"))
+    }
+
     /// The newest snapshot that a generation can begin with. nil if there is none: then everything is replayed.
     ///
     /// - Throws: ``CoordinationError`` if records that a replay would need were deleted, or if the bucket is away.
     func start(
-        _ last: EpochRecord?, clock: Int64?, sinks: [RelationID: SinkRecord], owners: [Int32], term: Term
+        _ last: EpochRecord?, clock: Int64?, sinks: [RelationID: SinkRecord], owners: [Int32]
     ) async throws(CoordinationError) -> SnapshotStart? {
-        run = ("\(term)-" + String(UInt64.random(in: .min ... .max), radix: 36), term)
-        end(CoordinationError(.superseded, "another generation has begun: ask again"))
         var reason = "there is none"
         // Where records were deleted, a snapshot that lacks something is better than none.
         for isComplete in state.hasCutTables ? [true, false] : [true] {
@@ -132,15 +136,6 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         return try SnapshotStart(
             manifest, content, state, owners: owners, clock: clock, sinks: sinks,
             isComplete: isComplete)
-    }
-
-    /// What the next generation would begin with, and where it is.
-    func start(from manifest: SnapshotManifest, owners: [Int32]) async throws(CoordinationError) -> (
-        SnapshotStart, SnapshotStore
-    ) {
-        let store = try ownStore()
-        let content = try await content(of: manifest, store)
-        return (try SnapshotStart(manifest, content, state, owners: owners, clock: nil, isComplete: false), store)
     }
 
     /// With `waits`, an outage of a store that has worked ends the generation. A replay would take longer.
@@ -223,7 +218,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         let before = Set(state.snapshots.map(\.epoch) + draft.files.dropFirst().prefix(1))
         await context.log.lendRoom(toSnapshotsIn: store?.folder)
         do throws(CoordinationError) {
-            let (manifest, bytes, grown) = try await write(draft, content, part)
+            let (manifest, bytes, grown) = try await write(draft, content, of: .main, part)
             await context.log.lendRoom(toSnapshotsIn: nil)
             let gone: [Epoch] = await expired(after: manifest)
             let record = ControlRecord.Snapshot(made: manifest, gone: gone, author: seat.own?.incarnation)
@@ -251,21 +246,37 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         }
     }
 
+    /// The same for a backfill. nil if that fails.
+    func save(_ draft: Checkpoint, _ content: SnapshotContent, of lane: LaneID, _ part: Part) async -> Checkpoint? {
+        var made = draft
+        do throws(CoordinationError) {
+            made.manifest = try await write(draft.manifest, content, of: lane, part).0
+            return made
+        } catch {
+            if !Task.isCancelled {
+                context.logger.warning(
+                    "a view is built without further checkpoints", metadata: ["error": "\(error.message)"])
+            }
+            return nil
+        }
+    }
+
     private func write(
-        _ draft: SnapshotManifest, _ content: SnapshotContent, _ part: Part
+        _ draft: SnapshotManifest, _ content: SnapshotContent, of lane: LaneID, _ part: Part
     ) async throws(CoordinationError) -> (SnapshotManifest, hotBytes: Int, grown: Int) {
         guard let store else { preconditionFailure("without a folder, no snapshot begins") }
         var (manifest, content) = (draft, content)
-        let run = run
+        var run = run
+        if lane != .main { run.name += "-b\(lane.rawValue)" }
         let written = try await part.group.perform(WriteSnapshot(run: run.name, epoch: draft.epoch)).flatMap { $0 }
-        content.owners = part.placement.owners
+        content.owners = generation.progress.owners
         let text = String(decoding: try ControlCodec.encodeValue(content), as: UTF8.self)
         (manifest.run, manifest.term, manifest.workers) = (run.name, run.term, written.count)
         let cold: Set<String> = Set(written.flatMap { $0.cold ?? [] })
         if cold.isEmpty { manifest.coldSince = nil } else { manifest.cold = cold.sorted() }
         manifest.time = WallClock.microseconds
         if stateLine?.isOf(state) != true { stateLine = try await SnapshotOrigin.StateLine(state) }
-        let origin = state.isComplete ? try stateLine?.origin(of: manifest) : nil
+        let origin = state.isComplete && lane == .main ? try stateLine?.origin(of: manifest) : nil
         var missing: SnapshotPart?
         do throws(SnapshotError) {
             try await store.write(text, origin: origin, run: run.name, epoch: draft.epoch)
@@ -298,7 +309,8 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
             let files = try await store.names()
             // If an import has brought some of them, its record is in the log by now.
             try await control.readOn()
-            let unkept = files.subtracting(state.snapshots.flatMap(\.allFiles))
+            let checkpoints: [SnapshotManifest] = state.snapshots.last?.checkpoints?.map(\.manifest) ?? []
+            let unkept = files.subtracting((state.snapshots + checkpoints).flatMap(\.allFiles))
             if !unkept.isEmpty { _ = try await store.collect(try await holds.unheld(unkept), upTo: term) }
         } catch {
             context.logger.warning("old snapshots were not deleted", metadata: ["error": "\(error)"])

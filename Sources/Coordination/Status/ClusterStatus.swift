@@ -12,10 +12,13 @@ package struct ClusterStatus: Sendable, Hashable, Codable {
     /// The hash of the control state. It is the same on all nodes at one version.
     package var controlHash: String
     package var epoch: Epoch
+    /// Whether the work has caught up, and is where it is meant to be.
     package var isReady: Bool
     package var members: [Member]
     /// The connector tasks, with the node that runs each.
     package var tasks: [String: String]
+    /// nil if nothing moves.
+    package var moves: [MoveLine]?
 
     package struct Member: Sendable, Hashable, Codable {
         package var name: String

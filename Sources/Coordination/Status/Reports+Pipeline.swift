@@ -71,17 +71,22 @@ extension Reports {
                 "\(ProcessMemory.overflowBytes >> 20) MB do not fit into --memory, and slow the node down on disk. Add memory or a node, or shrink the largest view"
             )
         }
-        if context.cluster != nil, served.phase == .ready,
+        if context.cluster != nil, served.phase == .ready, !isHandingOver,
             !served.isReady || (generation.part != nil && !generation.isAtWork)
         {
             var text = "the cluster is recovering, so views show their last rows"
             if let end = generations.lastEnd, end.generation >= state.cluster.generation - 1 {
-                text += ". Generation \(end.generation) has ended: \(end.reason)"
+                text += ": \(state.cluster.withPlainNames(end.reason))"
             }
             found.append(text)
         }
         if let (_, reason) = snapshots.unwritten { found.append("the last snapshot was not written: \(reason)") }
         return found + move.warnings
+    }
+
+    /// The nodes change, and keep their state. That takes a moment, and is no recovery.
+    private var isHandingOver: Bool {
+        state.cluster.successor != nil || state.cluster.move != nil && state.cluster.assignment?.isHandedOver == true
     }
 
     /// How the last start or change of nodes went, step by step.

@@ -20,12 +20,17 @@ package protocol SinkFeed: Sendable {
     /// The changes after the last ones that were requested, which end with this epoch. Both stay as they are.
     func laterChanges(after epoch: Epoch) async throws(ConnectorError) -> [Delta]
 
+    /// Whether vnodes have moved since an epoch, or are about to. The changes of a key may then lie on several workers.
+    func hasMoved(since epoch: Epoch) async -> Bool
+
     /// Keeps the newest committed epoch while `take` has the nodes take the changes up to it.
     func holdingNewest(_ take: @Sendable (SinkPoint) async throws(ConnectorError) -> Int64)
         async throws(ConnectorError) -> (upTo: SinkPoint, count: Int64)
 }
 
 extension SinkFeed {
+    package func hasMoved(since epoch: Epoch) async -> Bool { false }
+
     package func holdingNewest(_ take: @Sendable (SinkPoint) async throws(ConnectorError) -> Int64)
         async throws(ConnectorError) -> (upTo: SinkPoint, count: Int64)
     {
@@ -210,12 +215,16 @@ package actor SinkTask {
         let wanted: [SinkLetter] = try await letters(sentAt: end?.epoch)
         resent = []
         let writers: SinkWriters? = target as? SinkWriters
-        if let writers, writers.hasNodes, end == nil, !nets, left.isEmpty, skipped.isEmpty, wanted.isEmpty {
+        if let writers, writers.hasNodes, end == nil, !nets, left.isEmpty, skipped.isEmpty, wanted.isEmpty,
+            await !feed.hasMoved(since: epoch)
+        {
             let (point, count) = try await feed.holdingNewest { (point) async throws(ConnectorError) in
                 try await writers.take(after: epoch, upTo: point)
             }
-            (changes, isNetted, isAfar, undone, shaped) = ([], false, true, [], sink)
-            return .taken(upTo: point, count: count, gross: count)
+            if await !feed.hasMoved(since: epoch) {
+                (changes, isNetted, isAfar, undone, shaped) = ([], false, true, [], sink)
+                return .taken(upTo: point, count: count, gross: count)
+            }
         }
         await writers?.gather()
         let (point, new) = try await feed.changes(after: epoch, upTo: end)
@@ -226,7 +235,7 @@ package actor SinkTask {
         (shaped, isAfar) = (sink.with(input: point.input), false)
         let gross: [Delta] = sink.joined(parts, at: point.input)
         let withholds: Bool = sink.key.isEmpty && skipped.areUndone(by: gross, shaped)
-        let nets: Bool = nets || !left.isEmpty || withholds
+        let nets: Bool = await feed.hasMoved(since: epoch) || nets || !left.isEmpty || withholds
         (changes, isNetted) = (nets ? netted(gross) : gross, nets)
         let hashes: [UInt64] = withholds ? skipped.withhold(from: &changes, shaped) : []
         undone = end != nil ? [] : sink.key.isEmpty ? hashes : skipped.undone(by: changes, shaped)

@@ -86,7 +86,8 @@ package actor SinkWriter {
 /// The nodes that write for a sink with the option `tasks`, in one generation.
 package protocol SinkNodes: Sendable {
     /// The task whose node has each vnode.
-    var owners: [Int] { get }
+    var owners: [Int] { get async }
+    var taskCount: Int { get }
 
     /// The name of a task's node.
     func name(of task: Int) -> String

@@ -19,6 +19,8 @@ package actor SinkWriters: SinkTarget {
     /// The tasks whose shares of the batch that ends with this epoch have arrived.
     private var arrived: (epoch: Epoch, tasks: Set<Int>) = (.min, [])
     private var findings: [String] = []
+    /// The task of each vnode when the last batch was taken.
+    private var owners: [Int] = []
 
     private struct Writer {
         /// nil while its node writes.
@@ -47,8 +49,9 @@ package actor SinkWriters: SinkTarget {
     package func take(after epoch: Epoch, upTo end: SinkPoint) async throws(ConnectorError) -> Int64 {
         let span: SinkRecord = SinkRecord(writer: 0, from: SinkPoint(epoch: epoch, frontier: "-", clock: nil), to: end)
         afar = nil
+        owners = await nodes?.owners ?? []
         var counts: [Int: Int64] = [:]
-        let calls: [SinkCall] = Set(nodes?.owners ?? []).map { SinkCall(.take, definition(of: $0, sink), span) }
+        let calls: [SinkCall] = (0..<(nodes?.taskCount ?? 0)).map { SinkCall(.take, definition(of: $0, sink), span) }
         for (task, answer) in await perform(calls) where try checked(answer, task).count > 0 {
             counts[task] = answer.count
         }
@@ -57,11 +60,14 @@ package actor SinkWriters: SinkTarget {
     }
 
     /// The next batch is written from here.
-    func gather() { afar = nil }
+    func gather() async {
+        afar = nil
+        owners = await nodes?.owners ?? []
+    }
 
     /// Lets the nodes close their targets.
     package func close() async {
-        _ = await perform(Set(nodes?.owners ?? []).map { SinkCall(.close, definition(of: $0, sink), nil) })
+        _ = await perform((0..<(nodes?.taskCount ?? 0)).map { SinkCall(.close, definition(of: $0, sink), nil) })
     }
 
     /// Makes the calls at once, each on its task's node.
@@ -85,7 +91,7 @@ package actor SinkWriters: SinkTarget {
 
     package func notes() -> [String] {
         guard let nodes else { return findings }
-        let names: [String] = Set(nodes.owners).sorted().map(nodes.name)
+        let names: [String] = (0..<nodes.taskCount).map(nodes.name)
         return findings + (names.count > 1 ? ["its tasks write on \(names.joined(separator: ", "))"] : [])
     }
 
@@ -108,7 +114,7 @@ package actor SinkWriters: SinkTarget {
     package func prepare(_ batch: SinkBatch) async throws(ConnectorError) -> String? {
         let (sink, epoch): (SinkDefinition, Epoch) = (definition(for: batch), batch.record.to.epoch)
         let isNew: Bool = batch.record.note == nil && !tasks.values.contains { $0.last?.to.epoch == epoch }
-        var shares: SinkShares = isNew ? SinkShares(owners: nodes?.owners ?? []) : try shares(of: batch.record)
+        var shares: SinkShares = isNew ? SinkShares(owners: owners) : try shares(of: batch.record)
         let rows: [Int: [Delta]] = shares.divide(batch.changes, of: sink)
         let isAfar: Bool = hasRows(upTo: epoch)
         if isNew {

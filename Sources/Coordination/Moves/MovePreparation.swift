@@ -3,10 +3,9 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-/// What happens before a join or a drain, while the epochs go on, so that the pause is short.
+/// Makes a snapshot before a join or a drain that cannot be a ``Move``, as with a node of an earlier release. So the pause is short.
 ///
-/// The cluster makes a snapshot, and nodes that join read their share of it. If either takes too long or fails, the move
-/// goes on without it.
+/// If that takes too long or fails, the next generation begins without it.
 @NodeActor final class MovePreparation {
     private let context: NodeContext
     private let control: ControlLog
@@ -14,11 +13,11 @@ internal import Logging
     private let generation: CurrentGeneration
     private let snapshots: Snapshots
     private let checks: SnapshotChecks
-    private var current: Move?
+    private var current: Preparation?
     /// When a move last found no snapshot that can be read, and why.
     private var held: (at: Instant, reason: String)?
 
-    private struct Move {
+    private struct Preparation {
         let next: Assignment
         let task: Task<Void, Never>
         var doneAt: Instant?
@@ -26,10 +25,8 @@ internal import Logging
 
     /// How long a drain and a join wait, and how often they look. A node that is drained may be about to stop.
     private static let drainLimit = Duration.milliseconds(750)
-    private static let joinLimit = Duration.microseconds(SnapshotClock.moveTime)
+    private static let joinLimit = Duration.seconds(30)
     private static let interval = Duration.milliseconds(5)
-    /// So long a node that cannot be reached gets no work. If it has died, it is removed by then.
-    private static let grace = Duration.seconds(4)
     /// Microseconds for which a preparation counts.
     private static let life: Int64 = 5_000_000
 
@@ -55,7 +52,8 @@ internal import Logging
 
     /// Whether the assignment may be appended now. If not, the coordinator decides again later: the reason may go away.
     func allows(_ next: Assignment) -> Bool {
-        guard isPlanned(next), !generation.isPaused, state.hasCutTables || isWorking(before: next) else {
+        guard !next.isHandedOver, isPlanned(next), !generation.isPaused, state.hasCutTables || isWorking(before: next)
+        else {
             cancel()
             return true
         }
@@ -66,7 +64,7 @@ internal import Logging
             if context.now - doneAt <= Self.life { return true }
         }
         cancel()
-        current = Move(next: next, task: Task { await prepare(next) })
+        current = Preparation(next: next, task: Task { await prepare(next) })
         return false
     }
 
@@ -90,7 +88,7 @@ internal import Logging
     private func isWorking(before next: Assignment) -> Bool {
         generation.isAtWork && generation.leads && generation.part?.generation == next.generation - 1
             && generation.progress.isCaughtUp && context.configuration.snapshots?.interval != nil
-            && !state.catalog.relations.isEmpty
+            && !state.catalog.relations.isEmpty && state.cluster.successor == nil
     }
 
     private func prepare(_ next: Assignment) async {
@@ -105,20 +103,14 @@ internal import Logging
         let deadline = ContinuousClock.now + (isJoin && !snapshots.isFailing ? Self.joinLimit : Self.drainLimit)
         if !Task.isCancelled, isWorking(before: next), snapshots.isBehind {
             let last = max(state.snapshots.last?.epoch ?? .min, generation.progress.begunSnapshot)
-            generation.requestSnapshot(beforeMove: true)
+            generation.requestSnapshot()
             await wait(before: next, until: deadline) {
                 state.snapshots.last?.epoch ?? .min > last || snapshots.unwritten?.epoch ?? .min > last
             }
         }
-        if isJoin, !state.snapshots.isEmpty, !Task.isCancelled, isWorking(before: next) {
-            await preload(next, on: next.nodes.filter { !nodes.contains($0) }, until: deadline)
-        }
         guard !Task.isCancelled else { return }
         current?.doneAt = context.now
         seat.feed(.prepared)
-        do { try await Task.sleep(for: .microseconds(Self.life)) } catch { return }
-        // The move was called off. A snapshot frees the memory for it, and ends the wait of those that come by themselves.
-        if isWorking(before: next) { generation.requestSnapshot() }
     }
 
     private func hasSoundSnapshot() async -> Bool {
@@ -136,28 +128,6 @@ internal import Logging
         held = (context.now, reason)
         context.logger.warning("work moves only when a snapshot can be read", metadata: ["reason": "\(reason)"])
         return false
-    }
-
-    private func preload(_ next: Assignment, on joiners: [NodeID], until deadline: ContinuousClock.Instant) async {
-        guard let cluster = context.cluster else { return }
-        var left = joiners.count
-        let calls = joiners.map { joiner in
-            Task { [logger = context.logger] in
-                do throws(CoordinationError) {
-                    try await cluster.actors.callPort(of: joiner, within: Self.joinLimit, unanswered: .timeout) {
-                        try await $0.preload(next)
-                    }
-                } catch {
-                    do { if error.code == .timeout { try await Task.sleep(for: Self.grace) } } catch { return }
-                    logger.info(
-                        "a node that joins will read its state during the pause",
-                        metadata: ["joiner": "\(joiner)", "reason": "\(error.message)"])
-                }
-                left -= 1
-            }
-        }
-        await wait(before: next, until: deadline) { left == 0 }
-        for call in calls { call.cancel() }
     }
 
     private func wait(before next: Assignment, until deadline: ContinuousClock.Instant, _ isDone: () -> Bool) async {

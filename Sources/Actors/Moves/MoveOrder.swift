@@ -1,0 +1,41 @@
+/// What the workers of the main lane do for a move of vnodes, at the end of a step.
+///
+/// The rows of views leave one shard and enter another as changes of that epoch. So a query finds each row once, at any epoch.
+package struct MoveOrder: Hashable, Sendable, Codable {
+    package enum Action: Hashable, Sendable, Codable {
+        /// New workers get the tables that each worker has a copy of.
+        case copy(from: Int, to: Set<Int>)
+        /// The tables that this generation spreads put the rows of these vnodes where they belong. See ``StateMove``.
+        case spread(Range<Int>)
+        /// These workers find the vnodes of more of their keys.
+        case prepare(Set<Int>)
+        /// The vnodes have these owners from now on.
+        case transfer(owners: [Int32], isLast: Bool)
+        /// These workers give away some of the rows that belong to no vnode.
+        case empty(Set<Int>)
+        /// These workers give away all that they have left. The others keep their state for the next generation, and no step follows.
+        case pause(leaving: Set<Int>)
+    }
+
+    package var action: Action
+    /// About how many rows a worker handles, if the action leaves that open.
+    package var rows: Int
+
+    package init(_ action: Action, rows: Int = 0) {
+        self.action = action
+        self.rows = rows
+    }
+
+    package var pauses: Bool { if case .pause = action { true } else { false } }
+}
+
+/// What a worker has done for a ``MoveOrder``.
+package struct MoveReport: Hashable, Sendable, Codable {
+    /// See ``StateSender/sentBytes``.
+    package var sentBytes: Int = 0
+    package var scannedBytes: Int = 0
+    /// Whether the same order has more to do.
+    package var hasMore: Bool = false
+
+    package init() {}
+}

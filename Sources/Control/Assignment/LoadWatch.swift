@@ -1,0 +1,49 @@
+internal import Cluster
+
+/// Decides when the load is so uneven that vnodes move without being asked to.
+package struct LoadWatch: Sendable {
+    package private(set) var load: ClusterLoad?
+    /// Why vnodes should move now. nil if they should not.
+    package private(set) var reason: String?
+    /// The node that has been too busy in so many measurements in a row.
+    private var streak: (node: NodeID, count: Int)?
+    /// How many measurements in a row have had the same owners.
+    private var calmCount: Int = 0
+
+    /// A move must lower the highest share to this part of it.
+    private static let worthwhile: Double = 0.87
+    /// Below these shares of the memory and the time, no node needs help.
+    private static let fullnessMin: Double = 0.08
+    private static let busyMin: Double = 0.3
+    /// Work comes in bursts, and bytes do not.
+    private static let streakMin: Int = 4
+
+    package init() {}
+
+    package mutating func take(_ new: ClusterLoad) {
+        calmCount = load?.assignment.hasSameOwners(as: new.assignment) == true ? calmCount + 1 : 0
+        load = new
+        reason = nil
+        let before = streak.take()
+        guard new.isComplete, case let now = Balance(new.assignment, new),
+            now.fullest.share >= Self.fullnessMin || now.busiest.share >= Self.busyMin
+        else { return }
+        var better = now
+        better.improve()
+        if now.fullest.share >= max(Self.fullnessMin, now.busiest.share),
+            better.fullest.share <= Self.worthwhile * now.fullest.share
+        {
+            // A node that is far from full can wait until a burst of work has shown whether it lasts.
+            if calmCount >= Self.streakMin || now.fullest.share >= Self.busyMin {
+                reason = "\(now.fullest.node.name) has too much state for its memory"
+            }
+        } else if calmCount > 0, now.busiest.share >= Self.busyMin,
+            better.busiest.share <= Self.worthwhile * now.busiest.share
+        {
+            let node: NodeID = now.busiest.node
+            let count: Int = 1 + (before.map { now.load(of: $0.node).busy > better.busiest.share ? $0.count : 0 } ?? 0)
+            streak = (node, count)
+            if count >= Self.streakMin { reason = "\(node.name) is busier than the others" }
+        }
+    }
+}

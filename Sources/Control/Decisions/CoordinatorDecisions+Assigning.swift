@@ -1,0 +1,154 @@
+internal import Cluster
+internal import Dataflow
+internal import Log
+
+/// Gives the work to the nodes. After a failure, a new generation begins from a snapshot. Any other change is a ``Move``.
+extension CoordinatorDecisions {
+    /// Each new view may need another generation before its rows can move. This many are enough for one move.
+    private static let handoversMax: Int = 6
+
+    mutating func assign(_ facts: Facts, now: Instant, into effects: inout [Effect]) {
+        let cluster = facts.cluster
+        let members = cluster.lives.filter { life in
+            // A suspect keeps the work that it has, but gets none if it is new: all would wait for it.
+            let unfit: MemberStatus = cluster.assignment?.contains(life.node) == false ? .suspect : .dead
+            return life.isAdmitted && !unreported.contains(life.node)
+                && (life.node == facts.own || (facts.status(life.node) ?? .alive) < unfit)
+        }
+        let chosen = facts.fold.preferred(of: members)
+        guard !chosen.isEmpty else { return }
+        if let reason: String = failure(facts, members: members, chosen: chosen, now: now) {
+            return begin(plan(for: chosen, facts), because: reason, facts, now: now, into: &effects)
+        }
+        if var next: Assignment = cluster.successor {
+            next.tasks = AssignmentPlanner.place(facts.tasks, on: next.nodes, cluster.assignment)
+            let fits = next.contains(facts.own) && Set(members.map(\.node)).isSuperset(of: next.nodes)
+            return begin(
+                fits ? next : plan(for: chosen, facts), because: cluster.move?.reason ?? "the nodes change", facts,
+                now: now, into: &effects)
+        }
+        let nodes = chosen.map(\.node)
+        let hasChanged = exchange(&lastCandidates, with: nodes) != nodes
+        guard let (reason, isUrgent) = wish(facts, chosen: nodes) else {
+            firstChange = nil
+            lastChange = nil
+            if nodes.count > 1, cluster.move == nil, knowsMoves(facts),
+                now - (measuredAt ?? leadingSince ?? now) >= settings.measureInterval
+            {
+                measure(now: now, into: &effects)
+            }
+            return place(facts, now: now, into: &effects)
+        }
+        let first: Instant = firstChange ?? now
+        let last: Instant = hasChanged ? now : lastChange ?? now
+        firstChange = first
+        lastChange = last
+        if !isUrgent {
+            place(facts, now: now, into: &effects)
+            let due = min(last + settings.settle, first + settings.settleMost)
+            guard now >= due else { return wake(at: due) }
+        }
+        move(to: chosen, because: reason, since: last, facts, now: now, into: &effects)
+    }
+
+    /// Plans a move by a load that was measured `since` the change. If no epochs run that could go on, a generation begins at once.
+    private mutating func move(
+        to chosen: [ClusterState.Life], because reason: String, since: Instant, _ facts: Facts, now: Instant,
+        into effects: inout [Effect]
+    ) {
+        let cluster = facts.cluster
+        let canMove = knowsMoves(facts) && StateMove(facts.fold.nodes).bound.isEmpty
+        let isMeasured = reason == watch.reason || watch.load.map { $0.time >= since } == true
+        if canMove, !isMeasured, now < since + settings.measureLimit {
+            if measuredAt.map({ $0 < since }) != false { measure(now: now, into: &effects) }
+            return wake(at: since + settings.measureLimit)
+        }
+        var target: Assignment = plan(for: chosen, facts)
+        guard canMove,
+            cluster.move != nil || isMeasured && cluster.driver.flatMap({ watch.load?.nodes[$0] })?.drives == true
+        else {
+            return begin(target, because: reason, facts, now: now, into: &effects)
+        }
+        target.tasks = []
+        let record = ClusterRecord.Plan(
+            target: target, author: facts.own.incarnation, term: cluster.term, reason: reason)
+        append(.plan(after: cluster.move?.number, nodes: target.nodes), .plan(record), now: now, into: &effects)
+    }
+
+    private mutating func measure(now: Instant, into effects: inout [Effect]) {
+        measuredAt = now
+        effects.append(.measure)
+    }
+
+    /// Whether there is state, and all nodes can move it.
+    private func knowsMoves(_ facts: Facts) -> Bool {
+        !facts.fold.catalog.relations.isEmpty && facts.cluster.assignment?.contains(facts.own) == true
+            && facts.cluster.lives.allSatisfy {
+                $0.description.wire.highest >= WireVersions.moves && $0.description.isSafe != true
+            }
+    }
+
+    private func plan(for chosen: [ClusterState.Life], _ facts: Facts) -> Assignment {
+        AssignmentPlanner.plan(
+            candidates: chosen.map(AssignmentPlanner.Candidate.init), tasks: facts.tasks,
+            previous: facts.cluster.assignment, start: facts.start,
+            vnodes: facts.cluster.vnodeCount, load: watch.load)
+    }
+
+    private mutating func begin(
+        _ assignment: Assignment, because reason: String, _ facts: Facts, now: Instant, into effects: inout [Effect]
+    ) {
+        let record = ClusterRecord.Assign(
+            assignment: assignment, after: facts.cluster.generation, author: facts.own.incarnation,
+            term: facts.cluster.term, reason: reason)
+        append(.assign(after: record.after), .assign(record), now: now, into: &effects)
+    }
+
+    /// Tasks can come and go without moving anything else.
+    private mutating func place(_ facts: Facts, now: Instant, into effects: inout [Effect]) {
+        guard let assignment = facts.cluster.assignment else { return }
+        let tasks = AssignmentPlanner.place(facts.tasks, in: assignment)
+        guard tasks != assignment.tasks else { return }
+        let record = ClusterRecord.place(
+            ClusterRecord.Place(
+                tasks: tasks, generation: assignment.generation, author: facts.own.incarnation,
+                term: facts.cluster.term, reason: "the tasks have changed"))
+        append(.place(generation: assignment.generation), record, now: now, into: &effects)
+    }
+
+    /// Why the workers cannot go on with the state that they have. nil if they can.
+    private func failure(_ facts: Facts, members: [ClusterState.Life], chosen: [ClusterState.Life], now: Instant)
+        -> String?
+    {
+        let cluster = facts.cluster
+        guard let nodes: [NodeID] = cluster.assignment?.nodes else { return nil }
+        if let gone = nodes.first(where: { !cluster.isCurrent($0) }) { return "\(gone) has ended" }
+        for node in nodes where !chosen.contains(where: { $0.node == node }) {
+            guard let life = members.first(where: { $0.node == node }) else { return "\(node) is dead" }
+            if !facts.fold.pluginsLacked(by: life).isEmpty { return "\(node) lacks a plug-in" }
+        }
+        if restart.generation == cluster.generation { return restart.reason }
+        guard let move: Move = cluster.move else { return nil }
+        let isLate = cluster.driver != facts.own && now - (leadingSince ?? now) >= settings.handoverLimit
+        return isLate || move.handovers > Self.handoversMax || !knowsMoves(facts) ? move.reason : nil
+    }
+
+    /// Why the assignment, or the move to the next one, must change. nil if it can stay.
+    private func wish(_ facts: Facts, chosen: [NodeID]) -> (reason: String, isUrgent: Bool)? {
+        let cluster = facts.cluster
+        guard let goal: Assignment = cluster.move?.target ?? cluster.assignment else { return ("the first", false) }
+        let nodes = goal.nodes
+        if let lost = nodes.first(where: { !chosen.contains($0) }) {
+            return (
+                "\(lost) \(cluster.life(lost.incarnation)?.isDraining == true ? "is being drained" : "cannot join")",
+                true
+            )
+        }
+        // The coordinator drives.
+        if cluster.driver != facts.own, cluster.move == nil { return ("\(facts.own) leads now", true) }
+        if let new = chosen.first(where: { !nodes.contains($0) }) { return ("\(new) has joined", false) }
+        if cluster.wantsRebalance { return ("an operator asked to even out the load", false) }
+        guard cluster.move == nil, watch.load?.assignment.hasSameOwners(as: goal) == true else { return nil }
+        return watch.reason.map { ($0, true) }
+    }
+}

@@ -1,0 +1,107 @@
+package import Cluster
+package import Log
+
+extension WireVersions {
+    /// Vnodes move while epochs run, and backfills have checkpoints.
+    package static let moves: Int = 12
+}
+
+/// A change of the assignment that is under way while epochs run. The leader plans it, and the driver carries it out.
+package struct Move: Hashable, Sendable, Codable {
+    /// The offset of its plan's record.
+    package var number: Int64
+    /// Only its workers and its owners count.
+    package var target: Assignment
+    package var reason: String
+    /// How many vnodes had to move when it was planned.
+    package var vnodes: Int
+    /// Why it does not go on. nil if it does.
+    package var obstacle: String?
+    /// How many generations have begun for it.
+    var handovers: Int = 0
+}
+
+extension ClusterRecord {
+    /// The leader wants this assignment. It replaces a move that is under way.
+    package struct Plan: Hashable, Sendable, Codable {
+        package var target: Assignment
+        package var author: Incarnation
+        package var term: Term
+        package var reason: String
+    }
+
+    /// The driver says how far a move is.
+    package struct Moved: Hashable, Sendable, Codable {
+        package var generation: Generation
+        package var author: Incarnation
+        package var owners: [Int]
+        /// The ``Move/number`` of the move that is complete.
+        package var done: Int64?
+        package var obstacle: String?
+        /// Set if its workers have paused for good. This assignment can go on with their state.
+        package var next: Assignment?
+    }
+}
+
+/// What a generation that has paused leaves to the next one. It is a snapshot whose tables stay in the workers' memory.
+package struct Handover: Hashable, Sendable, Codable {
+    package var generation: Generation
+    package var manifest: SnapshotManifest
+    package var content: SnapshotContent
+    /// The nodes that have the state.
+    package var keepers: [NodeID]
+    /// The files that the next snapshot adds to.
+    var chain = SnapshotChain()
+    var isCaughtUp: Bool = false
+
+    package init(generation: Generation, manifest: SnapshotManifest, content: SnapshotContent, keepers: [NodeID]) {
+        self.generation = generation
+        self.manifest = manifest
+        self.content = content
+        self.keepers = keepers
+    }
+
+    /// Whether this assignment can go on with it, if all keepers still have their state.
+    package func fits(_ assignment: Assignment, after last: EpochRecord?) -> Bool {
+        assignment.generation == generation + 1 && assignment.start.epoch == manifest.epoch
+            && last?.epoch == manifest.epoch
+    }
+}
+
+extension Assignment {
+    /// Whether it goes on with the state that the workers of the last generation have kept.
+    package var isHandedOver: Bool { start != .beginning }
+
+    package func hasSameOwners(as other: Assignment) -> Bool { workers == other.workers && owners == other.owners }
+
+    /// Its owners, as places among other workers. nil if these lack one of them.
+    func owners(among others: [WorkerID]) -> [Int]? {
+        let places = Dictionary(uniqueKeysWithValues: zip(others, 0...))
+        let found: [Int] = owners.compactMap { places[workers[$0]] }
+        return found.count == owners.count ? found : nil
+    }
+}
+
+/// The vnodes that go from one node to another, or among the workers of one.
+package struct VNodeTransfer: Hashable, Sendable, Codable, CustomStringConvertible {
+    package var from: String
+    package var to: String
+    package var vnodes: [Int]
+
+    package var description: String {
+        "\(vnodes.count) \(vnodes.count == 1 ? "vnode" : "vnodes") from \(from) to \(to)"
+    }
+}
+
+extension Assignment {
+    /// In order of the nodes' names.
+    package func transfers(from before: Assignment) -> [VNodeTransfer] {
+        let moving: [Int] = owners.indices.filter {
+            before.owners.indices.contains($0) && owner(ofVNode: $0) != before.owner(ofVNode: $0)
+        }
+        return Dictionary(grouping: moving) { vnode in [before, self].map { $0.owner(ofVNode: vnode).node.name.text } }
+            .map { VNodeTransfer(from: $0.key[0], to: $0.key[1], vnodes: $0.value) }.sorted {
+                ($0.from, $0.to) < ($1.from, $1.to)
+            }
+    }
+}

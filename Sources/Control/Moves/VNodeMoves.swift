@@ -1,0 +1,228 @@
+internal import Actors
+internal import Cluster
+internal import Dataflow
+internal import Log
+
+/// Carries out a ``Move``, a few vnodes at the end of an epoch.
+///
+/// ```
+/// nodes join: pause ─► next generation ─► copy ─► prepare ─► spread ─► transfer
+/// nodes go:   prepare ─► transfer ─► empty ─► pause ─► next generation
+/// ```
+/// Nothing here is durable, and nothing needs to be. After a failure, a snapshot gives each vnode to whoever owns it then.
+struct VNodeMoves: Sendable {
+    /// With the owners at the committed epoch. nil on a node that is alone for good.
+    private var assignment: Assignment?
+    private var driver: NodeID?
+    /// What the generation's first step does.
+    private(set) var first: MoveOrder?
+    /// The vnodes whose rows have still to be spread, and whether that must happen in one step.
+    private var unspread: Range<Int> = 0..<0
+    private var spreadsAtOnce: Bool = false
+    /// The workers that are done with these actions.
+    private var prepared: Set<Int> = []
+    private var emptied: Set<Int> = []
+    private var running: (order: MoveOrder, began: Instant)?
+    private var vnodesPerStep: Int = 1
+    private var emptyingSteps: Int = 0
+    private var restsUntil = Instant(microseconds: 0)
+    /// Since when it waits for backfills.
+    private var blockedSince: Instant?
+    /// When the log may be told again. nil while a record is on its way.
+    private var tellsAt: Instant? = Instant(microseconds: 0)
+    private(set) var hasPaused: Bool = false
+
+    /// A step sends about so much. It takes some milliseconds.
+    private static let stepBytes: Int = 1 << 20
+    private static let stepRows: Int = 8192
+    private static let tellInterval: Int64 = 500_000
+    /// So long a backfill without checkpoints may hold a move up, in microseconds. Then it begins again after the move.
+    private static let joinPatience: Int64 = 600_000_000
+    private static let drainPatience: Int64 = 5_000_000
+
+    /// While this is so, some rows are not where a snapshot or a new view would look for them.
+    var isSpreading: Bool { !unspread.isEmpty }
+
+    mutating func open(_ opening: EpochDriver.Opening, _ lane: MainLane, _ fold: ControlState) {
+        guard let own: Assignment = fold.cluster.assignment, own.generation == lane.generation else { return }
+        assignment = own
+        driver = fold.cluster.driver
+        guard let start: SnapshotStart = opening.snapshot, let keepers: [NodeID] = start.handover?.keepers else {
+            return
+        }
+        let new = Set(own.workers.indices.filter { !keepers.contains(own.workers[$0].node) })
+        first = MoveOrder(.copy(from: own.owners[0], to: new))
+        guard start.source.isSpreadFurther == true else { return }
+        unspread = own.owners.indices
+        spreadsAtOnce = StateMove.isNested(start.spread.subtracting(start.source.spread ?? []), in: fold.nodes)
+    }
+
+    func isUnderway(_ fold: ControlState) -> Bool { isSpreading || move(fold) != nil }
+
+    private func move(_ fold: ControlState) -> Move? {
+        fold.cluster.generation == assignment?.generation ? fold.cluster.move : nil
+    }
+
+    /// nil if nothing is left to do.
+    private func action(_ lane: MainLane, _ fold: ControlState) -> MoveOrder.Action? {
+        guard let assignment else { return nil }
+        if isSpreading {
+            let all = Set(assignment.workers.indices)
+            return prepared == all ? .spread(spreadsAtOnce ? unspread : unspread.prefix(vnodesPerStep)) : .prepare(all)
+        }
+        guard let target: Assignment = move(fold)?.target else { return nil }
+        guard fold.cluster.lead == driver, Set(assignment.nodes).isSuperset(of: target.nodes),
+            let wanted: [Int] = target.owners(among: assignment.workers)
+        else { return .pause(leaving: []) }
+        guard !target.hasSameOwners(as: assignment) else { return nil }
+        // Only a new graph can have the exchanges that spread rows.
+        guard StateMove(fold.nodes).spread.intersection(lane.nodes).isSubset(of: lane.spread) else {
+            return .pause(leaving: [])
+        }
+        let due: [Int] = wanted.indices.filter { wanted[$0] != assignment.owners[$0] }
+        guard !due.isEmpty else {
+            let staying = Set(target.workers)
+            let leaving = Set(assignment.workers.indices.filter { !staying.contains(assignment.workers[$0]) })
+            return leaving.isSubset(of: emptied) ? .pause(leaving: leaving) : .empty(leaving)
+        }
+        let givers = Set(due.map { assignment.owners[$0] })
+        guard givers.isSubset(of: prepared) else { return .prepare(givers) }
+        var owners = assignment.owners
+        for vnode in due.prefix(vnodesPerStep) { owners[vnode] = wanted[vnode] }
+        return .transfer(owners: owners.map { Int32($0) }, isLast: owners == wanted)
+    }
+
+    // MARK: Between two epochs
+
+    /// Asks for an epoch if a step is due, and tells the log how far it is. Returns when to look again.
+    ///
+    /// - Parameter isFree: whether other work allows a step.
+    mutating func review(isFree: Bool, _ lane: inout MainLane, _ pass: inout Pass) -> Instant? {
+        guard isUnderway(pass.fold) else {
+            lane.checkpoints.held = nil
+            return nil
+        }
+        let hasWork = action(lane, pass.fold) != nil
+        lane.checkpoints.held = hasWork ? lane.checkpoints.held ?? [] : nil
+        blockedSince = hasWork && !lane.backfills.isEmpty ? blockedSince ?? pass.now : nil
+        var obstacle: String?
+        if let blockedSince, pass.now - blockedSince >= Self.tellInterval {
+            let ids = Set(lane.backfills.values.flatMap(\.ids))
+            obstacle =
+                ids.isEmpty
+                ? "a REPLAY is running"
+                : "\(pass.fold.catalog.names(of: ids).prefix(3).joined(separator: ", ")) is being built"
+            let isJoin =
+                pass.fold.cluster.lead == driver
+                && Set(move(pass.fold)?.target.nodes ?? []).isSuperset(of: assignment?.nodes ?? [])
+            if pass.now - blockedSince >= (isJoin ? Self.joinPatience : Self.drainPatience) {
+                lane.checkpoints.held?.formUnion(ids)
+                lane.abortBackfills(.outdated) { !$0.hasCheckpoints }
+            }
+        }
+        tell(isDone: !hasWork, obstacle: obstacle, &pass)
+        guard hasWork, isFree, lane.backfills.isEmpty else { return pass.now + Self.tellInterval }
+        if pass.now >= restsUntil { lane.isForced = true }
+        return restsUntil
+    }
+
+    private mutating func tell(isDone: Bool, obstacle: String?, _ pass: inout Pass) {
+        guard let move: Move = move(pass.fold), var record: ClusterRecord.Moved = record, let due: Instant = tellsAt,
+            isDone
+                || pass.now >= due
+                    && (obstacle != move.obstacle || record.owners != pass.fold.cluster.assignment?.owners)
+        else { return }
+        record.done = isDone ? move.number : nil
+        record.obstacle = obstacle
+        tellsAt = nil
+        pass.effects.append(.noteMove(record, nil))
+    }
+
+    private var record: ClusterRecord.Moved? {
+        guard let assignment, let driver else { return nil }
+        return ClusterRecord.Moved(
+            generation: assignment.generation, author: driver.incarnation, owners: assignment.owners)
+    }
+
+    /// The log has the last record.
+    mutating func noted(_ pass: inout Pass) {
+        tellsAt = pass.now + Self.tellInterval
+        pass.effects.append(.hurry)
+    }
+
+    // MARK: Epochs
+
+    /// What the epoch that begins does for the move. A large one can carry more.
+    mutating func order(records: Int64, _ lane: inout MainLane, _ pass: Pass) -> MoveOrder? {
+        guard lane.backfills.isEmpty, pass.now >= restsUntil, let action = action(lane, pass.fold) else { return nil }
+        // Workers that leave still read their partitions, so their portions must outgrow that.
+        let order = MoveOrder(action, rows: Self.stepRows + Int(records) + 64 * emptyingSteps)
+        running = (order, pass.now)
+        lane.movedAt = lane.clock.epoch
+        return order
+    }
+
+    /// An epoch is committed. Returns its order, if it had one.
+    mutating func committed(_ reports: [StepReport], _ lane: inout MainLane, _ pass: Pass) -> MoveOrder? {
+        guard let (order, began) = running.take() else { return nil }
+        // New rows get at least half of the time.
+        restsUntil = pass.now + min(pass.now - began, Self.tellInterval)
+        let moved: [MoveReport] = reports.compactMap(\.moved)
+        let hasMore = moved.contains(where: \.hasMore)
+        switch order.action {
+        case .copy: break
+        case .prepare(let workers): if !hasMore { prepared.formUnion(workers) }
+        case .spread(let vnodes):
+            unspread = vnodes.upperBound..<unspread.upperBound
+            adapt(to: moved, rows: order.rows)
+            if !isSpreading { vnodesPerStep = 1 }
+        case .transfer(let owners, let isLast):
+            assignment?.owners = owners.map { Int($0) }
+            lane.owners = owners
+            adapt(to: moved, rows: order.rows)
+            guard isLast else { break }
+            prepared = []
+            vnodesPerStep = 1
+        case .empty(let workers):
+            emptyingSteps += 1
+            if !hasMore { emptied = workers }
+        case .pause: hasPaused = true
+        }
+        return order
+    }
+
+    /// If tables must be read whole for each step, there are fewer steps.
+    private mutating func adapt(to reports: [MoveReport], rows: Int) {
+        let sent: Int = reports.reduce(1) { $0 + $1.sentBytes }
+        let wanted: Int = max(Self.stepBytes / Self.stepRows * rows, reports.reduce(0) { $0 + $1.scannedBytes } / 8)
+        vnodesPerStep = max(1, min(vnodesPerStep * wanted / sent, 4 * vnodesPerStep))
+    }
+
+    /// The workers have paused. The leader begins the next generation once it has read this.
+    func handOver(
+        _ manifest: SnapshotManifest, _ snapshots: SnapshotClock, leaving: Set<Int>, _ lane: MainLane,
+        _ pass: inout Pass
+    ) {
+        guard let assignment, var record else { return }
+        let staying: [WorkerID] = assignment.workers.indices.filter { !leaving.contains($0) }.map {
+            assignment.workers[$0]
+        }
+        let nodes = Set(assignment.nodes)
+        let joining: [WorkerID] = move(pass.fold)?.target.workers.filter { !nodes.contains($0.node) } ?? []
+        let workers: [WorkerID] = (staying + joining).sorted()
+        let next = Assignment(
+            generation: assignment.generation + 1, workers: workers, owners: assignment.owners(among: workers) ?? [],
+            start: StartingPoint(epoch: manifest.epoch, snapshot: nil))
+        var handover = Handover(
+            generation: assignment.generation, manifest: manifest, content: lane.snapshotContent,
+            keepers: next.nodes.filter(nodes.contains))
+        handover.content.owners = next.owners.map { Int32($0) }
+        let places = Dictionary(uniqueKeysWithValues: zip(assignment.workers, 0...))
+        if !snapshots.isDamaged {
+            handover.chain = snapshots.chain.handedOver(to: workers.map { places[$0] }, pass.fold)
+        }
+        handover.isCaughtUp = lane.catchUp.isDone
+        record.next = next
+        pass.effects.append(.noteMove(record, handover))
+    }
+}

@@ -1,0 +1,164 @@
+internal import Actors
+internal import Cluster
+package import Dataflow
+internal import Log
+
+/// The state of a backfill after one of its steps. A backfill with the same operators can go on from it, on any workers.
+package struct Checkpoint: Hashable, Sendable, Codable {
+    /// The relations that it builds, with their places in the order of creation.
+    var relations: [RelationID: Int64]
+    /// A hash of its operators, and one of the vnodes' owners.
+    var graph: Int64
+    var owners: Int64
+    var spread: [OperatorID]
+    var progress: Progress
+    /// Its epochs are the numbers of steps.
+    package var manifest: SnapshotManifest
+
+    package func builds(_ id: RelationID) -> Bool { relations[id] != nil }
+}
+
+/// Decides when backfills write checkpoints, and which one a backfill goes on from.
+///
+/// A checkpoint outlives its generation once a snapshot names it. Workers write only one of these at a time.
+struct Checkpoints: Sendable {
+    private(set) var saved: [Checkpoint] = []
+    /// Set while vnodes wait to move. Backfills that have a checkpoint begin only after that, and so do those of these relations.
+    var held: Set<RelationID>?
+    private var writing: (lane: LaneID, began: Instant, isOrdered: Bool)?
+    private var lanes: [LaneID: Schedule] = [:]
+
+    private struct Schedule {
+        var began: Instant
+        var next: Instant
+        /// The steps whose files the last checkpoint needs, its own first.
+        var files: [Epoch] = []
+    }
+
+    private static let filesMax: Int = 16
+    /// A backfill works so many times as long as its last checkpoint took.
+    private static let workShare: Int64 = 10
+    /// A move waits so many microseconds for a new backfill, because most are short.
+    private static let shortTime: Int64 = 1_000_000
+
+    var isWriting: Bool { writing != nil }
+
+    mutating func open(_ opening: EpochDriver.Opening, _ fold: ControlState) {
+        guard let start: SnapshotStart = opening.snapshot else { return }
+        saved = (start.manifest.checkpoints ?? []).filter { start.relations.isDisjoint(with: $0.relations.keys) }
+        forgetDropped(fold)
+    }
+
+    mutating func forgetDropped(_ fold: ControlState) {
+        saved.removeAll {
+            $0.relations.contains { fold.catalog[$0.key]?.sequence != $0.value || fold.suspended[$0.key] != nil }
+        }
+    }
+
+    /// A backfill has ended. Its checkpoint stays if it will begin again.
+    mutating func end(_ backfill: Backfill) {
+        lanes[backfill.lane] = nil
+        if case .outdated? = backfill.aborted { return }
+        saved.removeAll { backfill.ids.contains(where: $0.builds) }
+    }
+
+    // MARK: Going on
+
+    /// Lets a backfill go on from its checkpoint, if it has one that fits. Returns false if it must wait for a move.
+    func admit(_ backfill: inout Backfill, _ lane: MainLane, _ fold: ControlState) -> Bool {
+        if lane.settings.snapshotInterval == nil || fold.member(below: WireVersions.moves) != nil {
+            backfill.hasCheckpoints = false
+        }
+        guard backfill.hasCheckpoints,
+            let found: Checkpoint = saved.first(where: { Set($0.relations.keys) == backfill.ids }),
+            found.graph == Self.hash(of: backfill.setup, fold), found.manifest.clock ?? .min <= lane.time ?? .max,
+            let frontier = Frontier(token: found.manifest.frontier)
+        else { return held?.isDisjoint(with: backfill.ids) != false }
+        guard held == nil else { return false }
+        var spread: Set<OperatorID> = (backfill.setup.spread ?? []).union(found.spread)
+        if found.owners != Self.hashOfOwners(lane) { spread.formUnion(StateMove(backfill.setup.nodes).spread) }
+        // The rows of a copy must lie where the main lane has them.
+        if spread.intersection(lane.nodes).isSubset(of: lane.spread) {
+            backfill.resume(from: found.manifest, at: frontier, spread: spread)
+        }
+        return true
+    }
+
+    private static func hash(of setup: LaneSetup, _ fold: ControlState) -> Int64 {
+        var hash = StateHash()
+        for node in setup.nodes.sorted(by: { $0.id < $1.id }) {
+            for id in [node.id] + node.inputs { hash.mix(Int64(id.rawValue)) }
+            hash.mix(node.kind.name)
+            hash.mix(fold.catalog[node.owner]?.sequence ?? -1)
+        }
+        let own: [RelationID] = setup.sources.flatMap(\.tables).filter(\.keepsDeadLetters).map(\.schema.id)
+        for id in (own + (setup.copies?.views ?? [])).sorted() { hash.mix(id.rawValue) }
+        return Int64(hash.value >> 12)
+    }
+
+    private static func hashOfOwners(_ lane: MainLane) -> Int64 {
+        var hash = StateHash()
+        for owner in lane.owners ?? lane.firstOwners { hash.mix(Int64(owner)) }
+        return Int64(hash.value >> 12)
+    }
+
+    // MARK: Writing
+
+    /// Between two steps of a backfill. Returns true if it must wait for a checkpoint.
+    ///
+    /// - Parameter isFree: false while a snapshot is written or wanted.
+    mutating func advance(_ backfill: inout Backfill, isFree: Bool, _ lane: MainLane, _ pass: inout Pass) -> Bool {
+        let id = backfill.lane
+        if let own = writing, own.lane == id, own.isOrdered {
+            writing?.isOrdered = false
+            pass.effects.append(
+                .checkpoint(
+                    id, draft(of: backfill, lane, pass.fold),
+                    SnapshotContent(reports: backfill.reports.all, spread: (backfill.setup.spread ?? []).sorted())))
+            return true
+        }
+        guard backfill.hasCheckpoints, backfill.aborted == nil, let interval: Int64 = lane.settings.snapshotInterval
+        else { return false }
+        guard var schedule: Schedule = lanes[id] else {
+            lanes[id] = Schedule(began: pass.now, next: pass.now + interval / 2)
+            return false
+        }
+        guard isFree, writing == nil,
+            pass.now >= schedule.next || held != nil && pass.now - schedule.began >= Self.shortTime,
+            !backfill.hasFewRecordsLeft(to: lane.head)
+        else { return false }
+        var plan: StepPlan = backfill.emptyStep()
+        if schedule.files.count >= Self.filesMax { schedule.files = [] }
+        schedule.files.insert(Epoch(plan.step), at: 0)
+        plan.snapshot = SnapshotOrder(isWhole: schedule.files.count == 1)
+        plan.snapshot?.writesChanges = true
+        lanes[id] = schedule
+        writing = (id, pass.now, true)
+        pass.effects.append(.command(.run(plan), id))
+        return true
+    }
+
+    private func draft(of backfill: Backfill, _ lane: MainLane, _ fold: ControlState) -> Checkpoint {
+        let files: [Epoch] = lanes[backfill.lane]?.files ?? []
+        var relations: [RelationID: Int64] = [:]
+        for id in backfill.ids { relations[id] = fold.catalog[id]?.sequence ?? -1 }
+        return Checkpoint(
+            relations: relations, graph: Self.hash(of: backfill.setup, fold), owners: Self.hashOfOwners(lane),
+            spread: (backfill.setup.spread ?? []).sorted(),
+            progress: backfill.progress(to: lane.head.frontier),
+            manifest: SnapshotManifest(
+                epoch: files[0], frontier: backfill.position.token, clock: backfill.clock, controlVersion: fold.version,
+                files: files))
+    }
+
+    /// - Parameter made: nil if the files could not be written. The backfill then goes on without further checkpoints.
+    mutating func written(_ made: Checkpoint?, by backfill: inout Backfill, interval: Int64, now: Instant) {
+        let took: Int64 = now - (writing.take()?.began ?? now)
+        // Workers may have given up some of its operators.
+        guard let made, backfill.aborted == nil else { return backfill.hasCheckpoints = false }
+        lanes[backfill.lane]?.next = now + max(interval / 2, Self.workShare * took)
+        saved.removeAll { backfill.ids.contains(where: $0.builds) }
+        saved.append(made)
+        if held != nil { backfill.abort(.outdated) }
+    }
+}

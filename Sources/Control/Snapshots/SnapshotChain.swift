@@ -1,0 +1,44 @@
+package import Log
+
+/// The files that the next snapshot adds to.
+struct SnapshotChain: Hashable, Sendable, Codable {
+    /// See the same properties of ``SnapshotManifest``.
+    var files: [Epoch] = []
+    var earlier: [SnapshotManifest.Run] = []
+    var coldSince: Epoch?
+    /// About what a whole snapshot would take, and what the files have beyond that.
+    var wholeBytes: Int = 0
+    var moreBytes: Int = 0
+
+    /// The same for the next generation.
+    ///
+    /// - Parameter formers: for each of its workers, the number that it has now. nil if it joins.
+    func handedOver(to formers: [Int?], _ fold: ControlState) -> SnapshotChain {
+        guard let last: SnapshotManifest = fold.snapshots.last, last.epoch == files.first else {
+            return SnapshotChain()
+        }
+        var next = self
+        if earlier.first?.last != last.epoch {
+            next.earlier.insert(
+                SnapshotManifest.Run(name: last.run, last: last.epoch, workers: Array(0..<last.workers)), at: 0)
+        }
+        for (place, run) in next.earlier.enumerated() {
+            next.earlier[place].workers = formers.map { $0.map { run.workers[$0] } ?? -1 }
+        }
+        return next
+    }
+}
+
+extension SnapshotManifest {
+    /// An earlier generation, whose files it adds to.
+    package struct Run: Hashable, Sendable, Codable {
+        package var name: String
+        /// The epoch of its last files.
+        package var last: Epoch
+        /// The number that each worker had then; −1 if it has joined since.
+        package var workers: [Int]
+    }
+
+    /// nil if its own generation has written the files of that epoch.
+    func earlierRun(of epoch: Epoch) -> Run? { earlier?.last { epoch <= $0.last } }
+}

@@ -1,0 +1,123 @@
+internal import Cluster
+package import Dataflow
+
+/// Vnodes on their way from one node to another, as operators see them.
+package struct MoveLine: Sendable, Hashable, Codable {
+    package var from: String?
+    package var to: String?
+    /// How many are still to move between these two.
+    package var vnodesLeft: Int
+    /// The share of the whole move that is done.
+    package var progress: Double
+    package var reason: String
+    /// nil unless the move waits.
+    package var obstacle: String?
+}
+
+/// What evening out the load would do now.
+package struct RebalancePlan: Sendable, Hashable, Codable {
+    package struct Share: Sendable, Hashable, Codable {
+        package var vnodes: Int
+        /// An estimate of their state, and the share of the time that the node's busiest worker is busy.
+        package var bytes: Int
+        package var busy: Double
+    }
+
+    package struct Node: Sendable, Hashable, Codable {
+        package var name: String
+        /// Its memory for state. nil if it has not answered.
+        package var room: Int?
+        package var now: Share
+        package var planned: Share
+    }
+
+    package struct Step: Sendable, Hashable, Codable {
+        package var from: String
+        package var to: String
+        package var vnodes: Int
+        package var bytes: Int
+    }
+
+    package var nodes: [Node] = []
+    package var moves: [Step] = []
+    /// Keys that no move can help.
+    package var notes: [String] = []
+}
+
+extension ClusterState {
+    var moveLines: [MoveLine] {
+        guard let move, let assignment else { return [] }
+        let transfers: [VNodeTransfer] = move.target.transfers(from: assignment)
+        let left: Int = transfers.reduce(0) { $0 + $1.vnodes.count }
+        let progress: Double = max(0, 1 - Double(left) / Double(max(move.vnodes, 1)))
+        let reason: String = withPlainNames(move.reason)
+        let lines = transfers.map {
+            MoveLine(
+                from: $0.from, to: $0.to, vnodesLeft: $0.vnodes.count, progress: progress, reason: reason,
+                obstacle: move.obstacle)
+        }
+        return lines.isEmpty
+            ? [MoveLine(vnodesLeft: 0, progress: progress, reason: reason, obstacle: move.obstacle)] : lines
+    }
+
+    /// The same text without the numbers of the nodes' lives.
+    func withPlainNames(_ text: String) -> String {
+        (lives.map(\.node) + past).reduce(text) { $0.replacing("\($1) ", with: $1.name.text + " ") }
+    }
+}
+
+extension Coordinator {
+    /// Empty if nothing moves.
+    package func moveLines() -> [MoveLine] { control.state.cluster.moveLines }
+
+    /// - Parameter showsKeys: whether the caller may see the values of a relation's keys.
+    package func rebalancePlan(showsKeys: @Sendable (Relation) -> Bool = { _ in false }) async -> RebalancePlan {
+        await control.readNews()
+        guard let load: ClusterLoad = await generations.meter.all(),
+            let now: Assignment = control.state.cluster.assignment
+        else { return RebalancePlan() }
+        let members = control.state.cluster.lives.filter {
+            $0.isAdmitted && seat.membership?[$0.node.name]?.status ?? .alive < .dead
+        }
+        let candidates = control.state.preferred(of: members).map(AssignmentPlanner.Candidate.init)
+        guard !candidates.isEmpty else { return RebalancePlan() }
+        let next = AssignmentPlanner.plan(
+            candidates: candidates, tasks: [], previous: now, start: .beginning, load: load)
+        let before = Balance(now, load)
+        let after = Balance(next, load)
+        func share(of node: NodeID, _ assignment: Assignment, _ balance: Balance) -> RebalancePlan.Share {
+            let own = balance.load(of: node)
+            return RebalancePlan.Share(vnodes: assignment.vnodes(of: node).count, bytes: own.bytes, busy: own.busy)
+        }
+        return RebalancePlan(
+            nodes: Set(now.nodes + next.nodes).sorted().map {
+                RebalancePlan.Node(
+                    name: $0.name.text, room: load.nodes[$0]?.room, now: share(of: $0, now, before),
+                    planned: share(of: $0, next, after))
+            },
+            moves: next.transfers(from: now).map {
+                RebalancePlan.Step(
+                    from: $0.from, to: $0.to, vnodes: $0.vnodes.count,
+                    bytes: $0.vnodes.reduce(0) { $0 + load.bytes[$1] })
+            }, notes: await hotKeys(load, next, showsKeys))
+    }
+
+    /// The keys whose vnodes alone have more rows than a worker's share.
+    private func hotKeys(_ load: ClusterLoad, _ assignment: Assignment, _ showsKeys: (Relation) -> Bool) async
+        -> [String]
+    {
+        let fair: Int = load.rows.reduce(0, +) / assignment.workers.count
+        guard load.rows.contains(where: { $0 > fair }) else { return [] }
+        let operators = await measures(Measures.Wanted(operators: true)).operators
+        let catalog = control.state.catalog
+        return operators.sorted { $0.key < $1.key }.compactMap { id, own in
+            guard let hot: HotKey = own.hot, load.rows[hot.vnode] > fair,
+                hot.share * Double(assignment.workers.count) > 1,
+                let owner: Relation = catalog.node(id).flatMap({ catalog[$0.owner] })
+            else { return nil }
+            let key = showsKeys(owner) ? "the key \(hot.text)" : "the same key"
+            return
+                "\(Figure.percent(hot.share)) of the rows in \"\(owner.name)\" have \(key). No move can help, because one worker has all rows of a key"
+        }
+    }
+}
