@@ -13,12 +13,13 @@ struct AdminCommand: AsyncParsableCommand {
               dataprism admin lag                  records that no epoch covers yet
               dataprism admin recovery             how long the last start took, step by step
               dataprism admin drain c              moves c's work to the other nodes
+              dataprism admin moves                what is moving, why, and how far it is
               dataprism admin remove c --force     removes a node that cannot leave by itself
               dataprism admin history --as-of 12   decisions up to offset 12
             """,
         subcommands: [
             Members.self, Assignment.self, Workers.self, Connectors.self, Epochs.self, Lag.self, History.self,
-            Recovery.self,
+            Recovery.self, Moves.self,
             Drain.self, Undrain.self, Remove.self, Rebalance.self,
             Lead.self, Trim.self, Queries.self, Cancel.self,
         ])
@@ -35,7 +36,7 @@ struct AdminCommand: AsyncParsableCommand {
         func run() async throws {
             guard let status = try await AdminClient(flags).status() else { return }
             print(
-                "coordinator \(status.coordinator ?? "none"), term \(status.term), generation \(status.generation), epoch \(Display.count(status.epoch.rawValue)), \(status.isReady ? "ready" : "catching up")"
+                "coordinator \(status.coordinator ?? "none"), term \(status.term), generation \(status.generation), epoch \(Display.count(status.epoch.rawValue)), \(status.isReady ? "ready" : status.moves == nil ? "catching up" : "moving vnodes")"
             )
             TableText.show(
                 ["node", "status", "role", "listen", "http", "zone", "workers", "vnodes", "epoch"],
@@ -171,24 +172,6 @@ struct AdminCommand: AsyncParsableCommand {
         }
     }
 
-    struct Rebalance: AsyncParsableCommand {
-        static let configuration = CommandConfiguration(
-            commandName: "rebalance", abstract: "Gives all nodes an equal share of the work.",
-            discussion: """
-                Does nothing if the shares are equal already.
-
-                Example:
-                  dataprism admin rebalance --reason 'b is back'
-                """)
-        @OptionGroup var flags: ClientFlags
-        @Option(help: "The reason, for the history.") var reason: String?
-
-        func run() async throws {
-            try await AdminClient(flags).post(
-                "/admin/v1/rebalance", reason, "rebalancing", done: "nothing to move: all shares are equal")
-        }
-    }
-
     struct Lead: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "lead", abstract: "Makes a node the coordinator.",
@@ -303,7 +286,7 @@ package struct AdminClient {
         return answer?.values.first
     }
 
-    private func value<Value: Decodable>(_ path: String) async throws -> Value? {
+    func value<Value: Decodable>(_ path: String) async throws -> Value? {
         guard let body = try await get(path) else { return nil }
         return try JSONDecoder().decode(Value.self, from: Data(body.utf8))
     }

@@ -8,13 +8,21 @@ internal import Session
 /// Vnodes, decisions, backups and unread topics; what the client may do; and what a new source can be.
 extension OwnState {
     static let ofOperating: [SystemTable] = [
-        vnodes, decisions, backups, archives, unreadTopics, session, privileges, sourceOptions,
+        vnodes, moves, decisions, backups, archives, unreadTopics, session, privileges, sourceOptions,
     ]
 
     private static let vnodes: SystemTable = table(
         "vnodes", of: (offset: Int, element: (node: String, worker: Int)).self, needs: .right(.operate),
         [.count("vnode") { $0.offset }, .text("node") { $0.element.node }, .count("worker") { $0.element.worker }]
     ) { Array(await $0.coordinator.vnodeOwners().enumerated()) }
+
+    private static let moves: SystemTable = table(
+        "moves", of: MoveLine.self, needs: .right(.operate),
+        [
+            .text("from_node") { $0.from }, .text("to_node") { $0.to }, .count("vnodes_left") { $0.vnodesLeft },
+            .real("progress") { $0.progress }, .text("reason") { $0.reason }, .text("waits_because") { $0.obstacle },
+        ]
+    ) { await $0.coordinator.moveLines() }
 
     private static let decisions: SystemTable = table(
         "decisions", of: ControlHistory.Entry.self, needs: .right(.operate),

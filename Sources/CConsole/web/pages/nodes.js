@@ -74,6 +74,11 @@ export function page(root, signal) {
       {title: 'Epoch', cell: row => count(row.epoch), style: 'number'},
       {title: 'Lag', cell: row => count(row.lag), style: 'number'}, {title: 'Actions', cell: actions, style: 'actions'},
     ], row => row.name)}),
+    panel(signal, {title: 'Moving now', sql: 'SELECT * FROM dataprism.moves', seconds: 1, render: rows => (rows.length ? table(rows, [
+      {title: 'From', cell: row => row.from_node ?? '–'}, {title: 'To', cell: row => row.to_node ?? '–'},
+      {title: 'Vnodes left', cell: row => count(row.vnodes_left), style: 'number'}, {title: 'Whole move', cell: row => meter(row.progress)},
+      {title: 'Why', cell: row => [row.reason, row.waits_because && muted(`. It waits because ${row.waits_because}`)], style: 'prose'},
+    ]) : empty('node', 'Nothing is moving', 'Work moves when nodes come or go, or when the load stays uneven.'))}),
     h('div', 'columns',
       panel(signal, {title: 'Workers', sql: 'SELECT * FROM dataprism.workers ORDER BY node, worker', render: rows => table(rows, [
         {title: 'Worker', cell: row => [row.node, row.worker].filter(part => part != null).join(' / ')},
@@ -84,7 +89,7 @@ export function page(root, signal) {
     panel(signal, {
       title: 'Moves and decisions', seconds: Infinity,
       sql: `SELECT * FROM dataprism.decisions
-WHERE kind IN ('assign', 'join', 'leave', 'remove', 'lead', 'drain', 'undrain', 'rebalance') AND refusal IS NULL
+WHERE kind IN ('assign', 'move', 'join', 'leave', 'remove', 'lead', 'drain', 'undrain', 'rebalance') AND refusal IS NULL
 ORDER BY number DESC LIMIT 20`,
       render: rows => (rows.length ? table(rows, [
         {title: 'Time', cell: row => time(row.time)}, {title: 'Kind', cell: row => badge(row.kind)},

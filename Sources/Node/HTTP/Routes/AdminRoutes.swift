@@ -89,8 +89,26 @@ struct AdminRoutes {
             "nodes/{node}/lead", "lead", "Makes a node the coordinator.", [reason],
             answer: "The control log has it, or the node leads already."
         ) { try await $0.perform(.moveLead(try $0.name($2)), $1) },
+        .show(
+            "moves", "The vnodes that are still to move, why, and how far the move is.", lines: "moves",
+            answer: "A pair of nodes each. Empty if nothing moves."
+        ) { await $0.coordinator.moveLines() },
+        AdminRoute(
+            method: .get, path: "/admin/v1/rebalance/plan", id: "rebalancePlan",
+            summary: "What a rebalance would move now, and the keys that no move can help.",
+            answer: "The load of each node before and after, the moves, and notes.", refusals: [400, 403, 421, 503]
+        ) { routes, request, context in
+            try request.parameters.check(single: [])
+            // The value of a key is data.
+            let plan: RebalancePlan = await routes.coordinator.rebalancePlan { owner in
+                context.allows(.steer(owner.id))
+                    && (owner.dependencies + [owner.id]).allSatisfy { context.allows(.read($0)) }
+            }
+            return try Response(encoding: plan)
+        },
         .act(
-            "rebalance", "rebalance", "Gives all nodes equal shares; where they are equal nothing is done.", [reason],
+            "rebalance", "rebalance",
+            "Evens out the state and the work of the nodes. If no move pays, nothing is done.", [reason],
             answer: "The control log has it, or there is nothing to move."
         ) { routes, request, _ in try await routes.perform(.rebalance, request) },
         .show(
