@@ -1,3 +1,4 @@
+import Log
 // Places vnodes by loads that are made up, and measures them again after each move. Catches a full node, a slow one that keeps its work, and swinging.
 import Cluster
 import Coordination

@@ -243,6 +243,15 @@ enum Golden {
             ),
             (.moveLead, .cluster(.moveLead(.init(to: Incarnation(1), author: author, reason: reason)))),
             (.rebalance, .cluster(.rebalance(.init(author: author, reason: reason)))),
+            (
+                .plan,
+                .cluster(
+                    .plan(
+                        .init(
+                            target: Assignment(generation: 2, workers: [], owners: [0, 1]), author: author, term: 1,
+                            reason: reason)))
+            ),
+            (.moved, .cluster(.moved(.init(generation: 1, author: author, owners: [0, 1])))),
         ]
         try GoldenSample.check(
             Set(records.map(\.0)), Set(ControlCodec.Kind.allCases).subtracting([.epoch, .access]))

@@ -155,13 +155,19 @@ enum GoldenCalls {
         let number = Self.generation
         var commit = plain("commit", []) { try await $0.commit(notice) }
         commit.arguments = [argument(notice, isStruct: true)]
-        let next = Assignment(generation: number, workers: [WorkerID(try Golden.node("b", 4), 0)], owners: [0, 0])
-        var preload = plain("preload", []) { try await $0.preload(next) }
-        preload.arguments = [argument(next, isStruct: true)]
+        let handover = Handover(
+            generation: number,
+            manifest: SnapshotManifest(epoch: 7, frontier: "-", clock: nil, controlVersion: 3, files: []),
+            content: SnapshotContent(reports: []), keepers: [try Golden.node("b", 4)])
         var hurry = plain("hurry", []) { try await $0.hurry() }
         hurry.arguments = []
         return [
-            preload, hurry,
+            hurry,
+            plain("keepState", [argument(handover, isStruct: true)]) { try await $0.keepState(number, handover) },
+            try asking(
+                "canTakeOver", [generation, argument(Set(["b"])), argument("f" as String?)], true, isStruct: false
+            ) { try await $0.canTakeOver(number, ["b"], snapshot: "f") },
+            try asking("load", [], NodeLoad(room: 9, hasDisk: true)) { try await $0.load() },
             plain("begin", []) { try await $0.begin(number) },
             plain("connect", []) { try await $0.connect(number) },
             plain("openLane", [argument(lane, isStruct: true)]) { try await $0.openLane(number, lane) },

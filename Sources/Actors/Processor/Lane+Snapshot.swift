@@ -116,7 +116,9 @@ extension Lane {
         guard let (state, queue) = snapshot else { return false }
         guard !queue.isFull else { return false }
         let end = MonotonicClock.nanoseconds + (besideWork ? Self.writeTimes.busy : Self.writeTimes.quiet)
-        while state.advance(isBusy: besideWork) { if MonotonicClock.nanoseconds >= end { return true } }
+        while saveTapped(to: queue) || state.advance(isBusy: besideWork) {
+            if MonotonicClock.nanoseconds >= end { return true }
+        }
 
         snapshot = nil
         queue.end(growth: min(1, Double(max(state.keptCount - savedRows, 0)) / Double(max(state.rowCount, 1))))
@@ -134,6 +136,9 @@ extension Lane {
                 cold.flooded.formUnion(try attachCold(tables, source, from: fetched, nil, isOver))
             }
         }
+        guard tapTables.allSatisfy(\.place.isByVNode) else {
+            throw SnapshotError("the rows that a view is built from name no vnode")
+        }
         let inherited = inherit(source)
         for shard in shards.all { shard.assumeIsolated { $0.resume(at: source.epoch) } }
         // The rows of views are often half of the state, and no operator touches them now.
@@ -146,7 +151,8 @@ extension Lane {
                 // Waiting for a second thread would hold up the main lane.
                 if isBesideMain {
                     return try load(
-                        operators + others + views.filter { !$0.isDerived }, source, from: fetched, inherited, isOver)
+                        operators + others + tapTables + views.filter { !$0.isDerived }, source, from: fetched,
+                        inherited, isOver)
                 }
                 try SecondThread.run { () throws(SnapshotError) in
                     try load(views.filter { !$0.isDerived }, source, from: fetched, inherited, isOver)
@@ -159,6 +165,7 @@ extension Lane {
         cutSinks(source)
         resume(at: source.epoch)
         if id != .main {
+            for tap in taps.rows { tap.rows.skipEarlier() }
             for shard in shards.sinks.values { shard.assumeIsolated { $0.forgetVersions() } }
             // The main lane's next snapshot adds to others, which do not have these tables.
             for table in stateTables { table.forgetSnapshots() }

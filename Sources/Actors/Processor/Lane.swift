@@ -163,6 +163,7 @@ final class Lane {
             shards.deadLetters[table]?.assumeIsolated { $0.dismiss(offsets) }
         }
         for rows in lent { rows.epoch = plan.epoch.rawValue }
+        for tap in taps.rows { tap.rows.isSaved = plan.hasCheckpoints == true }
         if plan.copiesErrors == true { copyErrors() }
         var changed: Set<OperatorID>? = plan.changed
         for seed in plan.seeds { changed?.formUnion(seed.consumers) }

@@ -30,6 +30,8 @@ package struct LaneSetup: Hashable, Sendable, Codable {
     package var cut: VNodeCut?
     /// Set if the lane goes on with the shards of one that has paused. See ``SnapshotSource/isInMemory``.
     package var takesOver: Bool?
+    /// Set if the lane may write checkpoints.
+    package var hasCheckpoints: Bool?
 
     /// Views that a lane computes only to feed its own relations.
     package struct Copies: Hashable, Sendable, Codable {

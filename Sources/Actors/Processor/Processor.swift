@@ -405,6 +405,7 @@ package actor Processor {
             paused = left
             outlets.paused = left.shards
         }
+        if setup.hasCheckpoints == true { lane.placeStandIns(of: setup, asIn: self.lane(.main)) }
         let install: () throws(GraphError) -> Void = { () throws(GraphError) in
             try lane.worker.install(setup.nodes, spread: setup.spread ?? [], outlets: outlets)
         }

@@ -80,6 +80,8 @@ package struct StepPlan: Hashable, Sendable, Codable {
     package var nextIn: Int64?
     /// nil unless vnodes are moving.
     package var move: MoveOrder?
+    /// Set while a backfill may still write checkpoints.
+    package var hasCheckpoints: Bool?
 
     /// Whether the state at its end outlives the generation. Then the reports say all that a start needs.
     var keepsState: Bool { snapshot != nil || move?.pauses == true }

@@ -66,8 +66,12 @@ struct Backfill: Sendable {
     /// Its lane has stopped working by itself, and waits for the end of an epoch.
     private(set) var isEnding: Bool = false
     /// Whether it writes checkpoints, and the one that it has begun with.
-    var hasCheckpoints: Bool = false
+    var hasCheckpoints: Bool {
+        get { setup.hasCheckpoints == true }
+        set { replay.setup.hasCheckpoints = newValue ? true : nil }
+    }
     private(set) var resumed: SnapshotManifest?
+    private var resumedAt: Progress?
 
     /// How long a step reads the rows of tables, in microseconds. Between steps, progress is told.
     private static let tapTime: Int64 = 1_000_000
@@ -90,9 +94,9 @@ struct Backfill: Sendable {
         self.shared = shared
         self.seeds = seeds
         guard case .adopt = use else { return }
-        // Its state must follow from the log alone.
+        // What a sink has written may differ when it goes on.
         hasCheckpoints =
-            taps == nil && stops.isEmpty && seeds.isEmpty && setup.splice == nil && setup.inherited == nil
+            stops.isEmpty && setup.splice == nil && setup.inherited == nil
             && setup.baseline?.cuts.isEmpty != false
     }
 
@@ -112,19 +116,36 @@ struct Backfill: Sendable {
     var position: Frontier { Frontier(replay.cursor.position) }
     var clock: Int64? { replay.clock }
 
-    mutating func resume(from checkpoint: SnapshotManifest, at frontier: Frontier, spread: Set<OperatorID>) {
-        resumed = checkpoint
+    mutating func resume(from checkpoint: Checkpoint, at frontier: Frontier, spread: Set<OperatorID>) {
+        resumed = checkpoint.manifest
+        resumedAt = checkpoint.progress
         replay.cursor.skip(to: frontier)
         replay.setup.baseline = nil
         replay.setup.rows = nil
         replay.setup.place(asIn: spread)
     }
 
-    mutating func emptyStep() -> StepPlan { replay.emptyStep() }
+    mutating func emptyStep() -> StepPlan {
+        var plan: StepPlan = replay.emptyStep()
+        complete(&plan)
+        return plan
+    }
+
+    private func complete(_ plan: inout StepPlan) {
+        plan.hasCheckpoints = setup.hasCheckpoints
+        // State that rows will still need must not expire before they are fed in.
+        guard !seeds.isEmpty || taps?.holdsWatermarks == true else { return }
+        plan.watermarks = [:]
+        plan.awaitsSeeds = true
+    }
+
+    /// How many rows of tables its taps have given.
+    var tappedRows: Int { max(tableRows.all - tableRows.left, 0) }
 
     func progress(to frontier: Frontier) -> Progress {
+        if let known: Progress = resumedAt, taps != nil, tableRows.all == 0, replay.step <= 1 { return known }
         var progress = replay.cursor.progress(to: frontier)
-        progress.done += Int64(max(tableRows.all - tableRows.left, 0))
+        progress.done += Int64(tappedRows)
         progress.total += Int64(tableRows.all)
         return progress
     }
@@ -153,11 +174,7 @@ struct Backfill: Sendable {
         var plan: StepPlan = replay.nextStep(
             until: target, clock: takenBack == nil ? stop.map(\.clock) ?? head.clock : nil, readAhead: head.frontier,
             most: recordsMax, now: now)
-        // State that rows will still need must not expire before they are fed in.
-        if !seeds.isEmpty || taps?.holdsWatermarks == true {
-            plan.watermarks = [:]
-            plan.awaitsSeeds = true
-        }
+        complete(&plan)
         if let taps {
             tapped = head.epoch
             plan.tappedUpTo = head.epoch
@@ -177,7 +194,9 @@ struct Backfill: Sendable {
 
     mutating func finishStep(_ reports: [StepReport]) {
         do throws(CoordinationError) { try replay.finishStep(reports) } catch { return abort(.failed(error)) }
-        if !hasClosed { tableRows = reports.compactMap(\.tapped).reduce(TappedCount(), +) }
+        if !hasClosed, reports.contains(where: { $0.tapped != nil }) {
+            tableRows = reports.compactMap(\.tapped).reduce(TappedCount(), +)
+        }
         guard taps?.copiesErrors == false, reports.contains(where: { $0.donorsErr == true }) else { return }
         hasMetErrors = true
         abort(.outdated)

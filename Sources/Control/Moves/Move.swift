@@ -28,6 +28,13 @@ extension ClusterRecord {
         package var author: Incarnation
         package var term: Term
         package var reason: String
+
+        package init(target: Assignment, author: Incarnation, term: Term, reason: String) {
+            self.target = target
+            self.author = author
+            self.term = term
+            self.reason = reason
+        }
     }
 
     /// The driver says how far a move is.
@@ -40,6 +47,12 @@ extension ClusterRecord {
         package var obstacle: String?
         /// Set if its workers have paused for good. This assignment can go on with their state.
         package var next: Assignment?
+
+        package init(generation: Generation, author: Incarnation, owners: [Int]) {
+            self.generation = generation
+            self.author = author
+            self.owners = owners
+        }
     }
 }
 

@@ -35,8 +35,9 @@ struct Checkpoints: Sendable {
         var files: [Epoch] = []
     }
 
-    private static let filesMax: Int = 16
-    /// A backfill works so many times as long as its last checkpoint took.
+    /// A checkpoint also has the rows that taps have given. If a worker has spent fewer microseconds on each, it saves no time.
+    private static let tappedRowTime: Int64 = 4
+    /// A backfill works so many times as long as its last checkpoint took. They also get rarer with its age, so their files stay few.
     private static let workShare: Int64 = 10
     /// A move waits so many microseconds for a new backfill, because most are short.
     private static let shortTime: Int64 = 1_000_000
@@ -69,6 +70,14 @@ struct Checkpoints: Sendable {
         if lane.settings.snapshotInterval == nil || fold.member(below: WireVersions.moves) != nil {
             backfill.hasCheckpoints = false
         }
+        let tapped: [OperatorID] = (backfill.setup.taps ?? []).map { tap in
+            tap.port.flatMap { fold.catalog.node(tap.node)?.inputs[$0] } ?? tap.node
+        }
+        if backfill.hasCheckpoints,
+            !StateMove.namesVNodes(tapped, in: fold.catalog.nodes(among: Self.feeders(of: tapped, fold)))
+        {
+            backfill.hasCheckpoints = false
+        }
         guard backfill.hasCheckpoints,
             let found: Checkpoint = saved.first(where: { Set($0.relations.keys) == backfill.ids }),
             found.graph == Self.hash(of: backfill.setup, fold), found.manifest.clock ?? .min <= lane.time ?? .max,
@@ -76,12 +85,24 @@ struct Checkpoints: Sendable {
         else { return held?.isDisjoint(with: backfill.ids) != false }
         guard held == nil else { return false }
         var spread: Set<OperatorID> = (backfill.setup.spread ?? []).union(found.spread)
-        if found.owners != Self.hashOfOwners(lane) { spread.formUnion(StateMove(backfill.setup.nodes).spread) }
+        if found.owners != Self.hashOfOwners(lane) {
+            guard StateMove(fold.nodes).bound.isEmpty else { return true }
+            spread.formUnion(
+                StateMove(fold.nodes).spread.intersection(backfill.setup.nodes.filter { !$0.inputs.isEmpty }.map(\.id)))
+        }
         // The rows of a copy must lie where the main lane has them.
         if spread.intersection(lane.nodes).isSubset(of: lane.spread) {
-            backfill.resume(from: found.manifest, at: frontier, spread: spread)
+            backfill.resume(from: found, at: frontier, spread: spread)
         }
         return true
+    }
+
+    /// These nodes, and all that feed them.
+    private static func feeders(of ids: [OperatorID], _ fold: ControlState) -> Set<OperatorID> {
+        var found: Set<OperatorID> = []
+        var open = ids
+        while let id = open.popLast() { if found.insert(id).inserted { open += fold.catalog.node(id)?.inputs ?? [] } }
+        return found
     }
 
     private static func hash(of setup: LaneSetup, _ fold: ControlState) -> Int64 {
@@ -127,8 +148,16 @@ struct Checkpoints: Sendable {
             pass.now >= schedule.next || held != nil && pass.now - schedule.began >= Self.shortTime,
             !backfill.hasFewRecordsLeft(to: lane.head)
         else { return false }
+        let workers = Int64((lane.owners ?? lane.firstOwners).max() ?? 0) + 1
+        guard
+            backfill.resumed != nil
+                || (pass.now - schedule.began) * workers >= Self.tappedRowTime * Int64(backfill.tappedRows)
+        else {
+            backfill.hasCheckpoints = false
+            return false
+        }
         var plan: StepPlan = backfill.emptyStep()
-        if schedule.files.count >= Self.filesMax { schedule.files = [] }
+
         schedule.files.insert(Epoch(plan.step), at: 0)
         plan.snapshot = SnapshotOrder(isWhole: schedule.files.count == 1)
         plan.snapshot?.writesChanges = true
@@ -156,7 +185,8 @@ struct Checkpoints: Sendable {
         let took: Int64 = now - (writing.take()?.began ?? now)
         // Workers may have given up some of its operators.
         guard let made, backfill.aborted == nil else { return backfill.hasCheckpoints = false }
-        lanes[backfill.lane]?.next = now + max(interval / 2, Self.workShare * took)
+        let age: Int64 = now - (lanes[backfill.lane]?.began ?? now)
+        lanes[backfill.lane]?.next = now + max(interval / 2, Self.workShare * took, age / Self.workShare)
         saved.removeAll { backfill.ids.contains(where: $0.builds) }
         saved.append(made)
         if held != nil { backfill.abort(.outdated) }

@@ -133,6 +133,9 @@ extension Generations {
     ) async throws(CoordinationError) -> [StepReport] {
         switch command {
         case .run(let plan):
+            if let start: SnapshotSource = checkpoints.removeValue(forKey: lane) {
+                try await group.perform(RestoreLane(source: start))
+            }
             let reports: [StepReport] = try await group.perform(RunStep(plan: plan)).flatMap { $0 }
             served.appendTimes.read(reports)
             return reports.sorted { $0.worker < $1.worker }
@@ -146,7 +149,9 @@ extension Generations {
                     &setup, in: lane, owners: current.progress.owners, from: current.progress.checkpoint(of: lane))
             try await sources.open(setup, group)
             try await install(setup, lane, group)
-            if let start { try await group.perform(RestoreLane(source: start)) }
+            // The main lane waits for the installation of taps, and must not wait for a checkpoint.
+            checkpoints[lane] = current.progress.checkpoint(of: lane) == nil ? nil : start
+            if let start, checkpoints[lane] == nil { try await group.perform(RestoreLane(source: start)) }
         case .restore(let source):
             do throws(CoordinationError) {
                 try await group.perform(RestoreLane(source: source))

@@ -36,6 +36,8 @@ internal import Synchronization
     /// The generation has failed for a reason that the next one avoids: a damaged snapshot, or a view that is suspended now.
     var mayBeginAgain = false
     private var kept: Kept?
+    /// What backfills read before their first step.
+    var checkpoints: [LaneID: SnapshotSource] = [:]
     nonisolated let meter: LoadMeter
     /// When connections to other nodes ended recently.
     var closings: [NodeName: Instant] = [:]

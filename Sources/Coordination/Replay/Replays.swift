@@ -114,8 +114,9 @@ internal import Log
     {
         do throws(CoordinationError) {
             if let checkpoint {
-                var source = try await begin(
-                    &setup, with: checkpoint, try snapshots.storeAside(), in: lane, owners: owners)
+                let content: SnapshotContent = try await snapshots.content(of: checkpoint, try snapshots.storeAside())
+                // The driver has said which nodes must be spread. Only it knows those behind the stand-ins.
+                var source = try setup.begin(with: checkpoint, content, in: lane, owners: content.owners)
                 source.epoch = ViewShard.replayEpoch
                 try await hold(setup, nil, in: lane, for: "a view that is being built", where: \.losesRecords)
                 return source

@@ -28,6 +28,8 @@ struct RowPlaces {
     }
 
     private var outputs: [OperatorID: Output] = [:]
+    /// For nodes that stand in for those of another graph.
+    var given: [OperatorID: Output] = [:]
     private(set) var types: [OperatorID: [DataType]] = [:]
 
     subscript(id: OperatorID) -> Output { outputs[id] ?? Output() }
@@ -35,7 +37,7 @@ struct RowPlaces {
     /// Adds a node whose inputs have been added.
     mutating func add(_ node: GraphNode) {
         let width = node.inputs.first.flatMap { types[$0]?.count } ?? 0
-        outputs[node.id] = output(node.kind, node.inputs.map { self[$0] }, leftWidth: width)
+        outputs[node.id] = given[node.id] ?? output(node.kind, node.inputs.map { self[$0] }, leftWidth: width)
         types[node.id] = node.types
     }
 
@@ -138,6 +140,13 @@ package struct StateMove: Sendable, Equatable {
             if isBehind || spread.contains(node.id) { behind.insert(node.id) }
         }
         return false
+    }
+
+    /// Whether the rows of these nodes say which vnode they are of.
+    package static func namesVNodes(_ ids: [OperatorID], in nodes: [GraphNode]) -> Bool {
+        var places = RowPlaces()
+        for node in ids.isEmpty ? [] : nodes { places.add(node) }
+        return ids.allSatisfy { places.place(of: $0).isByVNode }
     }
 
     /// Of all nodes in topological order.

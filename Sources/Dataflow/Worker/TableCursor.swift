@@ -2,7 +2,7 @@
 final class TableCursor {
     private enum Rest {
         /// The table keeps its replaced rows while `hold` lives.
-        case hot(RowStore, numbers: [Int32], hold: TableRows.Hold)
+        case hot(UpsertOperator, numbers: [Int32], hold: TableRows.Hold)
         /// The rows whose keys have this hash or a higher one.
         case cold(ColdVersion, ColdDisk, from: UInt64?)
     }
@@ -10,17 +10,29 @@ final class TableCursor {
     private var rest: Rest
     private var partial = PartialRows()
     let rowCount: Int
+    private let key: [Int]
     private(set) var rowsRead: Int = 0
+    /// What the last checkpoint lacks: the hot rows from this place on, or the cold ones from this hash on.
+    private var unsavedRow: Int = 0
+    private var unsavedHash: UInt64? = 0
+    /// What an earlier backfill has read. For a hot table: how often each stored row, and the rows that are gone.
+    private var times: [Int8] = []
+    private var gone: [Delta] = []
+    /// For a cold one: all of it, and what the last checkpoint lacks of that.
+    private var earlier: (store: ColdStore, from: UInt64?)?
+    private var difference: ColdStore?
 
     /// Between two epochs. nil unless it is the operator of such a table.
     init?(_ operation: Operator) {
         if let upsert = operation as? UpsertOperator, let hold = upsert.reader?.hold() {
             let numbers = upsert.currentRows
-            rest = .hot(upsert.rows, numbers: numbers, hold: hold)
+            rest = .hot(upsert, numbers: numbers, hold: hold)
             rowCount = numbers.count
+            key = upsert.key
         } else if let cold = operation as? ColdOperator, cold.shape.isUpsert {
             rest = .cold(cold.stores[0].version, cold.disk, from: 0)
             rowCount = cold.stores[0].rowCount
+            key = cold.stores[0].key
         } else {
             return nil
         }
@@ -29,7 +41,8 @@ final class TableCursor {
     /// Pushes the next rows, with the columns that are read. Returns false if there are none.
     func push(into worker: Worker, source: OperatorID) -> Bool {
         switch rest {
-        case .hot(let store, let numbers, _):
+        case .hot(let upsert, let numbers, _):
+            let store: RowStore = upsert.rows
             let next = Array(numbers[rowsRead...].prefix(Delta.rowsMax))
             rowsRead += next.count
             store.forEachPiece(of: next) { piece in
@@ -39,18 +52,98 @@ final class TableCursor {
             }
             return !next.isEmpty
         case .cold(let version, let disk, let first?):
-            var next: UInt64?
-            do throws(StateError) {
-                try version.scan(first ... .max, rows: disk.batchRows, cutsKeys: false) { batch in
-                    next = batch.entries.last.flatMap { $0.hash == .max ? nil : $0.hash + 1 }
-                    rowsRead += batch.entries.count
-                    version.codec.decode(batch) { worker.push($1, source: source) }
-                    return 0
-                }
-            } catch { disk.fail(error) }
+            let next = Self.read(version, first ... .max, disk) { rows in
+                rowsRead += rows.count
+                worker.push(rows, source: source)
+            }
             rest = .cold(version, disk, from: next)
             return true
         case .cold: return false
+        }
+    }
+
+    /// Passes on one batch. Returns the hash at which the next one begins, if there may be one.
+    private static func read(
+        _ version: ColdVersion, _ hashes: ClosedRange<UInt64>, _ disk: ColdDisk, _ body: (Delta) -> Void
+    ) -> UInt64? {
+        var next: UInt64?
+        do throws(StateError) {
+            try version.scan(hashes, rows: disk.batchRows, cutsKeys: false) { batch in
+                next = batch.entries.last.flatMap { $0.hash == .max ? nil : $0.hash + 1 }
+                version.codec.decode(batch) { body($1) }
+                return 0
+            }
+        } catch { disk.fail(error) }
+        return next
+    }
+
+    // MARK: Checkpoints
+
+    /// Passes on more of the rows that were read since the last checkpoint. Returns false if there are none.
+    func saveMore(_ body: (Delta) -> Void) -> Bool {
+        switch rest {
+        case .hot(let upsert, let numbers, _):
+            let next = numbers[unsavedRow..<rowsRead].prefix(Delta.rowsMax)
+            unsavedRow += next.count
+            upsert.rows.batches({ add in for number in next { add(number, 1) } }, { body($1) })
+            return !next.isEmpty
+        case .cold(let version, let disk, let end):
+            if let (store, from) = earlier {
+                earlier = from.map { (store, Self.read(store.version, $0 ... .max, disk, body)) }
+                return true
+            }
+            guard let first: UInt64 = unsavedHash, first != end else { return false }
+            unsavedHash = Self.read(version, first...(end ?? 0) &- 1, disk, body) ?? end
+            return true
+        }
+    }
+
+    /// Before the first push: an earlier backfill has passed these rows or changes on.
+    func noteEarlier(_ rows: Delta) {
+        switch rest {
+        case .hot(let upsert, let numbers, _):
+            if times.isEmpty {
+                times = Array(repeating: .min, count: Int(upsert.rows.rowEnd))
+                for number in numbers { times[Int(number)] = 0 }
+            }
+            let found: [Int32] = upsert.flushedRows(
+                of: upsert.keys.encoder.encode(key.map { rows.columns[$0] }, count: rows.count))
+            func isKnown(_ row: Int) -> Bool {
+                times.indices.contains(Int(found[row])) && times[Int(found[row])] != .min
+            }
+            let known: Delta = rows.kept(isKnown)
+            let stored: [Int32] = found.indices.filter(isKnown).map { found[$0] }
+            var isSame = [Bool](repeating: true, count: stored.count)
+            for (own, other) in zip(stored.withUnsafeBufferPointer { upsert.rows.gather($0) }, known.columns) {
+                isSame.withUnsafeMutableBufferPointer { own.compareEncodings(with: other, from: 0, $0) }
+            }
+            for row in stored.indices where isSame[row] { times[Int(stored[row])] += Int8(known.weight(at: row)) }
+            gone += [rows.kept { !isKnown($0) }, known.kept { !isSame[$0] }].filter { $0.count > 0 }
+        case .cold(let version, let disk, _):
+            if earlier == nil {
+                earlier = (ColdStore(key: key, on: disk), 0)
+                difference = earlier?.store.fork(version)
+            }
+            earlier?.store.add(rows)
+            difference?.add(rows.negated())
+        }
+    }
+
+    /// From now on, it leaves out what the earlier backfill has read. Returns the rows that this must first take back.
+    func skipEarlier() -> [Delta] {
+        switch rest {
+        case .hot(let upsert, let numbers, let hold):
+            guard !times.isEmpty || !gone.isEmpty else { return [] }
+            let read: [Int32] = numbers.filter { times[Int($0)] == 1 }
+            rest = .hot(upsert, numbers: read + numbers.filter { times[Int($0)] != 1 }, hold: hold)
+            rowsRead = read.count
+            times = []
+            return Consolidation.consolidate(exchange(&gone, with: []), types: upsert.rows.types).map { $0.negated() }
+        case .cold(_, let disk, _):
+            guard let read: ColdStore = earlier?.store, let difference: ColdStore = difference.take() else { return [] }
+            rest = .cold(difference.version, disk, from: 0)
+            rowsRead = read.rowCount
+            return []
         }
     }
 }

@@ -121,6 +121,7 @@ extension Worker {
     var places: RowPlaces {
         if let knownPlaces { return knownPlaces }
         var places = RowPlaces()
+        places.given = givenPlaces
         for id in order { if let node = nodes[id] { places.add(node.spec) } }
         knownPlaces = places
         return places

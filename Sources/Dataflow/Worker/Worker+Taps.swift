@@ -13,6 +13,15 @@ package final class TappedRows {
     /// How many of these there were.
     package fileprivate(set) var tableRows: Int = 0
     private var taken: Int = 0
+    private var isTableRead: Bool = false
+    /// Whether checkpoints get the rows that it has passed on. A later backfill then passes on only what differs from them.
+    package var isSaved: Bool = false {
+        didSet { if !isSaved { unsaved = [] } }
+    }
+    /// What the last checkpoint lacks of these, besides the table's rows.
+    private var unsaved: [Delta] = []
+    /// While a checkpoint is read: its rows, unless the table takes them. Then: what comes first, to make up for them.
+    private var earlier: [Delta] = []
 
     func add(_ rows: Delta) {
         guard rows.count > 0 else { return }
@@ -21,15 +30,41 @@ package final class TappedRows {
     }
 
     /// How many of a table's rows it has still to pass on. It is 0 only when the changes come next.
-    package var tableRowsLeft: Int { table.map { max($0.rowCount - $0.rowsRead, 1) } ?? 0 }
+    package var tableRowsLeft: Int { isTableRead ? 0 : table.map { max($0.rowCount - $0.rowsRead, 1) } ?? 0 }
 
     /// Pushes the next batch. Returns false if there is none, or if it is of a later epoch.
     package func push(upTo last: Int64, into worker: Worker, source: OperatorID) -> Bool {
         if table?.push(into: worker, source: source) == true { return true }
-        table = nil
+        isTableRead = true
+        if !isSaved { table = nil }
         guard let rows = next(upTo: last) else { return false }
+        if isSaved { unsaved.append(rows) }
         worker.push(rows, source: source)
         return true
+    }
+
+    /// Passes on more rows for a checkpoint. Returns false if it has all.
+    package func saveMore(_ body: (Delta) -> Void) -> Bool {
+        if table?.saveMore(body) == true { return true }
+        if isTableRead { table = nil }
+        return unsaved.popLast().map(body) != nil
+    }
+
+    /// Takes the rows of a checkpoint.
+    package func noteEarlier(_ rows: Delta) { if let table { table.noteEarlier(rows) } else { earlier.append(rows) } }
+
+    /// It has got all of them.
+    package func skipEarlier() {
+        if let table { return earlier = table.skipEarlier() }
+        guard let types: [DataType] = earlier.first?.columns.map(\.type) else { return }
+        unsaved = waiting.prefix { $0.epoch == .min }.compactMap(\.rows)
+        waiting.removeFirst(unsaved.count)
+        earlier = Consolidation.consolidate(unsaved + earlier.map { $0.negated() }, types: types)
+    }
+
+    /// Pushes the next batch of what makes up for a checkpoint. Returns false if there is none.
+    package func pushDifference(into worker: Worker, source: OperatorID) -> Bool {
+        earlier.popLast().map { worker.push($0, source: source) } != nil
     }
 
     /// The next batch after a table's rows, unless it is of a later epoch.
@@ -70,6 +105,14 @@ extension Worker {
         forgetDemands()
         return tapped
     }
+
+    /// The rows of a stand-in lie where those of its original do in another lane. Call it before the nodes are installed.
+    package func place(_ standIn: OperatorID, like node: OperatorID, port: Int?, of other: Worker) {
+        givenPlaces[standIn] = other.places[port.flatMap { other.nodes[node]?.spec.inputs[$0] } ?? node]
+        knownPlaces = nil
+    }
+
+    package func place(ofRowsOf id: OperatorID) -> StatePlace { places.place(of: id) }
 
     package func close(_ tapped: [TappedRows]) {
         for node in nodes.values { node.taps.removeAll { own in tapped.contains { $0 === own } } }

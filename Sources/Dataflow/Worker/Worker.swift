@@ -19,6 +19,7 @@ package final class Worker {
     }
     /// See ``places``.
     var knownPlaces: RowPlaces?
+    var givenPlaces: [OperatorID: RowPlaces.Output] = [:]
     /// The source node of each table.
     private(set) var sources: [RelationID: OperatorID] = [:]
     /// The nodes of each relation.

@@ -10,6 +10,7 @@ from collections import Counter
 import moves
 import pytest
 from node import Refused
+from outputs import folded
 from snapshots import count, order, snapshots
 from support import until
 
@@ -119,7 +120,8 @@ def test_snapshots_write_only_what_has_moved(cluster, folder):
 def test_a_sink_gets_each_change_once(cluster, folder, tasks):
     a, b = cluster.start(2)
     fill(a)
-    a.sql(f"CREATE SINK out FROM balances WITH (connector = 'file', path = '{folder}/out', tasks = {tasks})")
+    (folder / "out").mkdir()
+    a.sql(f"CREATE SINK out FROM balances WITH (connector = 'file', path = '{folder}/out', tasks = {tasks}, interval = '50 milliseconds')")
     totals, pay = payer(a)
     with repeating(pay):
         cluster.start(1)
@@ -130,15 +132,13 @@ def test_a_sink_gets_each_change_once(cluster, folder, tasks):
     a.sql("ALTER SINK out RESUME")
 
     def written():
-        rows = Counter()
-        for path in (folder / "out").rglob("[!.]*.json*"):
-            lines = [json.loads(line) for line in path.read_text().splitlines()]
-            assert len({(row["id"], row["total"]) for row in lines}) == len(lines)
-            for row in lines:
-                rows[row["id"], row["total"]] += row["_weight"]
-        return {row: weight for row, weight in rows.items() if weight}
+        # A key's batches may be in the files of different tasks, and totals only grow.
+        rows = sorted((json.loads(line) for path in (folder / "out").rglob("[!.]*json*") for line in path.read_text().splitlines()),
+                      key=lambda row: row.get("total") or 0)
+        assert not any(row.get("_deleted") for row in rows)
+        return {row["id"]: row["total"] for row in folded(rows, "id")}
 
-    until("the sink", lambda: written() == dict.fromkeys(totals.items(), 1))
+    until("the sink", lambda: written() == totals)
 
 
 @pytest.mark.parametrize("victim", [0, 2], ids=["giver", "taker"])
@@ -153,10 +153,10 @@ def test_a_node_dies_within_a_move(cluster, victim):
     b.command("snapshot", "verify", order(b, "snapshots/create")["epoch"], "--recompute")
 
 
-@pytest.mark.parametrize("key", ["", "PRIMARY KEY"], ids=["from the log", "from a table's rows"])
-def test_a_backfill_goes_on_after_a_join_and_a_kill(cluster, folder, key):
+@pytest.mark.parametrize(("key", "memory"), [("", "1GB"), ("PRIMARY KEY", "1GB"), ("PRIMARY KEY", "1MB")], ids=["log", "table", "table on disk"])
+def test_a_backfill_goes_on_after_a_join_and_a_kill(cluster, folder, key, memory):
     rows = 400_000
-    [a] = cluster.start(1, "--snapshot-interval", "1")
+    [a] = cluster.start(1, "--snapshot-interval", "1", "--state-memory", memory)
     a.sql(f"CREATE TABLE notes (id int {key}, note text) WITH (partitions = 1)")
     for first in range(0, rows, 50_000):
         a.sql("SELECT 1", after=a.append("notes", [{"id": id, "note": f"n{id}"} for id in range(first, first + 50_000)])["token"])
@@ -168,15 +168,15 @@ def test_a_backfill_goes_on_after_a_join_and_a_kill(cluster, folder, key):
         return 1 if row.get("state") == "ready" else row.get("progress") or 0
 
     until("some progress", lambda: progress() > 0.1)
-    [b] = cluster.start(1, "--snapshot-interval", "1")
+    [b] = cluster.start(1, "--snapshot-interval", "1", "--state-memory", memory)
     assert until("progress after the join", progress) > 0.1
-    a.append("notes", [{"id": id, "note": "again"} for id in range(rows - 50, rows + 50)])
+    a.append("notes", [{"id": id, "note": None if id < rows else "new"} for id in range(0, 2 * rows, rows // 50)])
     order(a, "snapshots/create")
     b.kill()
     cluster.settle()
     assert until("progress after the kill", progress) > 0.1
     until("the view", lambda: progress() == 1)
-    assert a.sql("SELECT sum(n) AS n FROM sums") == [{"n": rows + (50 if key else 100)}]
+    assert a.sql("SELECT sum(n) AS n FROM sums") == [{"n": rows + (0 if key else 50)}]
     a.command("snapshot", "verify", order(a, "snapshots/create")["epoch"])
     until("the end of the checkpoints", lambda: not list(folder.rglob("*-*-b[0-9]*.state")))
 
