@@ -65,7 +65,7 @@ import Testing
         }
     }
 
-    /// A new generation of the same shares, which the interface for operators would not make.
+    /// A move to the same shares, which the interface for operators would not make.
     private static func rebalance(_ node: ClusterNode, _ log: any EventLog, _ reason: String) async throws {
         let record = ClusterRecord.rebalance(.init(author: node.actors.node.incarnation, reason: reason))
         var records = RecordSet()
@@ -87,8 +87,11 @@ import Testing
                 try await Pipeline.deploy([table], to: coordinator)
                 for index in 0..<30 {
                     try await Self.rebalance(node, log, "round \(index)")
-                    // Each must be followed by its generation, or they would all count as one.
-                    try await until { try await coordinator.history().state.cluster.generation.rawValue >= index + 2 }
+                    // Each must be followed by its move, or they would all count as one.
+                    try await until {
+                        let cluster = try await coordinator.history().state.cluster
+                        return !cluster.wantsRebalance && cluster.move == nil
+                    }
                 }
                 let bounds = try #require(try await log.bounds([Self.control])[Self.control])
                 let (entries, state) = try await coordinator.history()

@@ -77,31 +77,9 @@ extension PipelineHarness {
     /// Moves random vnodes among the running workers. The next snapshot adds to those before.
     private func transfer() throws {
         guard StateMove(catalog.nodes).spread.isSubset(of: moves?.spread ?? []) else { return }
-        let old = workers[0].owners
-        let new = old.map { rng.chance(40) ? Int32(rng.pick(Array(workers.indices))) : $0 }
-        var mail: [(rows: Delta, table: String, list: Int, target: Int)] = []
-        let sender = StateSender { mail.append(($0, $1, $2, $3)) }
-        func forEach(_ index: Int, _ body: ([StateTable]) throws -> Void) throws {
-            try body(views(of: workers[index], index, changingIn: epoch))
-            var failure: (any Error)?
-            for own in workers[index].movingOperators {
-                workers[index].work(on: own.id) { do { try body(own.tables) } catch { failure = error } }
-            }
-            if let failure { throw failure }
-        }
-        for index in workers.indices {
-            let targets = zip(old, new).map { $0 == index && $1 != index ? $1 : -1 }
-            try forEach(index) { try sender.send($0) { $0.place.isByVNode ? .vnodes(targets) : nil } }
-        }
-        for (index, worker) in workers.enumerated() {
-            let renewed = worker.changeOwners(to: new)
-            try forEach(index) { tables in
-                for sent in mail where sent.target == index {
-                    try tables.first { $0.name == sent.table }?.receive(sent.rows, list: sent.list)
-                }
-            }
-            worker.settle(renewed)
-        }
+        try workers.transfer(
+            to: workers[0].owners.map { rng.chance(40) ? Int32(rng.pick(Array(workers.indices))) : $0 }
+        ) { views(of: workers[$0], $0, changingIn: epoch) }
     }
 
     /// What a worker keeps, its views among it.

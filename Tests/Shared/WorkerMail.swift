@@ -37,3 +37,33 @@ struct WorkerMail {
         if stages.count == count { worker.receive(.barrier(number, next: stages.reduce(next, min))) }
     }
 }
+
+extension [Worker] {
+    /// Gives the vnodes other owners, between two epochs.
+    func transfer(to new: [Int32], views: (Int) -> [StateTable] = { _ in [] }) throws {
+        let old = self[0].owners
+        var mail: [(rows: Delta, table: String, list: Int, target: Int)] = []
+        let sender = StateSender { mail.append(($0, $1, $2, $3)) }
+        func forEach(_ index: Int, _ body: ([StateTable]) throws -> Void) throws {
+            try body(views(index))
+            var failure: (any Error)?
+            for own in self[index].movingOperators {
+                self[index].work(on: own.id) { do { try body(own.tables) } catch { failure = error } }
+            }
+            if let failure { throw failure }
+        }
+        for index in indices {
+            let targets = zip(old, new).map { $0 == index && $1 != index ? $1 : -1 }
+            try forEach(index) { try sender.send($0) { $0.place.isByVNode ? .vnodes(targets) : nil } }
+        }
+        for (index, worker) in enumerated() {
+            let renewed = worker.changeOwners(to: new)
+            try forEach(index) { tables in
+                for sent in mail where sent.target == index {
+                    try tables.first { $0.name == sent.table }?.receive(sent.rows, list: sent.list)
+                }
+            }
+            worker.settle(renewed)
+        }
+    }
+}

@@ -501,7 +501,7 @@ final class AggregateOperator: Operator {
         if journal != nil { groups.rowCount = { [self] slot, _ in Int(rowCount(slot)) } }
         // The row of a total depends on who owns the empty key.
         if distincts.isEmpty, !spec.groupBy.isEmpty { groups.drop = clear }
-        // The distinct values go with their groups.
+
         if groups.drop == nil, !types.isEmpty { groups.removeKeys = { [self] in $0.forEach(clear) } }
         return [groups] + distincts.flatMap { $0.filter.tables(of: keys) }
     }

@@ -299,6 +299,7 @@ final class DistinctFilter {
             read: { [self] (rows, _) throws(StateError) in try read(rows, groups) })
         journal = journal ?? RowJournal(groups)
         table.copied = journal
+        table.removeKeys = { [self] slots in for slot in slots where values.isLive(slot) { remove(slot) } }
         table.isKeyedByColumns = false
         table.decode = { Self.named($0, values, groups) }
         table.encode = { columns, count in

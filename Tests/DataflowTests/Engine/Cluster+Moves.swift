@@ -1,7 +1,7 @@
 import Dataflow
 
 /// Clusters whose workers write what they keep while an epoch runs, and that start again from there, with another
-/// number of workers.
+/// number of workers. Between epochs, vnodes also move among the running workers.
 ///
 /// What has come out must stay right, and nothing may come out twice.
 extension Cluster {
@@ -64,6 +64,13 @@ extension Cluster {
             move(to: rng.pick([1, 2, 3, 4, 7]), before)
             runEpoch(input, watermarks: watermarks, clock: clock)
         }
+        if rng.chance(50), StateMove(nodes).spread.isSubset(of: moves?.spread ?? []) {
+            moves?.undos = []
+            do {
+                try workers.transfer(
+                    to: workers[0].owners.map { rng.chance(40) ? Int32(rng.below(workers.count)) : $0 })
+            } catch { preconditionFailure("vnodes cannot move: \(error)") }
+        }
         if let clock { moves?.clock = clock }
     }
 
@@ -81,12 +88,12 @@ extension Cluster {
 
     private func move(to count: Int, _ before: [(views: [String: [Delta]], errors: [Delta])]) {
         guard var moves else { return }
-        if count != workers.count {
+        if count != workers.count || workers[0].owners != Self.owners(count) {
             let move = StateMove(nodes)
             precondition(move.bound.isEmpty, "state that cannot move: \(move.bound)")
             moves.spread.formUnion(move.spread)
         }
-        let (former, owners) = (Self.owners(workers.count), Self.owners(count))
+        let (former, owners) = (workers[0].owners, Self.owners(count))
         for undo in moves.undos.joined() { undo.end() }
         // Any of them may have died, and the others may get other numbers.
         var left = zip(workers, moves.undos.last ?? []).filter { _ in rng.chance(70) }[...]
