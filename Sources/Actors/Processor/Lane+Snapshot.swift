@@ -61,11 +61,12 @@ extension Lane {
             savedRows = 0
         }
         queue.begin()
+        let number: Int = queue.number
         let state: StateSnapshot = StateSnapshot(
             tables, worker: index, cold: order.cold,
             largeRows: order.writesChanges == true ? StateSnapshot.largeRows : nil
-        ) { queue.put($0) }
-        snapshot = (state, queue)
+        ) { queue.put($0, number) }
+        snapshot = (state, queue, number)
         guard former != nil else { return }
         undos = undos.suffix(1)
         undos.append(StateUndo(tables, of: worker, mayBeBrief: true))
@@ -113,15 +114,15 @@ extension Lane {
 
     /// Writes on a little; whether there is more to do at once.
     func writeOn(besideWork: Bool) -> Bool {
-        guard let (state, queue) = snapshot else { return false }
+        guard let (state, queue, number) = snapshot else { return false }
         guard !queue.isFull else { return false }
         let end = MonotonicClock.nanoseconds + (besideWork ? Self.writeTimes.busy : Self.writeTimes.quiet)
-        while saveTapped(to: queue) || state.advance(isBusy: besideWork) {
+        while saveTapped({ queue.put($0, number) }) || state.advance(isBusy: besideWork) {
             if MonotonicClock.nanoseconds >= end { return true }
         }
 
         snapshot = nil
-        queue.end(growth: min(1, Double(max(state.keptCount - savedRows, 0)) / Double(max(state.rowCount, 1))))
+        queue.end(number, growth: min(1, Double(max(state.keptCount - savedRows, 0)) / Double(max(state.rowCount, 1))))
         savedRows = max(savedRows, state.keptCount)
         return false
     }

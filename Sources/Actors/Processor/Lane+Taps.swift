@@ -67,10 +67,10 @@ extension Lane {
     private static func table(ofTap standIn: OperatorID) -> String { "taps/\(standIn.rawValue)" }
 
     /// Writes more of what the taps have given. Returns false once the checkpoint has it all.
-    func saveTapped(to queue: SnapshotQueue) -> Bool {
+    func saveTapped(_ put: (StateBlock) -> Void) -> Bool {
         taps.rows.contains { standIn, tapped in
             DecimalScratch.scoped {
-                tapped.saveMore { queue.put(StateBlock(table: Self.table(ofTap: standIn), kind: .added, rows: $0)) }
+                tapped.saveMore { put(StateBlock(table: Self.table(ofTap: standIn), kind: .added, rows: $0)) }
             }
         }
     }

@@ -58,7 +58,7 @@ final class Lane {
     private var waiting: [OutboundMessage] = []
     private var waitingBytes = 0
     /// What is being written of the state at the end of an earlier step.
-    var snapshot: (state: StateSnapshot, queue: SnapshotQueue)?
+    var snapshot: (state: StateSnapshot, queue: SnapshotQueue, number: Int)?
     /// The most rows that a snapshot stood for, from the last whole one on. Rows in the place of dropped ones are no growth.
     var savedRows = 0
 

@@ -49,7 +49,10 @@ final class SnapshotQueue: Sendable {
     var number: Int { state.withLock { $0.number } }
 
     /// Encodes the rows on the worker's thread: they are in its cache, and their memory serves for the next ones.
-    func put(_ block: StateBlock) {
+    ///
+    /// Another lane may still be writing one that has failed. Its `number` tells its rows apart.
+    func put(_ block: StateBlock, _ number: Int) {
+        guard number == self.number else { return }
         if block.cold != nil { return state.withLock { $0.cold.append(block) } }
         let piece = SnapshotFileWriter.Piece(block, packs: true)
         let isWorthIt = state.withLock { state in
@@ -83,7 +86,8 @@ final class SnapshotQueue: Sendable {
     /// At the end: the share of the rows by which the state has grown. The others replace earlier ones.
     var growth: Double { state.withLock { $0.growth } }
 
-    func end(growth: Double) {
+    func end(_ number: Int, growth: Double) {
+        guard number == self.number else { return }
         state.withLock { ($0.isEnded, $0.growth) = (true, growth) }
         bell.ring()
     }

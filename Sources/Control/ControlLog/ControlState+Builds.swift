@@ -1,3 +1,4 @@
+package import Cluster
 internal import Actors
 internal import Dataflow
 
@@ -36,5 +37,21 @@ extension ControlState {
             }
         }
         return nil
+    }
+}
+
+extension ControlState {
+    /// Refuses nodes whose builds would skip existing relations, and moves that a node would skip.
+    func tooOld(_ record: ClusterRecord) -> Verdict? {
+        if case .plan = record, let old: NodeID = member(below: WireVersions.moves) {
+            return .rejected("the build of \(old) cannot move vnodes")
+        }
+        guard case .join(let join) = record, join.description.wire.highest < wire else { return nil }
+        return .rejected("the build of node \(join.name) cannot read all relations; start a newer one there")
+    }
+
+    /// A member that would skip a change of this version. While there is one, the change does not count.
+    package func member(below version: Int) -> NodeID? {
+        cluster.lives.first { $0.description.wire.highest < version }?.node
     }
 }

@@ -1,5 +1,5 @@
 package import Actors
-package import Cluster
+internal import Cluster
 package import Dataflow
 package import Log
 internal import Reading
@@ -114,17 +114,6 @@ package struct ControlState: Sendable {
         return verdict
     }
 
-    /// Refuses nodes whose builds would skip existing relations.
-    private func tooOld(_ record: ClusterRecord) -> Verdict? {
-        guard case .join(let join) = record, join.description.wire.highest < wire else { return nil }
-        return .rejected("the build of node \(join.name) cannot read all relations; start a newer one there")
-    }
-
-    /// A member that would skip a change of this version. While there is one, the change does not count.
-    package func member(below version: Int) -> NodeID? {
-        cluster.lives.first { $0.description.wire.highest < version }?.node
-    }
-
     private mutating func skip(_ kind: String, _ version: Int) -> Verdict {
         isComplete = false
         let reason = "kind \(kind) of version \(version) is not known, or has something in it that is not"
@@ -181,6 +170,7 @@ package struct ControlState: Sendable {
             case .cluster(let record):
                 // Earlier builds remember all names, so they must be shut out by now.
                 if case .join = record, wire >= WireVersions.statePieces { cluster.forgetOldNames() }
+                if case .plan = record { wire = max(wire, WireVersions.moves) }
                 cluster.mix(into: &hash)
                 switch record {
                 case .assign, .place, .moved: cluster.mixAssignment(into: &hash)

@@ -97,21 +97,22 @@ struct VNodeMoves: Sendable {
     /// Asks for an epoch if a step is due, and tells the log how far it is. Returns when to look again.
     ///
     /// - Parameter isFree: whether other work allows a step.
-    mutating func review(isFree: Bool, _ lane: inout MainLane, _ pass: inout Pass) -> Instant? {
+    mutating func review(isFree: Bool, isAmending: Bool, _ lane: inout MainLane, _ pass: inout Pass) -> Instant? {
         guard isUnderway(pass.fold) else {
             lane.checkpoints.held = nil
+            blockedSince = nil
             return nil
         }
         let hasWork = action(lane, pass.fold) != nil
-        lane.checkpoints.held = hasWork ? lane.checkpoints.held ?? [] : nil
-        blockedSince = hasWork && !lane.backfills.isEmpty ? blockedSince ?? pass.now : nil
-        var obstacle: String?
+        lane.checkpoints.held = hasWork && !isAmending ? lane.checkpoints.held ?? [] : nil
+        blockedSince = hasWork && !isAmending && !lane.backfills.isEmpty ? blockedSince ?? pass.now : nil
+        var obstacle: String? = hasWork && isAmending ? "an amendment has not switched yet" : nil
         if let blockedSince, pass.now - blockedSince >= Self.tellInterval {
             let ids = Set(lane.backfills.values.flatMap(\.ids))
             obstacle =
                 ids.isEmpty
                 ? "a REPLAY is running"
-                : "\(pass.fold.catalog.names(of: ids).prefix(3).joined(separator: ", ")) is being built"
+                : "views are being built: \(pass.fold.catalog.names(of: ids).prefix(3).joined(separator: ", "))"
             let isJoin =
                 pass.fold.cluster.lead == driver
                 && Set(move(pass.fold)?.target.nodes ?? []).isSuperset(of: assignment?.nodes ?? [])

@@ -83,6 +83,9 @@ package struct PartialReplays: Sendable {
             && views.allSatisfy { fold.catalog[$0] != nil } && fold.idle.isDisjoint(with: views)
         if isJoining { return backfill.setup.splice }
         var error = CoordinationError(.refused, "the view was dropped or stopped during the replay")
+        if lane.checkpoints.held != nil {
+            error.message = "the replay was stopped, because work has to move between nodes; run it again"
+        }
         if case .failed(let failure)? = backfill.aborted { error = failure }
         changes.finish(backfill.version, error, &lane, &pass)
         return nil

@@ -57,7 +57,11 @@ struct Pipeline: Sendable {
         case .replay(let slice, let version): replays.request(slice, version: version, &changes, &lane, &pass)
         case .wanted: snapshots.request(&lane, &pass)
 
-        case .damaged: snapshots.noteDamage()
+        case .damaged:
+            snapshots.noteDamage()
+            // An erasure asks for this too. Checkpoints may have the erased rows, and so may what backfills have still to write.
+            lane.checkpoints.forgetAll()
+            for id in lane.backfills.keys { lane.backfills[id]?.hasCheckpoints = false }
         default: return false
         }
         return true
@@ -222,7 +226,7 @@ struct Pipeline: Sendable {
     // MARK: Between two epochs
 
     mutating func change(orWait given: EpochDriver.Wait, _ lane: inout MainLane, _ pass: inout Pass) -> Next {
-        let due: Instant? = moves.review(isFree: allowsMoves, &lane, &pass)
+        let due: Instant? = moves.review(isFree: allowsMoves, isAmending: !slices.views.isEmpty, &lane, &pass)
         let wait: EpochDriver.Wait = due.map { $0 <= pass.now } == true ? .none : given.ending(at: due)
         if moves.isSpreading { return changes.dropAny(&lane, &pass) ? .changing : .look(wait) }
         replays.begin(&changes, &lane, &pass)

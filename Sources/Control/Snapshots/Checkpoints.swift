@@ -56,6 +56,8 @@ struct Checkpoints: Sendable {
         }
     }
 
+    mutating func forgetAll() { saved = [] }
+
     /// A backfill has ended. Its checkpoint stays if it will begin again.
     mutating func end(_ backfill: Backfill) {
         lanes[backfill.lane] = nil
@@ -146,7 +148,7 @@ struct Checkpoints: Sendable {
         }
         guard isFree, writing == nil,
             pass.now >= schedule.next || held != nil && pass.now - schedule.began >= Self.shortTime,
-            !backfill.hasFewRecordsLeft(to: lane.head)
+            held != nil || !backfill.hasFewRecordsLeft(to: lane.head)
         else { return false }
         let workers = Int64((lane.owners ?? lane.firstOwners).max() ?? 0) + 1
         guard
@@ -184,7 +186,7 @@ struct Checkpoints: Sendable {
     mutating func written(_ made: Checkpoint?, by backfill: inout Backfill, interval: Int64, now: Instant) {
         let took: Int64 = now - (writing.take()?.began ?? now)
         // Workers may have given up some of its operators.
-        guard let made, backfill.aborted == nil else { return backfill.hasCheckpoints = false }
+        guard let made, backfill.hasCheckpoints, backfill.aborted == nil else { return backfill.hasCheckpoints = false }
         let age: Int64 = now - (lanes[backfill.lane]?.began ?? now)
         lanes[backfill.lane]?.next = now + max(interval / 2, Self.workShare * took, age / Self.workShare)
         saved.removeAll { backfill.ids.contains(where: $0.builds) }

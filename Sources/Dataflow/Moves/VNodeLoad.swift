@@ -63,3 +63,13 @@ package struct VNodeLoad: Hashable, Sendable, Codable {
         stride(from: 0, to: all.count, by: all.count / sizeSamples + 1).map { all[$0] }
     }
 }
+
+extension RowStore {
+    /// Those of the numbers that have a row.
+    fileprivate func withoutFree(_ numbers: [Int32]) -> [Int32] {
+        guard !free.isEmpty else { return numbers }
+        var isFree = [Bool](repeating: false, count: Int(rowEnd))
+        for number in free { isFree[Int(number)] = true }
+        return numbers.filter { !isFree[Int($0)] }
+    }
+}

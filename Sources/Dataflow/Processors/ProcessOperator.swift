@@ -266,10 +266,10 @@ final class ProcessOperator: Operator {
     }
 
     private var hotTables: [StateTable] {
-        var rows: StateTable = StateTable(
+        var rows = StateTable(
             name: "", place: .unmovable, types: types, write: { [self] body in waiting.forEach { body(0, $0) } },
             read: { [self] rows, _ in rows.forEachBatch(keep) })
-        var keys: StateTable = StateTable(
+        var keys = StateTable(
             keys: states.keys, key: spec.partitionBy, types: types + [.bytea, .bigint],
             write: { [self] all, body in
                 var start: Int = 0

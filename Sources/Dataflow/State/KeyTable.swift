@@ -473,19 +473,6 @@ package final class KeyTable {
         for slot in slots where length(of: slot) > 0 { memory_touch(bytes(of: slot), length(of: slot)) }
     }
 
-    /// Like `filter`, but with one allocation.
-    @inline(__always)
-    static func select(_ slots: some Collection<Int32>, _ isKept: (Int32) -> Bool) -> [Int32] {
-        [Int32](unsafeUninitializedCapacity: slots.count) { kept, total in
-            var count = 0
-            for slot in slots {
-                kept[count] = slot
-                count &+= isKept(slot) ? 1 : 0
-            }
-            total = count
-        }
-    }
-
     @inline(__always)
     private func isUnwritten(_ slot: Int32) -> Bool {
         let entry = entries[Int(slot)]

@@ -12,7 +12,7 @@ package final class RowStore {
     package private(set) var rowEnd: Int32 = 0
     private var capacity = 0
     private var columns: [Storage]
-    private var free: [Int32] = []
+    private(set) var free: [Int32] = []
     /// What a removal must look at: the columns with a heap, and whether any column ever had a wide number.
     private let heapColumns: [Int]
     private var hasWides = false
@@ -688,14 +688,4 @@ package final class RowStore {
 
     @inline(__always)
     private func order<Value: Comparable>(_ x: Value, _ y: Value) -> Int { x < y ? -1 : x > y ? 1 : 0 }
-}
-
-extension RowStore {
-    /// Those of the numbers that have a row.
-    func withoutFree(_ numbers: [Int32]) -> [Int32] {
-        guard !free.isEmpty else { return numbers }
-        var isFree = [Bool](repeating: false, count: Int(rowEnd))
-        for number in free { isFree[Int(number)] = true }
-        return numbers.filter { !isFree[Int($0)] }
-    }
 }

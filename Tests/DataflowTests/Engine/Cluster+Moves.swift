@@ -93,7 +93,8 @@ extension Cluster {
             precondition(move.bound.isEmpty, "state that cannot move: \(move.bound)")
             moves.spread.formUnion(move.spread)
         }
-        let (former, owners) = (workers[0].owners, Self.owners(count))
+        let former = workers[0].owners
+        let owners = Self.owners(count)
         for undo in moves.undos.joined() { undo.end() }
         // Any of them may have died, and the others may get other numbers.
         var left = zip(workers, moves.undos.last ?? []).filter { _ in rng.chance(70) }[...]

@@ -41,7 +41,7 @@ def repeating(work):
         try:
             while not ends.wait(0.01):
                 work()
-        except Exception as error:
+        except (AssertionError, OSError, Refused, ValueError) as error:
             failures.append(error)
 
     thread = threading.Thread(target=run)
@@ -179,6 +179,17 @@ def test_a_backfill_goes_on_after_a_join_and_a_kill(cluster, folder, key, memory
     assert a.sql("SELECT sum(n) AS n FROM sums") == [{"n": rows + (0 if key else 50)}]
     a.command("snapshot", "verify", order(a, "snapshots/create")["epoch"])
     until("the end of the checkpoints", lambda: not list(folder.rglob("*-*-b[0-9]*.state")))
+
+
+def test_an_erasure_deletes_checkpoints(cluster, folder):
+    [a] = cluster.start(1, "--snapshot-interval", "1")
+    a.sql("CREATE TABLE people (id int PRIMARY KEY); CREATE TABLE notes (note text) WITH (partitions = 1); INSERT INTO people VALUES (1)")
+    a.sql("SELECT 1", after=a.append("notes", [{"note": f"n{id}"} for id in range(300_000)])["token"])
+    with contextlib.suppress(OSError):
+        a.request("POST", "/sql", "CREATE MATERIALIZED VIEW slow AS SELECT count(md5(repeat(note, 5000))) FROM notes", timeout=0.5)
+    files = until("a checkpoint", lambda: list(folder.rglob("*-*-b[0-9]*.state")))
+    a.sql("ERASE FROM people WHERE id = 1 CONFIRM")
+    assert not any(file.exists() for file in files)
 
 
 def test_a_small_node_gets_what_it_can_hold(cluster):
