@@ -17,11 +17,11 @@ import time
 
 from cluster import until
 from live import Live
-from node import Refused, binary
+from node import Refused, binary, free_port
 
 NEXT = ("--next-wire-version",)
 # No earlier release can read it.
-NEWEST_COLUMN = ", address inet"
+NEWEST = "CREATE SINK newest FROM {table} WITH (connector = 'kafka', brokers = '127.0.0.1:{port}', topic = 'none', key_columns = 'id')"
 
 
 def restart(live, member, arguments, label):
@@ -86,11 +86,14 @@ def mixed(arguments):
         print("mixed: nodes of both wire versions ran together in both orders, every acknowledged event once")
 
 
-def create(live, member, name, columns):
+def create(live, member, name, is_newest):
     """Creates a table and a view of it on a node. The reason if that is refused."""
     try:
-        member.sql(f"CREATE TABLE {name} (id bigint NOT NULL{columns}) WITH (connector = 'http', partitions = 1);\n"
+        member.sql(f"CREATE TABLE {name} (id bigint NOT NULL) WITH (connector = 'http', partitions = 1);\n"
                    f"CREATE MATERIALIZED VIEW {name}_seen AS SELECT count(*) AS n FROM {name};")
+        if is_newest:
+            member.sql(NEWEST.format(table=name, port=free_port()))
+            member.sql("DROP SINK newest")
     except Refused as refusal:
         return refusal.body.decode(errors="replace")
     token = member.append(name, [{"id": 1}, {"id": 2}])["token"]
@@ -115,11 +118,11 @@ def upgrade(arguments):
             for number, member in enumerate(list(earlier)):
                 restart(live, member, ("--archive", os.path.join(live.folder, "archive")), f"the coordinator {'first' if is_first else 'last'}: ")
                 earlier.remove(member)
-                for asked, columns in [(member, NEWEST_COLUMN), *((each, "") for each in [member, *earlier[-1:]])]:
-                    refusal = create(live, asked, f"t{number}_{asked.name}_{len(columns)}", columns)
+                for asked, is_newest in [(member, True), *((each, False) for each in [member, *earlier[-1:]])]:
+                    refusal = create(live, asked, f"t{number}_{asked.name}_{int(is_newest)}", is_newest)
                     if refusal and not any(other.name in refusal for other in earlier):
                         live.fail(f"CREATE on {asked.name} was refused without naming an earlier node: {refusal}")
-                    if not refusal and columns and earlier:
+                    if not refusal and is_newest and earlier:
                         live.fail(f"CREATE on {asked.name} was accepted, although {earlier[0].name} cannot read it")
             comeback(live, live.members[0], old, new)
             live.finish("all")
