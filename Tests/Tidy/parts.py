@@ -43,7 +43,8 @@ ORDER = [
     "TopicArchiver",  # keeps the archive of one topic, and trims the log behind it
     "Archiver",  # runs these in turn, on the driver
     "Retention",  # deletes old records
-    "LoadMeter", "MovePreparation",  # prepares a join or a drain
+    "LoadMeter",  # measures what the placement of vnodes depends on
+    "MovePreparation",  # makes a snapshot before a change of nodes that cannot be a move
     "SeatLoop",  # appends the seat's decisions and reads them back
     "LeftTopics",  # deletes the topics of dropped sinks and virtual topics, and writers that are gone
     "Generations",  # begins and ends generations, and carries out the driver's effects
