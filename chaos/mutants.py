@@ -31,7 +31,7 @@ package enum Planted {
 
 # In `new`, OLD stands for the replaced text, and ON for whether the mutant is switched on.
 Mutant = namedtuple("Mutant", "nodes nemesis file old new")
-SHARD, APPLY = "Actors/View/ViewShard.swift", "shard.assumeIsolated { $0.apply(delta) }"
+SHARD, APPLY = "Actors/View/ViewShard.swift", "shard.onOwnThread(with: delta) { $0.apply($1) }"
 APPENDS = "Coordination/Serving/Appends.swift"
 MUTANTS = {
     "drop-delta": Mutant(
