@@ -6,6 +6,7 @@ The faults of --nemesis:
 - `pause-broker`: SIGSTOP for a Kafka broker.
 - `rolling-restart`: SIGTERM and a new start, node by node.
 - `join`, `drain`: a node joins or is drained while a snapshot is being written.
+- `kill-in-move`: a node dies while its vnodes move, and sometimes a node that takes them dies first.
 - `partition`, `partial-partition`, `one-way-partition`: cuts a node off from all others, from one, or in one
   direction.
 - `delay`, `loss`: a node's packets take 100 to 300 ms, or 5 % or 30 % of them are lost.

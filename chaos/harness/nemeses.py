@@ -186,6 +186,26 @@ def join(fault):
 
 
 @nemesis("cluster")
+def kill_in_move(fault):
+    """The victim is drained. Meanwhile it dies, and in half of the cases one of the takers dies first."""
+    other = fault.others[0]
+    with contextlib.suppress(OSError, Refused):
+        other.admin(f"nodes/{fault.victim.name}/drain", "POST")
+    is_moving = False
+    for _ in range(300):
+        with contextlib.suppress(OSError, Refused):
+            if is_moving := bool(other.admin("moves")["moves"]):
+                break
+        time.sleep(0.01)
+    time.sleep(fault.random.random() * 0.5)
+    if len(fault.others) > 1 and fault.random.random() < 0.5:
+        fault.system.stop([fault.random.choice(fault.others)])
+        time.sleep(fault.random.random() * 2)
+    fault.system.stop([fault.victim])
+    return is_moving
+
+
+@nemesis("cluster")
 def drain(fault):
     def order(action, owns):
         if (fault.victim.name in fault.owners(fault.others[0])) == owns:

@@ -226,6 +226,7 @@ struct Pipeline: Sendable {
     // MARK: Between two epochs
 
     mutating func change(orWait given: EpochDriver.Wait, _ lane: inout MainLane, _ pass: inout Pass) -> Next {
+        snapshots.review(&lane, &pass)
         let due: Instant? = moves.review(isFree: allowsMoves, isAmending: !slices.views.isEmpty, &lane, &pass)
         let wait: EpochDriver.Wait = due.map { $0 <= pass.now } == true ? .none : given.ending(at: due)
         if moves.isSpreading { return changes.dropAny(&lane, &pass) ? .changing : .look(wait) }

@@ -28,6 +28,9 @@ package struct SnapshotClock: Sendable {
     private var next = Instant(microseconds: 0)
     /// When one may begin because of a change.
     private var soon = Instant(microseconds: 0)
+    private var began = Instant(microseconds: 0)
+    /// Until then none begins, so that a move gets at least half of the time.
+    private var restsUntil: Instant?
     private var failures: Int64 = 0
     /// How many relations had come when the last one began.
     private var activations: Int = 0
@@ -68,6 +71,13 @@ package struct SnapshotClock: Sendable {
         lane.force(&pass)
     }
 
+    /// Between two epochs. Asks for an epoch if a snapshot has waited for a move long enough.
+    mutating func review(_ lane: inout MainLane, _ pass: inout Pass) {
+        guard let end: Instant = restsUntil, pass.now >= end || pass.fold.cluster.move == nil else { return }
+        restsUntil = nil
+        if isWanted { lane.force(&pass) }
+    }
+
     /// State has changed that no replay would bring back.
     mutating func noteChange() { isDue = true }
 
@@ -83,9 +93,11 @@ package struct SnapshotClock: Sendable {
         if (lane.activations.count - activations) * Self.relationsPerChange >= max(lane.activeSince.count, 1) {
             isDue = true
         }
+        if let restsUntil, now < restsUntil { return nil }
         guard let interval, self.epoch == nil, isWanted || now >= next || isDue && now >= soon && failures == 0
         else { return nil }
         self.epoch = epoch
+        began = now
         (isDue, isWanted) = (false, false)
         activations = lane.activations.count
         let pause: Int64 = Int64(max(0, lane.activeSince.count - Self.manyRelations)) * Self.pausePerRelation
@@ -138,6 +150,7 @@ package struct SnapshotClock: Sendable {
         // Vnodes move only between two snapshots.
         if pass.fold.cluster.move != nil {
             next = max(next, pass.now + (interval ?? 0))
+            restsUntil = pass.now + (pass.now - began)
             pass.effects.append(.hurry)
         }
         // Somebody has asked for a later one meanwhile.

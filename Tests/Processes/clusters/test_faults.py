@@ -54,6 +54,12 @@ def test_releases_in_a_cluster():
     chaos("--hold=1", "--rate=15", "--parts=releases,retention", "--nemesis=kill,kill-coordinator,pause", "--faults=4")
 
 
+@pytest.mark.seconds(40)
+def test_slow_snapshots_leave_time_for_moves():
+    """The whole workload asks for one snapshot after the other."""
+    chaos("--seed=7", "--hold=3", "--rate=15", "--nemesis=join,drain,kill-in-move")
+
+
 @pytest.mark.seconds(80)
 def test_cluster_with_state_on_disk(monkeypatch):
     monkeypatch.setenv("DATAPRISM_STATE_MEMORY", "1kB")
