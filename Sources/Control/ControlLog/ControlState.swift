@@ -18,6 +18,10 @@ package struct ControlState: Sendable {
     package private(set) var hash: UInt64 = 0
     /// Nodes, leadership and placement.
     @Indirect package private(set) var cluster = ClusterState()
+    /// Set on a node without a cluster. Its log may come from a backup of a cluster.
+    package var isAlone: Bool = false
+    /// The move that is under way. A node that is alone has no part in one.
+    package var move: Move? { isAlone ? nil : cluster.move }
     /// The offset of the next record to fold.
     package private(set) var nextOffset: Int64 = 0
     @Indirect package private(set) var catalog = CatalogState()

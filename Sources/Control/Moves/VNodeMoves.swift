@@ -60,7 +60,7 @@ struct VNodeMoves: Sendable {
     func isUnderway(_ fold: ControlState) -> Bool { isSpreading || move(fold) != nil }
 
     private func move(_ fold: ControlState) -> Move? {
-        fold.cluster.generation == assignment?.generation ? fold.cluster.move : nil
+        fold.cluster.generation == assignment?.generation ? fold.move : nil
     }
 
     /// nil if nothing is left to do.

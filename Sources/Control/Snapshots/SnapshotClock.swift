@@ -73,7 +73,7 @@ package struct SnapshotClock: Sendable {
 
     /// Between two epochs. Asks for an epoch if a snapshot has waited for a move long enough.
     mutating func review(_ lane: inout MainLane, _ pass: inout Pass) {
-        guard let end: Instant = restsUntil, pass.now >= end || pass.fold.cluster.move == nil else { return }
+        guard let end: Instant = restsUntil, pass.now >= end || pass.fold.move == nil else { return }
         restsUntil = nil
         if isWanted { lane.force(&pass) }
     }
@@ -148,7 +148,7 @@ package struct SnapshotClock: Sendable {
     mutating func saved(bytes written: Int?, grown: Int, _ lane: inout MainLane, _ pass: inout Pass) {
         epoch = nil
         // Vnodes move only between two snapshots.
-        if pass.fold.cluster.move != nil {
+        if pass.fold.move != nil {
             next = max(next, pass.now + (interval ?? 0))
             restsUntil = pass.now + (pass.now - began)
             pass.effects.append(.hurry)

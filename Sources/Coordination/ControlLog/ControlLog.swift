@@ -25,7 +25,9 @@ internal import Logging
     }
 
     nonisolated init(_ context: NodeContext) {
-        state = ControlState(context.connectors)
+        var first = ControlState(context.connectors)
+        first.isAlone = context.cluster == nil
+        state = first
         self.context = context
     }
 

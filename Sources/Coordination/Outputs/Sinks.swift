@@ -397,7 +397,7 @@ private struct CommittedChanges: SinkFeed {
         // A first batch has all changes, also those from before a move in an earlier generation.
         let isOld: Bool =
             epoch < since && control.state.cluster.generation > 1 && since == generation.progress.inherited?.epoch
-        return isOld || control.state.cluster.move != nil || generation.progress.movedAt.map { $0 > epoch } == true
+        return isOld || control.state.move != nil || generation.progress.movedAt.map { $0 > epoch } == true
     }
 
     func wait(after epoch: Epoch) async {

@@ -29,8 +29,8 @@ extension Reports {
             id: cluster.id, node: seat.own?.name.text, coordinator: cluster.currentLead?.node.name.text,
             term: cluster.term, generation: cluster.generation, controlVersion: state.version,
             controlHash: String(repeating: "0", count: 16 - digits.count) + digits, epoch: served.serving?.epoch ?? 0,
-            isReady: served.isReady && isCurrent && cluster.move == nil, members: members,
-            tasks: Dictionary(tasks) { $1 }, moves: cluster.move == nil ? nil : cluster.moveLines)
+            isReady: served.isReady && isCurrent && state.move == nil, members: members,
+            tasks: Dictionary(tasks) { $1 }, moves: state.move == nil ? nil : cluster.moveLines)
     }
 
     /// nil for a node that never joins a cluster.

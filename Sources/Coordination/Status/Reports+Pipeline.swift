@@ -86,7 +86,8 @@ extension Reports {
 
     /// The nodes change, and keep their state. That takes a moment, and is no recovery.
     private var isHandingOver: Bool {
-        state.cluster.successor != nil || state.cluster.move != nil && state.cluster.assignment?.isHandedOver == true
+        state.move != nil && state.cluster.assignment?.isHandedOver == true
+            || !state.isAlone && state.cluster.successor != nil
     }
 
     /// How the last start or change of nodes went, step by step.

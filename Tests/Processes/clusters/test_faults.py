@@ -56,7 +56,7 @@ def test_releases_in_a_cluster():
 
 @pytest.mark.seconds(40)
 def test_slow_snapshots_leave_time_for_moves():
-    """The whole workload asks for one snapshot after the other."""
+    """The whole workload asks for one snapshot after the other. It also restores backups of a move on one node."""
     chaos("--seed=7", "--hold=3", "--rate=15", "--nemesis=join,drain,kill-in-move")
 
 
