@@ -10,7 +10,7 @@ package final class EpochPace: Sendable {
     package init(delayMax: Duration = .zero) { self.delayMax = delayMax }
 
     /// The time between two batches of a source in Kafka.
-    package var batchInterval: Duration { delayMax * 2 / 3 }
+    package var batchInterval: Duration { delayMax / 2 }
 
     /// For sources in Kafka: lets records gather after a batch that began at this time. Each batch costs the brokers a transaction or two, which
     /// no epoch measures.
