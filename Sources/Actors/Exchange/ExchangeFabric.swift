@@ -104,7 +104,7 @@ package final class ExchangeFabric: Sendable {
         // The rows are on their way before the tally hears of them, so no barrier can overtake them.
         update { tally, effects in
             for (member, messages) in far {
-                for entry in messages {
+                for entry in messages where entry.barrier != OutboundMessage.noBarrier {
                     tally.sentRows(BarrierTally.Edge(lane: lane, step: step, number: entry.barrier), to: member)
                 }
             }

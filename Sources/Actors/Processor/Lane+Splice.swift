@@ -75,6 +75,9 @@ extension Lane {
         nonisolated(unsafe) let sieve: SliceSieve = sieve
         let before: [Delta] = former.assumeIsolated { $0.newestRows { sieve.rows(of: $0).negated() } }
         let rows: [Delta] = Consolidation.consolidate(before + built.assumeIsolated { $0.newestRows() }, types: types)
+        let totals = BlackholeOutlet()
+        rows.forEach(totals.consume)
+        report.checksum? &+= totals.checksum
         for delta in rows {
             for weight in (0..<delta.count).lazy.map(delta.weight) {
                 if weight < 0 { report.rowsRemoved -= weight } else { report.rowsAdded += weight }

@@ -12,8 +12,11 @@ final class Lane {
     let worker: Worker
     let index: Int
     private let fabric: ExchangeFabric
+    let service: ReadService
 
     var feeds: [TopicPartition: any SourceFeed] = [:]
+    /// The tables on each topic of the log, also if this worker owns none of its partitions.
+    var storedTables: [String: [SourceTable]] = [:]
     var shards = ShardSet()
     private let shardClock: ShardClock = ShardClock()
     var sinks: [RelationID: BlackholeOutlet] = [:]
@@ -79,12 +82,17 @@ final class Lane {
         /// Feeds that have not reached their bound. The next one to ask is the first.
         var unfinished: [any SourceFeed] = []
         var bounds: [SourceBound] = []
+        var shared: [OperatorID: SharedRead] = [:]
         var next = 0
         var hasFinishedSources = false
         var bytesBefore: [TopicPartition: Int] = [:]
         var failures: [TopicPartition: SourceFailure] = [:]
 
         init(_ plan: StepPlan) { self.plan = plan }
+
+        func sharedRead(of partition: TopicPartition) -> SharedRead? {
+            shared.values.first { $0.feed.partition == partition }
+        }
     }
 
     /// Whether a lane has more to do.
@@ -97,10 +105,11 @@ final class Lane {
         case failed(StepFailure)
     }
 
-    init(id: LaneID, index: Int, fabric: ExchangeFabric, owners: [Int32], sign: WorkSign) {
+    init(id: LaneID, index: Int, fabric: ExchangeFabric, service: ReadService, owners: [Int32], sign: WorkSign) {
         self.id = id
         self.index = index
         self.fabric = fabric
+        self.service = service
         worker = Worker(
             index: index, workerCount: fabric.workerCount, owners: owners)
         watched = WatchedLane(sign, worker.readers, fabric.placement)
@@ -173,9 +182,8 @@ final class Lane {
             planned = plan.watermarks
         }
         spill(before: plan)
-        worker.beginEpoch(
-            watermarks: planned, clock: plan.clock, changed: changed,
-            hasStages: plan.hasStages == true || fabric.placement.members.count == 1)
+        let hasStages: Bool = plan.hasStages == true || fabric.placement.members.count == 1
+        worker.beginEpoch(watermarks: planned, clock: plan.clock, changed: changed, hasStages: hasStages)
         for seed in plan.seeds { apply(seed) }
         correct()
         let current = Running(plan)
@@ -184,6 +192,14 @@ final class Lane {
             current.unfinished.append(feed)
             current.bounds.append(bound)
             current.bytesBefore[partition] = feed.bytesRead
+        }
+        if hasStages, workerCount > 1, plan.isSmall != true {
+            current.shared = beginSharedReads(plan, from: reached, mailbox: fabric.mailbox(of: index))
+        }
+        for read in current.shared.values where !owns(read.feed.partition.partition) {
+            guard let bound: SourceBound = plan.bounds[read.feed.partition] else { continue }
+            current.unfinished.append(read.feed)
+            current.bounds.append(bound)
         }
         running = current
         looksForSlowAt = plan.viewTime.map { MonotonicClock.nanoseconds + $0 * 10 * limits.cpu() } ?? .max
@@ -224,7 +240,13 @@ final class Lane {
             return
         }
         precondition(step == self.step, "a message of step \(step) reached lane \(id.rawValue) at step \(self.step)")
-        if LaneMove.owns(message) { receiveMoved(message) } else { worker.receive(message) }
+        if LaneMove.owns(message) {
+            receiveMoved(message)
+        } else if case .rows(let edge, let row) = message, let read: SharedRead = running?.shared[edge] {
+            read.receive(row)
+        } else {
+            worker.receive(message)
+        }
         fabric.processed(bytes, from: sender, to: index)
     }
 
@@ -245,6 +267,11 @@ final class Lane {
         for (partition, feed) in feeds where !feed.remove(tables) {
             feeds[partition] = nil
             reached[partition] = 0
+        }
+        for (topic, all) in storedTables {
+            let left: [SourceTable] = all.filter { !tables.contains($0.schema.id) }
+            storedTables[topic] = left.isEmpty ? nil : left
+            if left.isEmpty { reached.remove([topic]) }
         }
     }
 
@@ -390,7 +417,7 @@ final class Lane {
 
     func receive(_ result: FetchResult, of partition: TopicPartition) {
         // A feed that was removed meanwhile does not need the result.
-        feeds[partition]?.receive(result)
+        (feeds[partition] ?? running?.sharedRead(of: partition)?.feed)?.receive(result)
     }
 
     /// Does one slice of the running step: at most one batch of one feed.
@@ -450,7 +477,10 @@ final class Lane {
             let feed = current.unfinished[current.next]
             pushing = feed
             defer { pushing = nil }
-            switch feed.advance(to: current.bounds[current.next], into: worker) {
+            let bound: SourceBound = current.bounds[current.next]
+            switch current.sharedRead(of: feed.partition)?.advance(to: bound, into: worker)
+                ?? feed.advance(to: bound, into: worker)
+            {
             case .advanced:
                 hasAdvanced = true
                 current.next += 1
@@ -473,10 +503,10 @@ final class Lane {
     /// The least bytes of rows for a message to another worker. A message costs as much as some hundred rows.
     private static let sentBytesMin = 64 << 10
 
-    /// Adds a message of a move to those for the next flush.
-    func post(_ message: ExchangeMessage, to target: Int) {
+    /// Adds a message of the lane's own to those for the next flush.
+    func post(_ message: ExchangeMessage, to target: Int, before barrier: Int = LaneMove.barrier) {
         if case .rows(_, let rows) = message { waitingBytes += rows.byteCount }
-        waiting.append(OutboundMessage(target: target, message: message, barrier: LaneMove.barrier))
+        waiting.append(OutboundMessage(target: target, message: message, barrier: barrier))
     }
 
     /// Sends the worker's rows for others, one batch of messages per receiver. Unless `isWhole`, a few rows wait for

@@ -334,7 +334,8 @@ package actor Processor {
         if isClosed { return }
         precondition(!lanes.contains { $0.id == id }, "lane \(id.rawValue) is open")
         let lane = Lane(
-            id: id, index: index, fabric: fabric, owners: lanes.first?.owners ?? fabric.placement.owners, sign: sign)
+            id: id, index: index, fabric: fabric, service: service,
+            owners: lanes.first?.owners ?? fabric.placement.owners, sign: sign)
         if id == .main { lane.former = former }
         lane.cold.disk = memory?.disk
         lane.worker.pause = { [unowned self, turn] in
@@ -422,6 +423,11 @@ package actor Processor {
             // New feeds may have records to read that earlier epochs have covered.
             lane.worker.wake(source.tables.map(\.node))
             let dead = source.tables.map { $0.keepsDeadLetters ? outlets.deadLetters(of: $0.schema.id) : nil }
+            if source.topic.origin.isStored {
+                lane.storedTables[source.name, default: []] += zip(source.tables, dead).map {
+                    SourceTable(schema: $0.schema, node: $0.node, start: 0, dead: $1)
+                }
+            }
             for partition in 0..<source.partitionCount where lane.owns(partition) {
                 let tables = zip(source.tables, dead).map { table, dead in
                     SourceTable(
@@ -532,6 +538,7 @@ package actor Processor {
         main.add(other.shards)
         main.sinks.merge(other.sinks) { $1 }
         main.routeErrors()
+        main.storedTables.merge(other.storedTables) { own, new in own + new.filter { tables.contains($0.schema.id) } }
         for (partition, feed) in other.feeds {
             if let existing = main.feeds[partition] {
                 existing.adopt(tables, from: feed)

@@ -13,112 +13,6 @@ final class StoredFeed: SourceFeed {
     /// pending.
     private static let heldBytesMax = 4 << 20
 
-    /// Between two batches whose NULLs are counted lies so many times what the last one took.
-    private static let sampleShare: Int64 = 400
-
-    private final class Input {
-        let table: SourceTable
-        /// The feed skips records below this offset.
-        var start: Int64
-        let decoder: SourceDecoder
-        var counters: SourceCounters
-        /// nil unless records can be late.
-        var map: TimeMap?
-        /// The records that it has still to pass over, in order, and what came of them.
-        var gaps: ArraySlice<TimeMap.Gap> = []
-        /// How many it has decoded.
-        var decoded: Int64 = 0
-        /// It has taken the counters and the dead letters of the records below this offset from its former version.
-        var inheritedBelow: Int64 = 0
-        /// When a batch is decoded with all columns again, to count their NULLs. In nanoseconds.
-        private var samplesAt: Int64 = 0
-        lazy var form: UInt64 = table.schema.form
-        /// Rows from the archive's columns have caused errors, whose messages need all columns. This decoder reads their
-        /// records once more, up to ``start``.
-        var reporter: SourceDecoder?
-
-        init(_ table: SourceTable, partition: Int) {
-            self.table = table
-            start = table.start
-            counters = table.known?.counters ?? SourceCounters()
-            decoder = SourceDecoder(
-                schema: table.schema, partition: partition, origins: table.known?.times ?? Origins(), isAmended: true)
-            if table.schema.lateTime != nil { map = table.known?.map ?? TimeMap(knowsStart: table.known == nil) }
-        }
-
-        func decode(_ records: RawRecords, parsed: ParsedPush?, into worker: Worker) {
-            let began: Int64 = MonotonicClock.nanoseconds
-            let isSample: Bool = began >= samplesAt
-            decoder.needs = isSample ? nil : worker.needs(of: table.node)
-            decoder.addsWatermarks = !decoder.schema.primaryKey.isEmpty && worker.readsRecords(of: table.node)
-            map?.begin(at: records.firstOffset, decoder.origins)
-            let batch: SourceBatch = decoder.decode(
-                records, values: parsed.flatMap { $0.form == form ? $0.values : nil })
-            let took: Int64 = MonotonicClock.nanoseconds - began
-            // A thread that was held up must not stop the samples for long.
-            if isSample { samplesAt = began + min(took * StoredFeed.sampleShare, 2_000_000_000) }
-            worker.noteDecoding(
-                of: table.node, nanoseconds: took, whole: isSample ? batch.rows : nil, width: table.schema.columns.count
-            )
-            map?.note(decoder.times, of: records.firstOffset..<records.firstOffset + Int64(records.count))
-            decoded += Int64(records.count)
-            push(batch, from: records.firstOffset, into: worker) { decoder.wholeRows(records) }
-        }
-
-        /// Moves ``start`` behind the records that it could take.
-        func decode(_ offsets: Range<Int64>, of records: ParsedRecords, into worker: Worker) {
-            let (began, before): (Int64, Origins) = (MonotonicClock.nanoseconds, decoder.origins)
-            map?.begin(at: offsets.lowerBound, before)
-            let made: ParsedRecords.Decoded = records.decode(offsets, with: decoder)
-            worker.noteDecoding(
-                of: table.node, nanoseconds: MonotonicClock.nanoseconds - began, whole: nil,
-                width: table.schema.columns.count)
-            map?.note(made.times, of: offsets)
-            (start, decoded) = (made.end, decoded + made.end - offsets.lowerBound)
-            for batch in made.batches {
-                push(batch, from: offsets.lowerBound, into: worker) {
-                    reporter =
-                        reporter
-                        ?? SourceDecoder(
-                            schema: table.schema, partition: decoder.partition, origins: before, isAmended: true)
-                    return batch.rows.slice(0..<0)
-                }
-            }
-        }
-
-        /// What it needs of the next records. nil if columns will not do.
-        func columns(for worker: Worker) -> WantedColumns? {
-            decoder.addsWatermarks = !decoder.schema.primaryKey.isEmpty && worker.readsRecords(of: table.node)
-            decoder.needs = worker.needs(of: table.node)
-            return decoder.addsWatermarks ? nil : WantedColumns(table.schema, form: form, needs: decoder.needs)
-        }
-
-        private func push(_ batch: SourceBatch, from offset: Int64, into worker: Worker, whole: () -> Delta) {
-            let isNew: Bool = offset >= inheritedBelow
-            if isNew {
-                counters.read += Int64(batch.read)
-                counters.applied += Int64(batch.applied)
-                counters.late += Int64(batch.late)
-                counters.skewed += Int64(batch.skewed)
-                counters.malformed += Int64(batch.malformed)
-                counters.skipped += Int64(batch.skipped)
-            }
-            if decoder.addsWatermarks {
-                for part in batch.parts ?? [batch.rows] { worker.push(records: part, source: table.node) }
-            } else if let parts = batch.parts {
-                for part in parts { worker.push(part, source: table.node) }
-            } else if decoder.needs == nil {
-                worker.push(batch.rows, source: table.node)
-            } else {
-                worker.push(batch.rows, source: table.node, whole: whole)
-            }
-            guard batch.dead.count > 0, isNew else { return }
-            let open: Delta = decoder.amendments?.counting(batch.dead, at: 1) ?? batch.dead
-            table.dead?.assumeIsolated { $0.apply(open) }
-            worker.push(deadLetters: batch.dead, source: table.node)
-        }
-    }
-
     private var lane: LaneID
     let partition: TopicPartition
     private let mailbox: Mailbox
@@ -127,10 +21,10 @@ final class StoredFeed: SourceFeed {
     private let outside: (any OutsideTopic)?
     /// See ``RecentBatches/take(_:from:bytesMax:addedFrom:)``.
     private let firstRecent: Int
-    private var inputs: [Input]
+    private(set) var inputs: [TableInput]
 
     private(set) var position: Int64
-    private(set) var bytesRead = 0
+    var bytesRead = 0
     /// Batches that are not finished, oldest first. In the first one, records below `position` are done.
     private var held: [RecordBatch] = []
     private var heldBytes = 0
@@ -145,15 +39,17 @@ final class StoredFeed: SourceFeed {
     /// Whether the pending request was made before it went back.
     private var isFetchStale: Bool = false
     private var hasGaps: Bool = false
-    private var isFetching = false
+    private(set) var isFetching = false
     private(set) var failure: String?
     private var failsAlone = false
     /// The records that are being decoded and pushed.
-    private(set) var decoding: Range<Int64> = 0..<0
+    var decoding: Range<Int64> = 0..<0
     /// These records are pushed one by one, so that another ``Trap`` names the one that causes it.
     var suspects: [Range<Int64>] = []
     /// The first record of the running step.
     var firstRead: ReadRecord?
+    /// While this is set, it gets the records in place of the tables.
+    var divert: ((BatchPart) -> Void)?
 
     init(
         lane: LaneID, partition: TopicPartition, start: Int64, tables: [SourceTable], mailbox: Mailbox,
@@ -167,7 +63,7 @@ final class StoredFeed: SourceFeed {
         firstRecent = service.recent?.addedCount ?? 0
         position = start
         fetchOffset = start
-        inputs = tables.map { Input($0, partition: partition.partition) }
+        inputs = tables.map { TableInput($0, partition: partition.partition) }
     }
 
     func advance(to bound: SourceBound, into worker: Worker) -> FeedProgress {
@@ -197,7 +93,9 @@ final class StoredFeed: SourceFeed {
         }
         if firstRead == nil { firstRead = ReadRecord(offset: position, appendTime: batch.appendTime) }
         decoding = position..<position + Int64(count)
-        let bytes = decode(batch, first: first, count: count, into: worker)
+        let part = BatchPart(batch: batch, records: first..<first + count, firstByte: headBytes)
+        if let divert { divert(part) } else { decode(part, into: worker) }
+        let bytes: Int = part.byteCount
         position += Int64(count)
         headBytes += bytes
         bytesRead += bytes
@@ -242,47 +140,27 @@ final class StoredFeed: SourceFeed {
 
     /// What all tables need, if the next records may come from the archive as columns.
     private func columns(for worker: Worker) -> WantedColumns? {
-        guard fetchOffset >= rawBelow, suspects.isEmpty, service.mayBeArchived(partition, fetchOffset) else {
+        guard fetchOffset >= rawBelow, suspects.isEmpty, divert == nil, service.mayBeArchived(partition, fetchOffset)
+        else {
             return nil
         }
         let all: [WantedColumns?] = inputs.map { $0.columns(for: worker) }
         return all.dropFirst().reduce(all.first ?? nil) { both, own in own.flatMap { both?.union($0) } }
     }
 
-    /// Decodes a batch's records for every table. Their packed bytes begin at `headBytes`. Returns how many bytes they
-    /// take.
-    private func decode(
-        _ batch: RecordBatch, first: Int, count: Int, into worker: Worker
-    ) -> Int {
-        let push: ParsedPush? = count == batch.records.count ? batch.parsed as? ParsedPush : nil
-        var length = 0
-        batch.records.lengths.withUnsafeBytes { lengths in
-            let lengths = UnsafeRawBufferPointer(rebasing: lengths[(first * 8)...])
-            for index in 0..<2 * count {
-                length += Int(max(0, lengths.load(fromByteOffset: index * 4, as: Int32.self)))
-            }
-            batch.records.bytes.withUnsafeBytes { bytes in
-                batch.records.places.withUnsafeBufferPointer { places in
-                    guard let base = bytes.baseAddress, let lengthBase = lengths.baseAddress else { return }
-                    let records = RawRecords(
-                        bytes: base + headBytes, lengths: lengthBase,
-                        places: places.isEmpty ? nil : places.baseAddress.map { $0 + first }, count: count,
-                        firstOffset: batch.firstOffset + Int64(first), appendTime: batch.appendTime)
-                    for input in inputs where input.start <= position {
-                        input.decode(records, parsed: push, into: worker)
-                    }
-                    for input in inputs {
-                        if let rows: Delta = input.reporter?.decode(records).rows {
-                            worker.reportErrors(in: rows, source: input.table.node)
-                        }
-                    }
+    private func decode(_ part: BatchPart, into worker: Worker) {
+        let push: ParsedPush? = part.records.count == part.batch.records.count ? part.batch.parsed as? ParsedPush : nil
+        part.withRecords { records in
+            for input in inputs where input.start <= position { input.decode(records, parsed: push, into: worker) }
+            for input in inputs {
+                if let rows: Delta = input.reporter?.decode(records).rows {
+                    worker.reportErrors(in: rows, source: input.table.node)
                 }
             }
         }
-        return length
     }
 
-    private func fetch(below end: Int64, for worker: Worker) {
+    func fetch(below end: Int64, for worker: Worker) {
         guard !isFetching, failure == nil, fetchOffset < end, heldBytes < Self.heldBytesMax, parsed.count < 2 else {
             return
         }
@@ -332,6 +210,12 @@ final class StoredFeed: SourceFeed {
         }
     }
 
+    /// Whether all its tables simply take each of the next records from the log. Only then can others help.
+    var canShare: Bool {
+        failure == nil && !hasGaps && suspects.isEmpty && parsed.isEmpty && !service.mayBeArchived(partition, position)
+            && inputs.allSatisfy { $0.start <= position && $0.reporter == nil }
+    }
+
     var reports: [SourceReport] {
         inputs.map { input in
             var report = SourceReport(
@@ -343,8 +227,7 @@ final class StoredFeed: SourceFeed {
                     input.decoder.origins, report.highestEventTime.map { min($0, held) }
                 )
             }
-            let fields = input.decoder.unknownFields.merging(
-                input.table.known?.unknownFields ?? [:], uniquingKeysWith: +)
+            let fields: [String: Int64] = input.unknownFields
             if !fields.isEmpty { report.unknownFields = fields }
             return report
         }
@@ -376,7 +259,7 @@ final class StoredFeed: SourceFeed {
             let id: RelationID = (isHeir ? splice.times.keys.first : nil) ?? input.table.schema.id
             var gaps: [TimeMap.Gap] = []
             if let times: Range<Int64> = splice.times[id], let main,
-                let known: Input = main.inputs.first(where: { $0.table.schema.id == id })
+                let known: TableInput = main.inputs.first(where: { $0.table.schema.id == id })
             {
                 let admitted: OffsetSet? = isHeir ? input.table.schema.amendments?.last?.admitted : nil
                 gaps = known.map?.gaps(without: times, or: admitted?.ranges[partition.partition] ?? []) ?? []
@@ -403,7 +286,12 @@ final class StoredFeed: SourceFeed {
                 input.decoder.resume(with: gap.origins)
             }
         }
-        guard let next: Int64 = inputs.map(\.start).min(), next > position else { return }
+        if let next: Int64 = inputs.map(\.start).min() { pass(to: next) }
+    }
+
+    /// Goes on at a later offset.
+    func pass(to next: Int64) {
+        guard next > position else { return }
         (position, fetchOffset) = (next, max(fetchOffset, next))
         held.removeAll { $0.end <= next }
         heldBytes = held.reduce(0) { $0 + $1.records.bytes.count }

@@ -190,6 +190,7 @@ struct Gauges {
                     counts: isLive)
                 let rates: SIMD4<Double>? = relations[id]?.rates
                 (flow.refused, flow.watermark, flow.partitions) = (rates?[0], watermarks[id], topic.partitionCount)
+                flow.readersMax = topic.plan.origin.isStored ? nil : topic.partitionCount
                 flow.bytesIn = rates.map { covered > 0 ? $0[1] * (flow.rowsIn ?? 0) / covered : 0 }
                 (measures.flows[id], records[id]) = (flow, weights)
             }

@@ -58,6 +58,8 @@ package struct Measures: Sendable, Hashable, Codable {
         package var outside: Int64?
         package var watermark: Int64?
         package var partitions: Int?
+        /// How many workers can read it. nil if all can, as for a topic of the log.
+        package var readersMax: Int?
         /// Of a sink: the rows per second that its target takes while it writes.
         package var speed: Double?
 

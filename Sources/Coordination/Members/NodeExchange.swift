@@ -173,14 +173,16 @@ package final class NodeExchange: ExchangeLink {
                 receiver: entry.target,
                 delta: delta)
         }
-        put(NodeFrame(rows: rows), from: sender, toMember: member)
+        let isFollowed: Bool = messages.allSatisfy { $0.barrier != OutboundMessage.noBarrier }
+        put(NodeFrame(rows: rows), from: sender, toMember: member, isFollowed: isFollowed)
     }
 
     package func send(_ notes: [BarrierTally.Note], toMember member: Int) {
-        put(NodeFrame(notes: notes), from: nil, toMember: member)
+        put(NodeFrame(notes: notes), from: nil, toMember: member, isFollowed: false)
     }
 
-    private func put(_ content: NodeFrame, from sender: Int?, toMember member: Int) {
+    /// - Parameter isFollowed: whether it may wait for a barrier that follows.
+    private func put(_ content: NodeFrame, from sender: Int?, toMember member: Int, isFollowed: Bool) {
         let began: Int64 = MonotonicClock.nanoseconds
         let frames: [[UInt8]] = content.encoded()
         counters.update {
@@ -197,8 +199,7 @@ package final class NodeExchange: ExchangeLink {
                 if let sender { fabric.queued(Self.cost(of: frame), from: sender, to: peer.workers.lowerBound) }
                 outgoing.frames.append((frame, sender))
                 // The fabric limits the sender. If the stream has ended, the next one gets the frame.
-                // A barrier follows all rows.
-                _ = outgoing.stream?.send(frame, beyondLimit: true, isFollowed: content.notes.isEmpty)
+                _ = outgoing.stream?.send(frame, beyondLimit: true, isFollowed: isFollowed)
             }
         }
     }

@@ -15,6 +15,8 @@ final class ExchangeOperator: Operator {
     private let combiner: Combiner?
     /// The rows of other vnodes are dropped (``VNodeCut``). nil for none.
     var vnodes: Range<Int>?
+    /// See ``Worker/restoreOrder(behind:by:)``. It holds for one epoch.
+    var orderColumn: Int?
     private var held: [Delta] = []
     private var heldBytes: Int = 0
     /// How many batches have come for this worker in this epoch.
@@ -39,12 +41,21 @@ final class ExchangeOperator: Operator {
         combiner = combine.map { Combiner($0, types: types) }
     }
 
-    override func beginEpoch(watermarks: [RelationID: Int64]) { joinsBatches = exchange(&batches, with: 0) > 1 }
+    override func beginEpoch(watermarks: [RelationID: Int64]) {
+        joinsBatches = exchange(&batches, with: 0) > 1
+        orderColumn = nil
+    }
 
     override var needsFlush: Bool { !held.isEmpty }
 
     override func flush(_ emit: (Delta) -> Void) {
         guard !held.isEmpty else { return }
+        if let orderColumn {
+            func first(_ rows: Delta) -> Int64 { rows.columns[orderColumn].withValues(as: Int64.self) { $0[0] } }
+            held.sort { first($0) > first($1) }
+            while let rows: Delta = held.popLast() { emit(rows) }
+            return
+        }
         let rows = held.count == 1 ? held[0] : Delta(joining: held)
         held.removeAll(keepingCapacity: true)
         heldBytes = 0
@@ -53,6 +64,7 @@ final class ExchangeOperator: Operator {
 
     override func receive(_ delta: Delta, emit: (Delta) -> Void) {
         batches += 1
+        if orderColumn != nil { return held.append(delta) }
         guard joinsBatches, delta.isSmall, !UpsertOperator.isTruncation(delta), case let bytes = delta.byteCount,
             heldBytes + bytes <= Self.heldBytesMax, held.count < Self.heldBatchesMax
         else {

@@ -16,6 +16,8 @@ package enum ExchangeMessage: Sendable {
 package struct OutboundMessage: Sendable {
     /// The target of a barrier.
     package static var everyone: Int { -1 }
+    /// The barrier of a message that its receiver waits for anyway.
+    package static var noBarrier: Int { -1 }
 
     package var target: Int
     package var message: ExchangeMessage

@@ -66,6 +66,17 @@ extension Worker {
     /// These nodes take part in the next epoch, whatever it brings.
     package func wake(_ ids: [OperatorID]) { triggers.due += ids.compactMap { nodes[$0] } }
 
+    /// In this epoch, several workers push the records of one partition of a table with a key. So its exchanges wait for
+    /// all batches, and pass them on in the order of their offsets, which this column has.
+    package func restoreOrder(behind source: OperatorID, by column: Int) {
+        for node in nodes[source]?.consumers.map(\.node) ?? [] {
+            if node.operation is RecordsOperator { restoreOrder(behind: node.id, by: column) }
+            guard let exchange = node.operation as? ExchangeOperator else { continue }
+            begin(node)
+            exchange.orderColumn = column
+        }
+    }
+
     /// Takes rows of a source or scan node.
     package func push(_ delta: Delta, source: OperatorID) {
         guard let node = nodes[source] else { return }

@@ -50,6 +50,8 @@ package struct SpliceReport: Hashable, Sendable, Codable {
     /// Rows that were only in the former slice, and only in the new one.
     package var rowsRemoved: Int64 = 0
     package var rowsAdded: Int64 = 0
+    /// Of these rows, with their signs. It is 0 if they have only changed their worker. nil from older nodes.
+    package var checksum: UInt64? = 0
 
     package init() {}
 
@@ -60,5 +62,6 @@ package struct SpliceReport: Hashable, Sendable, Codable {
         sum.entries += other.entries
         sum.rowsRemoved += other.rowsRemoved
         sum.rowsAdded += other.rowsAdded
+        sum.checksum = other.checksum.flatMap { own in sum.checksum.map { $0 &+ own } }
     }
 }

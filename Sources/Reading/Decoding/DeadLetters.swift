@@ -7,7 +7,8 @@ final class DeadLetters {
 
     private let source: String
     private let partition: Int
-    private let records: RawRecords
+    private let firstOffset: Int64
+    private let appendTime: Int64
     private var builders: [ColumnBuilder] = []
     private var count = 0
     private(set) var late = 0
@@ -18,14 +19,15 @@ final class DeadLetters {
     init(_ source: String, _ partition: Int, _ records: RawRecords) {
         self.source = source
         self.partition = partition
-        self.records = records
+        firstOffset = records.firstOffset
+        appendTime = records.appendTime
     }
 
     func add(_ index: Int, _ reason: Reason, _ message: String, _ record: UnsafeRawBufferPointer) {
         if builders.isEmpty { builders = TableSchema.deadLetterColumns.map { ColumnBuilder(type: $0.type) } }
         builders[0].append(Int32(partition))
-        builders[1].append(records.firstOffset + Int64(index))
-        builders[2].append(records.appendTime)
+        builders[1].append(firstOffset + Int64(index))
+        builders[2].append(appendTime)
         builders[3].append(source)
         builders[4].append(reason.rawValue)
         builders[5].append(message)

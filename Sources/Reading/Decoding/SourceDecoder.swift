@@ -30,8 +30,6 @@ package final class SourceDecoder {
     private var tombstones: [Bool] = []
     /// How many keys and values lie before the record that was last refused for its time, and their bytes.
     private var passed: (lengths: Int, bytes: Int) = (0, 0)
-    /// As they were before the last batch.
-    private var originsBefore: Origins = Origins()
 
     /// What is read of each of the ``TableSchema/sourceColumns``; nil for all. The rows may lack the rest. It never
     /// changes which records are refused.
@@ -113,8 +111,32 @@ package final class SourceDecoder {
             ? "the record deletes a row, but the table has no primary key" : "the record has neither key nor value"
     }
 
+    /// A batch whose event times are not judged yet.
+    package struct Parsed {
+        fileprivate var columns: [Column]
+        fileprivate let numbers: [Int32]
+        fileprivate let tombstones: [Bool]
+        fileprivate let hasTombstones: Bool
+        fileprivate let keeping: [(row: Int, weight: Int64)]
+        fileprivate let truncations: [(index: Int, weight: Int64)]
+        fileprivate let markCount: Int
+        fileprivate let dead: DeadLetters
+    }
+
     /// - Parameter values: those of just these records, as the table's present version reads them. Then they are only judged.
     package func decode(_ records: RawRecords, values: RecordValues? = nil) -> SourceBatch {
+        finish(parse(records, values: values), records)
+    }
+
+    /// The second half of ``decode(_:values:)``. Other batches may have been parsed meanwhile.
+    package func judge(_ parsed: Parsed, of records: RawRecords) -> SourceBatch {
+        (numbers, tombstones, passed) = (parsed.numbers, parsed.tombstones, (0, 0))
+        _ = findMarks(records)
+        return finish(parsed, records)
+    }
+
+    /// The first half of ``decode(_:values:)``. It does not depend on earlier records.
+    package func parse(_ records: RawRecords, values: RecordValues? = nil) -> Parsed {
         let scratch = DecimalScratch.count
         defer { DecimalScratch.release(to: scratch) }
         let dead = DeadLetters(schema.name, partition, records)
@@ -131,7 +153,7 @@ package final class SourceDecoder {
         var position = 0
         var hasTombstones = false
         var index: Int = 0
-        (originsBefore, passed) = (origins, (0, 0))
+        passed = (0, 0)
         if let values { take(values, count: records.count) }
         while values == nil {
             let taken: Int = isQuick ? parser.addOrdinary(records, from: index, size: total, position: &position) : 0
@@ -203,15 +225,23 @@ package final class SourceDecoder {
         var columns: [Column] = values?.columns ?? parser.finish()
         if !bases.isEmpty { keeping += weightsOfBases() }
         if let era { convert(&columns, &keeping, by: era, records, dead) }
+        return Parsed(
+            columns: columns, numbers: numbers, tombstones: tombstones, hasTombstones: hasTombstones, keeping: keeping,
+            truncations: truncations, markCount: markCount, dead: dead)
+    }
+
+    private func finish(_ batch: consuming Parsed, _ records: RawRecords) -> SourceBatch {
+        var columns: [Column] = exchange(&batch.columns, with: [])
+        let (dead, keeping, truncations) = (batch.dead, batch.keeping, batch.truncations)
         let parsed = numbers.count
-        let malformed = records.count - markCount - parsed
+        let malformed = records.count - batch.markCount - parsed
         if addsWatermarks { watermarks = (Array(repeating: .min, count: parsed), [:]) }
         (admitted, times) = (amendments?.admitted(numbers, from: records.firstOffset) ?? [], (.max, .min))
         let kept = judge(columns, records, dead)
         addMetadata(records, &columns)
         if addsWatermarks { columns.append(Column.bigints(watermarks.rows)) }
         var rows = Delta(columns: columns, count: parsed)
-        if hasTombstones || !keeping.isEmpty {
+        if batch.hasTombstones || !keeping.isEmpty {
             rows.weights = Column(type: .bigint, count: parsed) { (out: UnsafeMutableBufferPointer<Int64>) in
                 for row in 0..<parsed { out[row] = tombstones[row] ? -1 : 1 }
                 for (row, weight) in keeping { out[row] = weight }
@@ -225,7 +255,7 @@ package final class SourceDecoder {
             skipped -= rows.count
         }
         return SourceBatch(
-            rows: rows, dead: refused, read: records.count - markCount + truncations.count,
+            rows: rows, dead: refused, read: records.count - batch.markCount + truncations.count,
             applied: rows.count + truncations.count, late: dead.late, skewed: dead.skewed,
             malformed: malformed + dead.withoutEventTime, skipped: skipped,
             parts: truncations.isEmpty ? nil : parts(of: rows, between: truncations, records))
@@ -295,9 +325,9 @@ package final class SourceDecoder {
         return parts
     }
 
-    /// The rows that the last ``decode(_:)`` gave for these records once more, with all their values.
-    package func wholeRows(_ records: RawRecords) -> Delta {
-        let again: SourceDecoder = SourceDecoder(schema: schema, partition: partition, origins: originsBefore)
+    /// The rows of these records once more, with all their values.
+    package func wholeRows(_ records: RawRecords, after origins: Origins) -> Delta {
+        let again: SourceDecoder = SourceDecoder(schema: schema, partition: partition, origins: origins)
         again.amendments = amendments
         return again.decode(records).rows
     }

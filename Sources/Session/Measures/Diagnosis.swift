@@ -149,7 +149,7 @@ package struct Diagnosis {
         while let input: OperatorID = node?.inputs.first, node?.kind.isExchange == false {
             node = survey.wiring.nodes[input]
         }
-        guard case .source(let table) = node?.kind, let count: Int = survey.flow(table).partitions,
+        guard case .source(let table) = node?.kind, let count: Int = survey.flow(table).readersMax,
             count <= measures.workers.count
         else { return (.nodes, "More nodes or processors help.") }
         let advice: String =
@@ -252,12 +252,15 @@ package struct Diagnosis {
                 areFew
                 ? "\(survey.quoted(table).capitalised) has \(partitions) partition\(partitions == 1 ? "" : "s") for \(count) workers."
                 : "\(Figure.percent(share)) of the records of \(survey.quoted(table)) are in the partitions of one worker."
+            let others: String =
+                survey.flow(table).readersMax == nil
+                ? "Other workers help only when records pile up." : "More nodes do not help."
             let cause: Cause = Cause(
                 kind: .partitions, subject: survey.name(table), share: skew.share, finding: "\(finding) So \(load)",
                 helps: areFew ? .partitions : .nothing,
                 advice: areFew
-                    ? "More nodes do not help. Give it a topic with at least \(count) partitions."
-                    : "More nodes do not help. Spread its records: send smaller requests, or more different keys.")
+                    ? "\(others) Give it a topic with at least \(count) partitions."
+                    : "\(others) Spread its records: send smaller requests, or more different keys.")
             return (cause, areFew)
         case .other: break
         }

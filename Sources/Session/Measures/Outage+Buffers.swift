@@ -187,7 +187,7 @@ extension Outage {
         // For each place that may be the narrowest: the outage's share of its time, and the share of all work.
         var narrows: [(own: Double, all: Double)] = [(own / workers, max(demand, all) / workers)]
         for table in tables {
-            let readers: Double = min(workers, Double(survey.flow(table.id).partitions ?? 1))
+            let readers: Double = min(workers, Double(survey.flow(table.id).readersMax ?? .max))
             let stage: Set<OperatorID> = survey.wiring.behind(
                 survey.wiring.own[table.id]?.suffix(1) ?? [], withinStage: true)
             narrows.append((survey.work(of: stage.intersection(behind)) / readers, survey.work(of: stage) / readers))

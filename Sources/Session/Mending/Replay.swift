@@ -36,7 +36,10 @@ struct Replay: OwnStatement {
             var row: [Datum] = [.text("whole")] + Array(repeating: .null, count: Self.columns.count - 1)
             var notes: [String] = reasons.map { "The replay was widened: \($0)." }
             if let splice: Splice = plan.splice {
-                let made: SpliceReport = try await Self.run(splice, of: view, plan.narrowed, readers, context, &notes)
+                var made: SpliceReport = try await Self.run(splice, of: view, plan.narrowed, readers, context, &notes)
+                if made.checksum == 0, made.rowsRemoved == made.rowsAdded {
+                    (made.rowsRemoved, made.rowsAdded) = (0, 0)
+                }
                 let counts: [Int64] = [
                     made.recordsRead, made.records, Int64(made.entriesBuilt), Int64(made.entries), made.rowsRemoved,
                     made.rowsAdded,

@@ -1,0 +1,44 @@
+internal import Log
+internal import Reading
+
+/// Consecutive records of a batch.
+struct BatchPart {
+    let batch: RecordBatch
+    /// Their numbers in the batch.
+    let records: Range<Int>
+    /// Where their packed bytes begin.
+    let firstByte: Int
+
+    var offsets: Range<Int64> {
+        batch.firstOffset + Int64(records.lowerBound)..<batch.firstOffset + Int64(records.upperBound)
+    }
+
+    var byteCount: Int {
+        batch.records.lengths.withUnsafeBytes { lengths in
+            var count: Int = 0
+            for index in 2 * records.lowerBound..<2 * records.upperBound {
+                count += Int(max(0, lengths.load(fromByteOffset: index * 4, as: Int32.self)))
+            }
+            return count
+        }
+    }
+
+    @discardableResult
+    func withRecords<Value>(_ body: (RawRecords) -> Value) -> Value {
+        batch.records.lengths.withUnsafeBytes { lengths in
+            batch.records.bytes.withUnsafeBytes { bytes in
+                batch.records.places.withUnsafeBufferPointer { places in
+                    guard let sizes: UnsafeRawPointer = lengths.baseAddress else {
+                        preconditionFailure("a part has records")
+                    }
+                    return body(
+                        RawRecords(
+                            bytes: (bytes.baseAddress ?? sizes) + firstByte, lengths: sizes + 8 * records.lowerBound,
+                            places: places.isEmpty ? nil : places.baseAddress.map { $0 + records.lowerBound },
+                            count: records.count,
+                            firstOffset: offsets.lowerBound, appendTime: batch.appendTime))
+                }
+            }
+        }
+    }
+}

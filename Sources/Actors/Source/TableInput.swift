@@ -1,0 +1,188 @@
+internal import Dataflow
+internal import Lake
+internal import Log
+internal import Reading
+
+/// What one table makes of the records of a ``StoredFeed``.
+final class TableInput {
+    /// Between two batches whose NULLs are counted lies so many times what the last one took.
+    private static let sampleShare: Int64 = 400
+
+    let table: SourceTable
+    /// The feed skips records below this offset.
+    var start: Int64
+    let decoder: SourceDecoder
+    var counters: SourceCounters
+    /// nil unless records can be late.
+    var map: TimeMap?
+    /// The records that it has still to pass over, in order, and what came of them.
+    var gaps: ArraySlice<TimeMap.Gap> = []
+    /// How many it has decoded.
+    var decoded: Int64 = 0
+    /// It has taken the counters and the dead letters of the records below this offset from its former version.
+    var inheritedBelow: Int64 = 0
+    /// When a batch is decoded with all columns again, to count their NULLs. In nanoseconds.
+    private var samplesAt: Int64 = 0
+    lazy var form: UInt64 = table.schema.form
+    /// Rows from the archive's columns have caused errors, whose messages need all columns. This decoder reads their
+    /// records once more, up to ``start``.
+    var reporter: SourceDecoder?
+    /// Added to the decoder's own unknown fields, these give those of the whole partition.
+    private var otherFields: [String: Int64]
+
+    private static let fieldsMax: Int = 32
+
+    init(_ table: SourceTable, partition: Int) {
+        self.table = table
+        start = table.start
+        otherFields = table.known?.unknownFields ?? [:]
+        counters = table.known?.counters ?? SourceCounters()
+        decoder = SourceDecoder(
+            schema: table.schema, partition: partition, origins: table.known?.times ?? Origins(), isAmended: true)
+        if table.schema.lateTime != nil { map = table.known?.map ?? TimeMap(knowsStart: table.known == nil) }
+    }
+
+    var unknownFields: [String: Int64] { decoder.unknownFields.merging(otherFields, uniquingKeysWith: +) }
+
+    /// Rows that are ready for the operators.
+    struct Judged {
+        let batch: SourceBatch
+        /// Before the batch.
+        let origins: Origins
+        let isWhole: Bool
+    }
+
+    func decode(_ records: RawRecords, parsed: ParsedPush?, into worker: Worker) {
+        let began: Int64 = MonotonicClock.nanoseconds
+        let isSample: Bool = began >= samplesAt
+        ask(worker, forAll: isSample)
+        let judged: Judged = judge(records, isWhole: decoder.needs == nil) {
+            decoder.decode(records, values: parsed.flatMap { $0.form == form ? $0.values : nil })
+        }
+        let took: Int64 = MonotonicClock.nanoseconds - began
+        // A thread that was held up must not stop the samples for long.
+        if isSample { samplesAt = began + min(took * Self.sampleShare, 2_000_000_000) }
+        worker.noteDecoding(
+            of: table.node, nanoseconds: took, whole: isSample ? judged.batch.rows : nil,
+            width: table.schema.columns.count)
+        push(judged, of: records, into: worker)
+    }
+
+    /// Does what does not depend on earlier records. Returns the rest, which takes the same records.
+    func parse(_ records: RawRecords, for worker: Worker) -> (RawRecords) -> Judged {
+        let began: Int64 = MonotonicClock.nanoseconds
+        ask(worker)
+        let parsed: SourceDecoder.Parsed = decoder.parse(records)
+        worker.noteDecoding(
+            of: table.node, nanoseconds: MonotonicClock.nanoseconds - began, whole: nil,
+            width: table.schema.columns.count)
+        return { [self, isWhole = decoder.needs == nil] records in
+            judge(records, isWhole: isWhole) { decoder.judge(parsed, of: records) }
+        }
+    }
+
+    /// Tells the decoder what the operators read.
+    private func ask(_ worker: Worker, forAll: Bool = false) {
+        decoder.needs = forAll ? nil : worker.needs(of: table.node)
+        decoder.addsWatermarks = !decoder.schema.primaryKey.isEmpty && worker.readsRecords(of: table.node)
+    }
+
+    private func judge(_ records: RawRecords, isWhole: Bool, _ decode: () -> SourceBatch) -> Judged {
+        let before: Origins = decoder.origins
+        map?.begin(at: records.firstOffset, before)
+        let batch: SourceBatch = decode()
+        map?.note(decoder.times, of: records.firstOffset..<records.firstOffset + Int64(records.count))
+        decoded += Int64(records.count)
+        count(batch, from: records.firstOffset)
+        return Judged(batch: batch, origins: before, isWhole: isWhole)
+    }
+
+    func push(_ judged: Judged, of records: RawRecords, into worker: Worker) {
+        push(judged.batch, from: records.firstOffset, isWhole: judged.isWhole, into: worker) {
+            decoder.wholeRows(records, after: judged.origins)
+        }
+    }
+
+    /// Moves ``start`` behind the records that it could take.
+    func decode(_ offsets: Range<Int64>, of records: ParsedRecords, into worker: Worker) {
+        let (began, before): (Int64, Origins) = (MonotonicClock.nanoseconds, decoder.origins)
+        map?.begin(at: offsets.lowerBound, before)
+        let made: ParsedRecords.Decoded = records.decode(offsets, with: decoder)
+        worker.noteDecoding(
+            of: table.node, nanoseconds: MonotonicClock.nanoseconds - began, whole: nil,
+            width: table.schema.columns.count)
+        map?.note(made.times, of: offsets)
+        (start, decoded) = (made.end, decoded + made.end - offsets.lowerBound)
+        for batch in made.batches {
+            count(batch, from: offsets.lowerBound)
+            push(batch, from: offsets.lowerBound, isWhole: decoder.needs == nil, into: worker) {
+                reporter =
+                    reporter
+                    ?? SourceDecoder(
+                        schema: table.schema, partition: decoder.partition, origins: before, isAmended: true)
+                return batch.rows.slice(0..<0)
+            }
+        }
+    }
+
+    /// What it needs of the next records. nil if columns will not do.
+    func columns(for worker: Worker) -> WantedColumns? {
+        ask(worker)
+        return decoder.addsWatermarks ? nil : WantedColumns(table.schema, form: form, needs: decoder.needs)
+    }
+
+    private func count(_ batch: SourceBatch, from offset: Int64) {
+        guard offset >= inheritedBelow else { return }
+        counters.read += Int64(batch.read)
+        counters.applied += Int64(batch.applied)
+        counters.late += Int64(batch.late)
+        counters.skewed += Int64(batch.skewed)
+        counters.malformed += Int64(batch.malformed)
+        counters.skipped += Int64(batch.skipped)
+    }
+
+    private func push(_ batch: SourceBatch, from offset: Int64, isWhole: Bool, into worker: Worker, whole: () -> Delta)
+    {
+        if decoder.addsWatermarks {
+            for part in batch.parts ?? [batch.rows] { worker.push(records: part, source: table.node) }
+        } else if let parts = batch.parts {
+            for part in parts { worker.push(part, source: table.node) }
+        } else if isWhole {
+            worker.push(batch.rows, source: table.node)
+        } else {
+            worker.push(batch.rows, source: table.node, whole: whole)
+        }
+        guard batch.dead.count > 0, offset >= inheritedBelow else { return }
+        let open: Delta = decoder.amendments?.counting(batch.dead, at: 1) ?? batch.dead
+        table.dead?.assumeIsolated { $0.apply(open) }
+        worker.push(deadLetters: batch.dead, source: table.node)
+    }
+
+    // MARK: Shared reads
+
+    /// What has come of the records so far. In a ``SharedRead``, only the reader whose turn it is has it.
+    struct Totals: Codable {
+        let counters: SourceCounters
+        let decoded: Int64
+        let unknownFields: [String: Int64]
+        let origins: Origins
+        let map: TimeMap?
+    }
+
+    func giveTotals() -> Totals {
+        let fields: [(String, Int64)] = unknownFields.filter { $0.value > 0 }.sorted { $0.value > $1.value }
+        otherFields = decoder.unknownFields.mapValues { -$0 }
+        return Totals(
+            counters: exchange(&counters, with: SourceCounters()), decoded: exchange(&decoded, with: 0),
+            unknownFields: Dictionary(uniqueKeysWithValues: fields.prefix(Self.fieldsMax)), origins: decoder.origins,
+            map: map)
+    }
+
+    func take(_ totals: Totals) {
+        counters += totals.counters
+        decoded += totals.decoded
+        otherFields.merge(totals.unknownFields, uniquingKeysWith: +)
+        decoder.resume(with: totals.origins)
+        map = totals.map
+    }
+}
