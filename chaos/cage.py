@@ -1,4 +1,4 @@
-"""A limit on memory as a container has it, and a node within one."""
+"""A limit on memory or processor time as a container has it, and a node within one."""
 
 import contextlib
 import itertools
@@ -16,22 +16,28 @@ numbers = itertools.count()
 class Cage:
     """A control group below this process's own. Raises OSError if none can be made."""
 
-    def __init__(self, megabytes: int) -> None:
+    def __init__(self, megabytes: int = 0, cores: float = 0) -> None:
+        """It has one of the two limits."""
+        kind = "cpu" if cores else "memory"
         groups = dict(line.split(":", 2)[1:] for line in Path("/proc/self/cgroup").read_text().splitlines())
-        self.parent = Path("/sys/fs/cgroup" + ("/memory" + groups["memory"] if "memory" in groups else groups[""]))
+        self.parent = Path("/sys/fs/cgroup" + (f"/{kind}{groups[kind]}" if kind in groups else groups[""]))
         self.path = self.parent / f"dataprism-{os.getpid()}-{next(numbers)}"
         self.path.mkdir()
         try:
-            with open(self.path / ("memory.limit_in_bytes" if "memory" in groups else "memory.max"), "r+") as limit:
-                limit.write(str(megabytes << 20))
+            first_version = "cpu.cfs_quota_us" if cores else "memory.limit_in_bytes"
+            with open(self.path / (first_version if kind in groups else f"{kind}.max"), "r+") as limit:
+                limit.write(str(int(cores * 100_000) or megabytes << 20))
         except OSError:
             self.close()
             raise
 
+    def add(self, pid: int) -> None:
+        (self.path / "cgroup.procs").write_text(str(pid))
+
     @contextlib.contextmanager
     def entered(self) -> Iterator[None]:
         """Processes that start meanwhile stay in it."""
-        (self.path / "cgroup.procs").write_text(str(os.getpid()))
+        self.add(os.getpid())
         try:
             yield
         finally:
