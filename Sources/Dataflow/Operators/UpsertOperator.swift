@@ -4,6 +4,8 @@ final class UpsertOperator: Operator {
     let key: [Int]
     /// A row does not replace one that has a greater value in this column. NULL is the least.
     private let newestBy: Int?
+    /// Where the rows have their records' partitions. nil if they do not.
+    private let partitionColumn: Int?
     let keys: KeyTable
     let rows: RowStore
     private let encoded = EncodedKeys()
@@ -26,16 +28,20 @@ final class UpsertOperator: Operator {
 
     private static let untouched: Int32 = -2
 
-    init(key: [Int], newestBy: Int? = nil, types: [DataType]) {
+    /// - Parameter hasRecords: whether its rows come from a source.
+    init(key: [Int], newestBy: Int? = nil, types: [DataType], hasRecords: Bool = false) {
         self.key = key
         self.newestBy = newestBy
+        let metadata: [DataType] = TableSchema.metadataColumns.map(\.type)
+        let first: Int = types.count - metadata.count - (types.last == .integer ? 1 : 0)
+        partitionColumn = hasRecords && first > 0 && types[first...].starts(with: metadata) ? first : nil
         keys = KeyTable(encoder: KeyEncoder(types: key.map { types[$0] }, equality: .sql))
         rows = RowStore(types: types)
     }
 
     /// An operator with the same keys in the same slots, as if the other had flushed. It only reads the other one.
     init(copying other: UpsertOperator) {
-        (key, newestBy) = (other.key, other.newestBy)
+        (key, newestBy, partitionColumn) = (other.key, other.newestBy, other.partitionColumn)
         keys = KeyTable(copying: other.keys, into: nil)
         rows = RowStore(types: other.rows.types)
         super.init()
@@ -65,7 +71,9 @@ final class UpsertOperator: Operator {
         return found
     }
 
-    override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
+    override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) { take(delta, ordersRecords: true) }
+
+    private func take(_ delta: Delta, ordersRecords: Bool) {
         if Self.isTruncation(delta) { return truncate(by: delta) }
         keys.encoder.encode(key, of: delta, into: encoded)
         withUnsafeTemporaryAllocation(of: Int32.self, capacity: delta.count * 3) { memory in
@@ -79,7 +87,9 @@ final class UpsertOperator: Operator {
             for row in 0..<delta.count {
                 let slot: Int32 = slots[row]
                 let weight: Int64 = delta.weight(at: row)
-                if weight <= 0 {
+                if ordersRecords, isOvertaken(numbers[row], by: current[Int(slot)], isDeletion: weight <= 0) {
+                    rows.remove(numbers[row])
+                } else if weight <= 0 {
                     rows.remove(numbers[row])
                     set(slot, to: -1)
                 } else if let newestBy, isOlder(numbers[row], than: current[Int(slot)], by: newestBy) {
@@ -130,6 +140,20 @@ final class UpsertOperator: Operator {
     private func isOlder(_ number: Int32, than stored: Int32, by column: Int) -> Bool {
         guard stored >= 0, !rows.isNull(column: column, row: stored) else { return false }
         return rows.isNull(column: column, row: number) || rows.compare(column: column, number, stored) < 0
+    }
+
+    /// Whether the stored row stays, because its record was appended later. That is only asked across partitions: a key lies in
+    /// several if its table had another key before, or shares its topic.
+    @inline(__always)
+    private func isOvertaken(_ number: Int32, by stored: Int32, isDeletion: Bool) -> Bool {
+        guard stored >= 0, let partition: Int = partitionColumn,
+            rows.integer(column: partition, row: number) != rows.integer(column: partition, row: stored)
+        else { return false }
+        // The append time, and in some tables the place in the request.
+        let order: Int? = (partition + 2..<rows.types.count).lazy.map { self.rows.compare(column: $0, number, stored) }
+            .first { $0 != 0 }
+        guard order ?? 0 < 0 else { return false }
+        return isDeletion || newestBy.map { isOlder(stored, than: number, by: $0) } != true
     }
 
     private func isNewer(_ stored: Int32, than offset: Int64) -> Bool {
@@ -255,7 +279,7 @@ final class UpsertOperator: Operator {
     }
 
     override func takeBack(_ rows: Delta) {
-        process(rows, port: 0) { _ in }
+        take(rows, ordersRecords: false)
         flushParts { _ in }
     }
 

@@ -196,7 +196,8 @@ package final class Worker {
         case .values(let rows): return ValuesOperator(rows, types: spec.types, isOwner: index == 0)
         case .filter(let condition): return try FilterOperator(condition)
         case .project(let expressions): return try ProjectOperator(expressions)
-        case .upsert(let key, let newestBy): return UpsertOperator(key: key, newestBy: newestBy, types: spec.types)
+        case .upsert(let key, let newestBy):
+            return UpsertOperator(key: key, newestBy: newestBy, types: spec.types, hasRecords: true)
         case .join(let join):
             guard inputs.count == 2 else { throw GraphError("a join has two inputs, not \(inputs.count)") }
             return try JoinOperator(join, left: inputs[0], right: inputs[1])

@@ -44,4 +44,28 @@ import Testing
             #expect(cluster.stateEntries == latest.count)
         }
     }
+
+    /// The rows have a key and a version, then the partition, offset, append time and place of their record.
+    @Test(arguments: [nil, 1])
+    func aKeyInSeveralPartitionsHasTheRowThatWasAppendedLast(newestBy: Int?) throws {
+        let types: [DataType] = [.bigint, .bigint, .integer, .bigint, .timestamp, .integer]
+        let arrivals: [(version: Int64, time: Int64, place: Int32)] = [(9, 10, 5), (9, 20, 0), (1, 20, 1)]
+        let records: [Row] = arrivals.enumerated().map {
+            [
+                .bigint(7), .bigint($1.version), .integer(Int32(2 - $0)), .bigint(0), .timestamp($1.time),
+                .integer($1.place),
+            ]
+        }
+        for order in [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]] {
+            let cluster = Cluster(workers: 1, seed: 1)
+            try cluster.install([
+                WorkerTests.node(1, .source(table: "t"), [], types, "t"),
+                WorkerTests.node(2, .upsert(key: [0], newestBy: newestBy), [1], types, "t"),
+                WorkerTests.node(3, .view(.init(id: "v", key: [0])), [2], types, "t"),
+            ])
+            for number in order { cluster.run([Self.source: [(records[number], 1)]]) }
+            cluster.run([Self.source: [([.bigint(7), .null, .integer(3), .bigint(0), .timestamp(5), .integer(0)], -1)]])
+            #expect(cluster.rows("v").entries.values.map(\.row) == [records[newestBy == nil ? 2 : 1]], "\(order)")
+        }
+    }
 }

@@ -147,3 +147,16 @@ def test_much_state_needs_no_record(bare, groups):
     forget(bare, e=groups)
     db.execute(view + str(2 * groups - 200))
     assert db.execute("SELECT count(*), max(m) FROM v").fetchall() == [(100, groups)]
+
+
+def test_a_replay_keeps_the_newest_row_after_a_change_of_the_key(bare):
+    db = connect(bare.start())
+    db.execute("CREATE TABLE r (k int PRIMARY KEY, j int, n int) WITH (partitions = '4')")
+    db.execute("INSERT INTO r SELECT n, n + 1, 0 FROM generate_series(1, 100) n")
+    db.execute("SET accept_loss = on")
+    db.execute("APPLY RELEASE $$CREATE TABLE r (k int, j int PRIMARY KEY, n int) WITH (partitions = '4')$$")
+    db.execute("UPDATE r SET n = 1")
+    expected = [(k, k + 1, 1) for k in range(1, 101)]
+    assert rows(db, "r") == expected
+    db.execute("CREATE MATERIALIZED VIEW copied AS TABLE r")
+    assert [row["result"] for row in bare.sql("VERIFY copied")] == ["equal"]
