@@ -33,6 +33,12 @@ extension KafkaConnector {
         }
         findings.notes = ["topic \"\(topic)\" has \(count) partitions"]
         guard let table: TableSchema = probe.table else { return findings }
+        do throws(LogError) {
+            _ = try await KafkaStart(of: table).find(in: topic, partitions: count, consumer)
+        } catch {
+            // A source that runs has long left its start behind.
+            findings.notes.append("it could not begin now: \(error.message)")
+        }
         findings.given = KafkaPart.allCases.compactMap { part in
             table.options[part.name].map { ColumnSchema(name: $0, type: part.standardType) }
         }
