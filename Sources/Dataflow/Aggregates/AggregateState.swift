@@ -241,12 +241,16 @@ final class NumericSumState: AggregateState {
             bytes.pass(&scale)
         }
 
+        /// The sum, if it has at most 38 digits.
+        var narrow: Decimal? {
+            let value = Int128(bitPattern: low)
+            guard high == (value < 0 ? -1 : 0), value.magnitude < UInt128(Decimal.powers[38]) else { return nil }
+            return Decimal(mantissa: value, scale: scale)
+        }
+
         /// The sum. nil if it exceeds a numeric's range.
         var decimal: Decimal? {
-            let value = Int128(bitPattern: low)
-            if high == (value < 0 ? -1 : 0), value.magnitude < UInt128(Decimal.powers[38]) {
-                return Decimal(mantissa: value, scale: scale)
-            }
+            if let narrow { return narrow }
             let words = [
                 UInt64(truncatingIfNeeded: low), UInt64(truncatingIfNeeded: low >> 64), UInt64(bitPattern: high),
             ]
@@ -346,6 +350,13 @@ final class NumericSumState: AggregateState {
     override func results(_ slots: UnsafeBufferPointer<Int32>, _ failures: inout [RowError]) -> Column {
         let scratch = DecimalScratch.count
         defer { DecimalScratch.release(to: scratch) }
+        if !isAverage, others.isEmpty, rests.isEmpty,
+            slots.allSatisfy({ parts[Int($0)].count != 0 && parts[Int($0)].narrow != nil })
+        {
+            return Column(type: .numeric, count: slots.count) { (out: UnsafeMutableBufferPointer<Decimal>) in
+                for row in 0..<slots.count { out[row] = parts[Int(slots[row])].narrow ?? Decimal(0) }
+            }
+        }
         let builder = ColumnBuilder(type: .numeric, capacity: slots.count)
         for (row, slot) in slots.enumerated() {
             let only: Part = parts[Int(slot)]

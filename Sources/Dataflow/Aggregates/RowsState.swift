@@ -9,7 +9,7 @@ class RowsState: AggregateState {
     override func update(
         _ slots: UnsafeBufferPointer<Int32>, _ argument: Column?, _ weights: UnsafeBufferPointer<Int64>?
     ) {
-        if let argument { update(slots, [argument], weights) }
+        if let argument { update(slots, argument.alone, weights) }
     }
 
     override func update(

@@ -12,6 +12,8 @@ final class AggregateOperator: Operator {
     private let apart: KeyEncoder?
     private var calls: [Call] = []
     private var distincts: [Distinct] = []
+    /// The filters of one of them, during an update.
+    private var filters: [Column?] = []
     /// Hidden minima of group columns with several encodings: their position among the group columns, and the state.
     private var shown: [(position: Int, state: AggregateState)] = []
     private var groups = StateArray<Group>()
@@ -19,6 +21,8 @@ final class AggregateOperator: Operator {
     /// Slots touched in this epoch, in order, and what they showed before it.
     private var touched: [Int32] = []
     private var before: [Before] = []
+    /// For each of them, whether it had a row.
+    private var existed: [Bool] = []
     /// Shows one row even if there is no input, since there are no group columns. Only the owner of the empty key does
     /// this; on other workers, which have part of the input, the total is a group like any other.
     private let keepsGlobalRow: Bool
@@ -73,7 +77,8 @@ final class AggregateOperator: Operator {
 
     /// What a run of touched slots showed before the epoch.
     private struct Before {
-        var existed: [Bool]
+        /// Where the run begins in `touched`.
+        var start: Int
         var columns: [Column]
         var failures: [RowError]
         var count: Int
@@ -186,7 +191,8 @@ final class AggregateOperator: Operator {
             for call in calls where !call.isDistinct { update(call, slots, delta, weights) }
             for distinct in distincts {
                 let rows = DistinctFilter.Rows(slots: slots, argument: delta.columns[distinct.column], weights: weights)
-                let filters = distinct.calls.map { calls[$0].call.filter.map { delta.columns[$0] } }
+                for index in distinct.calls { filters.append(calls[index].call.filter.map { delta.columns[$0] }) }
+                defer { filters.removeAll(keepingCapacity: true) }
                 distinct.filter.changes(rows, filters: filters) { index, changes in
                     calls[distinct.calls[index]].state?.update(changes.slots, changes.argument, changes.weights)
                 }
@@ -209,7 +215,9 @@ final class AggregateOperator: Operator {
         guard let state = call.state else { return }
         let filter = call.call.filter.map { delta.columns[$0] }
         if call.columns.count > 1 || call.checked != call.columns.count {
-            let columns = call.columns.map { delta.columns[$0] }
+            let columns: [Column] = Column.list(call.columns.count, rows: delta.count) {
+                delta.columns[call.columns[$0]]
+            }
             return counted(slots, columns, call.checked, weights, filter) { state.update($0, $1, $2) }
         }
         let argument = call.columns.first.map { delta.columns[$0] }
@@ -223,10 +231,7 @@ final class AggregateOperator: Operator {
         _ filter: Column?,
         _ body: (UnsafeBufferPointer<Int32>, Column?, UnsafeBufferPointer<Int64>?) -> Void
     ) {
-        counted(slots, argument.map { [$0] } ?? [], argument == nil ? 0 : 1, weights, filter) {
-            slots, columns, weights in
-            body(slots, columns.first, weights)
-        }
+        counted(slots, argument?.alone ?? [], argument == nil ? 0 : 1, weights, filter) { body($0, $1.first, $2) }
     }
 
     /// The same for several columns, of which the first `checked` must not be NULL.
@@ -235,14 +240,14 @@ final class AggregateOperator: Operator {
         _ weights: UnsafeBufferPointer<Int64>?, _ filter: Column?,
         _ body: (UnsafeBufferPointer<Int32>, [Column], UnsafeBufferPointer<Int64>?) -> Void
     ) {
-        let nullable = columns.prefix(checked).filter { $0.validity != nil }
-        if filter == nil, nullable.isEmpty { return body(slots, columns, weights) }
+        let hasNulls: Bool = (0..<checked).contains { columns[$0].validity != nil }
+        if filter == nil, !hasNulls { return body(slots, columns, weights) }
         withUnsafeTemporaryAllocation(of: Int32.self, capacity: slots.count * 2) { memory in
             let rows = UnsafeMutableBufferPointer(rebasing: memory[0..<slots.count])
             let kept = UnsafeMutableBufferPointer(rebasing: memory[slots.count...])
             var count = 0
             for row in 0..<slots.count {
-                if nullable.contains(where: { $0.isNull(row) }) { continue }
+                if hasNulls, (0..<checked).contains(where: { columns[$0].isNull(row) }) { continue }
                 if let filter, filter.isNull(row) || filter.withValues(as: UInt8.self, { $0[row] }) == 0 { continue }
                 rows[count] = Int32(row)
                 kept[count] = slots[row]
@@ -251,10 +256,12 @@ final class AggregateOperator: Operator {
             guard count > 0 else { return }
             let picked = UnsafeBufferPointer(rebasing: rows[0..<count])
             let keptSlots = UnsafeBufferPointer(rebasing: kept[0..<count])
-            let keptColumns = columns.map { $0.gather(picked) }
+            let keptColumns: [Column] = Column.list(columns.count, rows: count) { columns[$0].gather(picked) }
             guard let weights else { return body(keptSlots, keptColumns, nil) }
-            let keptWeights = picked.map { weights[Int($0)] }
-            keptWeights.withUnsafeBufferPointer { body(keptSlots, keptColumns, $0) }
+            withUnsafeTemporaryAllocation(of: Int64.self, capacity: count) { keptWeights in
+                for place in 0..<count { keptWeights[place] = weights[Int(picked[place])] }
+                body(keptSlots, keptColumns, UnsafeBufferPointer(rebasing: keptWeights[..<count]))
+            }
         }
     }
 
@@ -293,27 +300,30 @@ final class AggregateOperator: Operator {
             }
         }
         guard touched.count > start else { return }
-        let existed = touched[start...].map { rowCount($0) != 0 || keepsGlobalRow && !globalRowDue }
-        guard existed.contains(true) else {
-            return before.append(Before(existed: existed, columns: [], failures: [], count: existed.count))
+        for place in start..<touched.count {
+            existed.append(rowCount(touched[place]) != 0 || keepsGlobalRow && !globalRowDue)
         }
-        var failures: [RowError] = []
-        let columns = touched.withUnsafeBufferPointer {
-            outputs(UnsafeBufferPointer(rebasing: $0[start...]), &failures)
+        var run = Before(start: start, columns: [], failures: [], count: touched.count - start)
+        if existed[start...].contains(true) {
+            var failures: [RowError] = []
+            run.columns = touched[start...].withUnsafeBufferPointer { outputs($0, &failures) }
+            run.failures = failures
         }
-        before.append(Before(existed: existed, columns: columns, failures: failures, count: existed.count))
+        before.append(run)
     }
 
-    private func outputs(
-        _ slots: UnsafeBufferPointer<Int32>, knownKeys: ArraySlice<Column> = [], _ failures: inout [RowError]
-    ) -> [Column] {
-        var columns: [Column] = knownKeys.isEmpty ? keys.decode(slots) : []
-        if apart != nil, knownKeys.isEmpty { columns.removeLast() }
-        columns.reserveCapacity(spec.groupBy.count + calls.count)
-        columns += knownKeys
-        for (position, state) in shown { columns[position] = state.results(slots, &failures) }
-        for call in calls { columns.append(call.state?.results(slots, &failures) ?? rowCounts(slots)) }
-        return columns
+    /// - Parameter known: it begins with the columns of the keys, unless it is empty.
+    private func outputs(_ slots: UnsafeBufferPointer<Int32>, known: [Column] = [], _ failures: inout [RowError])
+        -> [Column]
+    {
+        let keyColumns: [Column] = known.isEmpty ? keys.decode(slots) : known
+        let width: Int = spec.groupBy.count
+        return Column.list(width + calls.count, rows: slots.count) { index in
+            guard index < width else {
+                return calls[index - width].state?.results(slots, &failures) ?? rowCounts(slots)
+            }
+            return shown.first { $0.position == index }?.state.results(slots, &failures) ?? keyColumns[index]
+        }
     }
 
     private func rowCounts(_ slots: UnsafeBufferPointer<Int32>) -> Column {
@@ -332,13 +342,11 @@ final class AggregateOperator: Operator {
             grow()
             withUnsafePointer(to: slot) { capture(UnsafeBufferPointer(start: $0, count: 1)) }
         }
-        var position = 0
         for run in before {
             for start in stride(from: 0, to: run.count, by: Delta.rowsMax) {
                 let end = min(start + Delta.rowsMax, run.count)
-                emitRun(run, start..<end, at: position, emit)
+                emitRun(run, start..<end, emit)
             }
-            position += run.count
         }
         if !touched.isEmpty { globalRowDue = false }
         for slot in exchange(&journaled, with: []) {
@@ -347,6 +355,7 @@ final class AggregateOperator: Operator {
         for slot in touched where rowCount(slot) == 0 && !keepsGlobalRow { clear(slot) }
         touched.removeAll(keepingCapacity: true)
         before.removeAll(keepingCapacity: true)
+        existed.removeAll(keepingCapacity: true)
         epoch += 1
         if keys.isReferredTo, keys.hasMostlyGone {
             keys.forgetSnapshots()
@@ -357,7 +366,7 @@ final class AggregateOperator: Operator {
     /// Groups may have seen retractions before their insertions, so they have no results.
     override func abandonEpoch() {
         (touched, before, texts, rowsInEpoch) = ([], [], nil, 0)
-        journaled = []
+        (journaled, existed) = ([], [])
         epoch += 1
     }
 
@@ -370,19 +379,19 @@ final class AggregateOperator: Operator {
         keys.remove(slot)
     }
 
-    private func emitRun(_ run: Before, _ range: Range<Int>, at position: Int, _ emit: (Delta) -> Void) {
+    private func emitRun(_ run: Before, _ range: Range<Int>, _ emit: (Delta) -> Void) {
         var failures: [RowError] = []
-        let slots: ArraySlice<Int32> = touched[(position + range.lowerBound)..<(position + range.upperBound)]
+        let slots: ArraySlice<Int32> = touched[(run.start + range.lowerBound)..<(run.start + range.upperBound)]
         // The keys are as they were.
-        let known = range.count == run.count && shown.isEmpty ? run.columns.prefix(spec.groupBy.count) : []
-        let now = slots.withUnsafeBufferPointer { outputs($0, knownKeys: known, &failures) }
+        let known: [Column] = range.count == run.count && shown.isEmpty ? run.columns : []
+        let now = slots.withUnsafeBufferPointer { outputs($0, known: known, &failures) }
         func exists(_ row: Int) -> Bool { rowCount(slots[slots.startIndex + row]) != 0 || keepsGlobalRow }
         withUnsafeTemporaryAllocation(of: Bool.self, capacity: 3 * range.count) { flags in
             let had = Flags(rebasing: flags[..<range.count])
             let has = Flags(rebasing: flags[range.count..<2 * range.count])
             let isSame = Flags(rebasing: flags[2 * range.count..<3 * range.count])
             for row in 0..<range.count {
-                had[row] = run.existed[row + range.lowerBound]
+                had[row] = existed[run.start + range.lowerBound + row]
                 has[row] = exists(row)
             }
             for failure in failures { has[failure.row] = false }
@@ -390,7 +399,7 @@ final class AggregateOperator: Operator {
                 had[failure.row - range.lowerBound] = false
             }
             for row in 0..<range.count { isSame[row] = had[row] && has[row] }
-            for column in known.count..<run.columns.count {
+            for column in (known.isEmpty ? 0 : spec.groupBy.count)..<run.columns.count {
                 now[column].compareEncodings(with: run.columns[column], from: range.lowerBound, isSame)
             }
             withUnsafeTemporaryAllocation(of: Int32.self, capacity: 2 * range.count) { changes in
@@ -411,7 +420,7 @@ final class AggregateOperator: Operator {
 
     /// Errors of whole groups appear and disappear as rows do.
     private func reportGroups(_ run: Before, _ range: Range<Int>, _ now: [Column], _ failures: [RowError]) {
-        let gone = run.failures.filter { range.contains($0.row) && run.existed[$0.row] }
+        let gone = run.failures.filter { range.contains($0.row) && existed[run.start + $0.row] }
         if !gone.isEmpty {
             report(
                 gone,

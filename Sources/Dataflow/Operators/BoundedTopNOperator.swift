@@ -274,10 +274,12 @@ final class BoundedTopNOperator: Operator {
     private func pass(_ changes: inout Changes, _ body: Batches) {
         guard !changes.rows.isEmpty else { return }
         body { [changes] needs in
-            var columns: [Column] = partial.columns(rows.types, count: changes.rows.count, needs) { index in
+            let own: [Column] = partial.columns(rows.types, count: changes.rows.count, needs) { index in
                 changes.rows.withUnsafeBufferPointer { rows.gather(column: index, $0) }
             }
-            if spec.emitsRowNumber { columns.append(Column.bigints(changes.ranks)) }
+            let columns: [Column] = Column.list(own.count + (spec.emitsRowNumber ? 1 : 0), rows: changes.rows.count) {
+                $0 < own.count ? own[$0] : Column.bigints(changes.ranks)
+            }
             return Delta(columns: columns, weights: Column.bigints(changes.weights), count: changes.rows.count)
         }
         changes.rows.removeAll(keepingCapacity: true)

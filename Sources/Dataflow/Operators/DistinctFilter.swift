@@ -88,7 +88,8 @@ final class DistinctFilter {
         let groups = Column(type: .integer, count: rows.slots.count) { (out: UnsafeMutableBufferPointer<Int32>) in
             for row in 0..<rows.slots.count { out[row] = rows.slots[row] }
         }
-        values.encoder.encode([groups, keys], count: rows.slots.count, into: encoded)
+        let both: [Column] = Column.list(2, rows: keys.count) { $0 == 0 ? groups : keys }
+        values.encoder.encode(both, count: rows.slots.count, into: encoded)
         withUnsafeTemporaryAllocation(of: Int32.self, capacity: rows.slots.count) { memory in
             let valueSlots = UnsafeBufferPointer(memory)
             values.findOrInsert(encoded, memory.baseAddress.unsafelyUnwrapped)

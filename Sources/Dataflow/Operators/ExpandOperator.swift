@@ -4,6 +4,8 @@ final class ExpandOperator: Operator {
     private let spec: OperatorKind.Expand
     private let calls: [Call]
     private var partial: PartialRows = PartialRows()
+    /// It is empty, but keeps its room.
+    private var spareResults: [TableFunction.Rows] = []
     /// How many input rows are expanded at once. It begins with one, because that may give a million rows, and grows
     /// while rows give few.
     private var step = 1
@@ -76,11 +78,18 @@ final class ExpandOperator: Operator {
     /// Emits the rows of a batch; returns their number.
     private func expand(_ delta: Delta, _ emit: (Delta) -> Void) -> Int {
         var failures: [RowError] = []
-        let results = calls.map { call -> TableFunction.Rows in
-            let arguments = call.arguments.map { $0.evaluate(delta.columns, count: delta.count, errors: &failures) }
+        var results: [TableFunction.Rows] = exchange(&spareResults, with: [])
+        defer {
+            results.removeAll(keepingCapacity: true)
+            spareResults = results
+        }
+        for call in calls {
+            let arguments: [Column] = Column.list(call.arguments.count, rows: delta.count) {
+                call.arguments[$0].evaluate(delta.columns, count: delta.count, errors: &failures)
+            }
             var validity: Validity?
             for argument in arguments { validity = Validity.and(validity, argument.validity) }
-            return call.function.kernel(arguments, delta.count, validity, &failures)
+            results.append(call.function.kernel(arguments, delta.count, validity, &failures))
         }
         var failed = [Bool](repeating: false, count: failures.isEmpty ? 0 : delta.count)
         var first: [RowError] = []
@@ -105,17 +114,18 @@ final class ExpandOperator: Operator {
     /// Emits the functions' rows, each behind a copy of its input row. Returns their number.
     private func copy(_ delta: Delta, to inputs: [Int32], beside made: [Column], _ emit: (Delta) -> Void) -> Int {
         let needs: [Need]? = presentNeeds
-        let needed: [Column] = delta.columns.indices.compactMap { column in
-            if case .nothing? = needs?[column] { nil } else { delta.columns[column] }
-        }
-        let copied = Delta(columns: needed, count: delta.count)
+        let width: Int = delta.columns.count
+        let copied: Delta = partial.whole(delta, needs)
         Pieces.forEach(of: inputs.count, longest: copied.longestText) {
             copied.textBytes(at: Int(inputs[$0]))
         } _: { piece in
             if stop?.isSet == true { return }
             var rows: Delta = inputs[piece].withUnsafeBufferPointer { partial.gather($0, of: delta, needs) }
-            rows.columns +=
+            let own: [Column] =
                 piece.count == inputs.count ? made : Delta(columns: made, count: inputs.count).neighbours(piece).columns
+            rows.columns = Column.list(width + own.count, rows: piece.count) { [copies = rows.columns] index in
+                index < width ? copies[index] : own[index - width]
+            }
             emit(rows)
         }
         return inputs.count

@@ -80,14 +80,10 @@ final class IndexOperator: Operator {
         }
         guard seesChanges || !wasEmpty else { return }
         if let lookup {
-            var found: TableLookup.Found = lookup.find(side.encoded)
-            guard !seesChanges, !changes.all.isEmpty else { return found.withPairs(body) }
+            if !seesChanges, overlay == nil { changes.consolidate(types: stored.types) }
+            guard !seesChanges, !changes.all.isEmpty else { return lookup.match(side.encoded, body) }
             let gone: Arrangement = overlay ?? findGoneRows()
-            var slots = [Int32](repeating: -1, count: rows.count)
-            changedKeys?.find(side.encoded, &slots)
-            found.numbers = zip(found.places, found.numbers).filter { slots[Int($0.0)] < 0 }.map(\.1)
-            found.places.removeAll { slots[Int($0)] >= 0 }
-            found.withPairs(body)
+            lookup.match(side.encoded, without: changedKeys, body)
             match(in: gone)
         } else if let cold {
             read(side.encoded, from: seesChanges ? cold.version : formerCold ?? cold.version, cold.disk, match)
@@ -110,7 +106,6 @@ final class IndexOperator: Operator {
     }
 
     private func findGoneRows() -> Arrangement {
-        changes.consolidate(types: stored.types)
         let keys = KeyTable(encoder: stored.keys.encoder)
         for rows in changes.all {
             var slots = [Int32](repeating: 0, count: rows.count)

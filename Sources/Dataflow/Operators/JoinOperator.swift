@@ -120,7 +120,10 @@ final class JoinOperator: Operator {
 
     private func takeEarly(_ emit: (Delta) -> Void) {
         guard !early.isEmpty, let port: Int = lookup?.port else { return }
-        for rows in exchange(&early, with: []) { take(rows, 1 - port, emit) }
+        var waiting: [Delta] = exchange(&early, with: [])
+        for rows in waiting { take(rows, 1 - port, emit) }
+        waiting.removeAll(keepingCapacity: waiting.count <= 32)
+        if early.isEmpty { early = waiting }
     }
 
     override func abandonEpoch() {
@@ -135,7 +138,7 @@ final class JoinOperator: Operator {
                 body(Pairs(batch: $0, stored: $1, weights: $2, store: other.rows, columns: nil))
             }
         }
-        lookup.find(mine.encoded).withPairs(body)
+        lookup.match(mine.encoded, body)
     }
 
     private func settleIfGrowing(_ rows: Delta, _ port: Int, _ emit: (Delta) -> Void) {
@@ -173,12 +176,12 @@ final class JoinOperator: Operator {
         guard let condition else { return body(pairs) }
         let width = left.types.count
         // Only the columns that the condition reads are gathered; nothing looks at the others.
-        var columns = [Column](repeating: Column.bigints([]), count: width + right.types.count)
-        for column in conditionColumns {
-            let isMine = (column < width) == (port == 0)
-            let index = column < width ? column : column - width
-            columns[column] =
-                isMine ? rows.columns[index].gather(pairs.batch) : pairs.gather(column: index)
+        let unread: Column = Column.bigints([])
+        let columns: [Column] = Column.list(width + right.types.count, rows: pairs.batch.count) { column in
+            guard conditionColumns.contains(column) else { return unread }
+            let index: Int = column < width ? column : column - width
+            return (column < width) == (port == 0)
+                ? rows.columns[index].gather(pairs.batch) : pairs.gather(column: index)
         }
         var failures: [RowError] = []
         let count = pairs.batch.count
@@ -211,11 +214,7 @@ final class JoinOperator: Operator {
     private func show(_ rows: Delta, hasPartner: Bool, _ port: Int, _ emit: (Delta) -> Void) {
         guard rows.count > 0, hasPartner == (spec.kind == .semi) else { return }
         guard spec.kind.isWide else { return emit(rows) }
-        let missing = (port == 0 ? right : left).types.map { Column.repeating(.null, type: $0, count: rows.count) }
-        emit(
-            Delta(
-                columns: port == 0 ? rows.columns + missing : missing + rows.columns, weights: rows.weights,
-                count: rows.count))
+        emit(rows.padded(with: (port == 0 ? right : left).types, behind: port == 0))
     }
 
     /// Emits what changes because rows have found or lost partners.

@@ -38,18 +38,16 @@ final class LookupOperator: Operator {
         let rows: Delta = side.withoutNullKeys(all)
         guard rows.count > 0 else { return }
         let longest: Int = rows.longestText
-        var partners = [Int64](repeating: 0, count: isOuter ? rows.count : 0)
         side.encode(rows)
-        index.match(rows, of: side, seesChanges: spec.seesChanges, until: stop) { pairs in
-            if isOuter { for (row, weight) in zip(pairs.batch, pairs.weights) { partners[Int(row)] += weight } }
-            pairs.forEachPiece(with: rows, longest: longest) { emit($0.joined(to: rows, port: 0, stop)) }
+        withUnsafeTemporaryAllocation(of: Int64.self, capacity: isOuter ? rows.count : 0) { partners in
+            partners.initialize(repeating: 0)
+            index.match(rows, of: side, seesChanges: spec.seesChanges, until: stop) { pairs in
+                if isOuter { for (row, weight) in zip(pairs.batch, pairs.weights) { partners[Int(row)] += weight } }
+                pairs.forEachPiece(with: rows, longest: longest) { emit($0.joined(to: rows, port: 0, stop)) }
+            }
+            if isOuter, partners.prefix(rows.count).contains(0) { emit(padded(rows.kept { partners[$0] == 0 })) }
         }
-        if partners.contains(0) { emit(padded(rows.kept { partners[$0] == 0 })) }
     }
 
-    private func padded(_ rows: Delta) -> Delta {
-        Delta(
-            columns: rows.columns + partnerTypes.map { Column.repeating(.null, type: $0, count: rows.count) },
-            weights: rows.weights, count: rows.count)
-    }
+    private func padded(_ rows: Delta) -> Delta { rows.padded(with: partnerTypes, behind: true) }
 }

@@ -28,11 +28,11 @@ struct Pairs {
     func joined(to rows: Delta, port: Int, _ stop: StopFlag?) -> Delta {
         let own: Delta = batch.elementsEqual(0..<Int32(rows.count)) ? rows : rows.gather(batch)
         let width: Int = columns?.count ?? store.types.count
-        var result = Delta(columns: [], count: own.count)
-        result.columns.reserveCapacity(own.columns.count + width)
-        if port == 0 { result.columns += own.columns }
-        for column in 0..<width { result.columns.append(gather(column: column)) }
-        if port != 0 { result.columns += own.columns }
+        let (first, second): (Int, Int) = port == 0 ? (0, own.columns.count) : (width, 0)
+        let both: [Column] = Column.list(own.columns.count + width, rows: own.count) { index in
+            own.columns.indices.contains(index - first) ? own.columns[index - first] : gather(column: index - second)
+        }
+        var result = Delta(columns: both, count: own.count)
         guard own.weights != nil || weights.contains(where: { $0 != 1 }) else { return result }
         var isTooMany: Bool = false
         result.weights = Column(type: .bigint, count: own.count) { (out: UnsafeMutableBufferPointer<Int64>) in
@@ -48,22 +48,5 @@ struct Pairs {
             precondition(stop?.endsWork() == true, "a weight is too large")
         }
         return result
-    }
-}
-
-extension TableLookup.Found {
-    func withPairs(_ body: (Pairs) -> Void) {
-        guard !places.isEmpty else { return }
-        places.withUnsafeBufferPointer { batch in
-            numbers.withUnsafeBufferPointer { stored in
-                withUnsafeTemporaryAllocation(of: Int64.self, capacity: batch.count) { ones in
-                    ones.initialize(repeating: 1)
-                    body(
-                        Pairs(
-                            batch: batch, stored: stored, weights: .init(rebasing: ones[..<batch.count]), store: store,
-                            columns: columns))
-                }
-            }
-        }
     }
 }

@@ -5,9 +5,9 @@ struct PartialRows {
 
     /// `make` is called for the columns that are needed. Without `needs`, all are.
     mutating func columns(_ types: [DataType], count: Int, _ needs: [Need]?, _ make: (Int) -> Column) -> [Column] {
-        guard let needs else { return types.indices.map(make) }
+        guard let needs else { return Column.list(types.count, rows: count, make) }
         if unread.isEmpty { unread = types.map(UnreadColumn.init) }
-        return types.indices.map { index in
+        return Column.list(types.count, rows: count) { index in
             guard case .nothing = needs[index] else { return make(index) }
             return unread[index].column(count: count)
         }
@@ -27,5 +27,12 @@ struct PartialRows {
             delta.columns[$0].gather(rows)
         }
         return Delta(columns: made, weights: delta.weights?.gather(rows), count: rows.count)
+    }
+
+    /// The same for all rows.
+    mutating func whole(_ delta: Delta, _ needs: [Need]?) -> Delta {
+        guard needs != nil else { return delta }
+        if types.isEmpty { types = delta.columns.map(\.type) }
+        return Delta(columns: columns(types, count: delta.count, needs) { delta.columns[$0] }, count: delta.count)
     }
 }

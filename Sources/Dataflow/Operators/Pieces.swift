@@ -51,12 +51,29 @@ extension Delta {
 
     /// There must be at least one part.
     package init(joining parts: [Delta]) {
-        let hasWeights: Bool = parts.contains { $0.weights != nil }
-        self.init(
-            columns: parts[0].columns.indices.map { index in Column.concatenating(parts.map { $0.columns[index] }) },
-            weights: hasWeights
-                ? .concatenating(parts.map { $0.weights ?? .bigints(Array(repeating: 1, count: $0.count)) }) : nil,
-            count: parts.reduce(0) { $0 + $1.count })
+        let count: Int = parts.reduce(0) { $0 + $1.count }
+        let columns: [Column] = Column.list(parts[0].columns.count, rows: count) { index in
+            .concatenating(Column.list(parts.count, rows: count) { parts[$0].columns[index] })
+        }
+        self.init(columns: columns, count: count)
+        guard parts.contains(where: { $0.weights != nil }) else { return }
+        weights = Column(type: .bigint, count: count) { (out: UnsafeMutableBufferPointer<Int64>) in
+            var first: Int = 0
+            for part in parts {
+                for row in 0..<part.count { out[first + row] = part.weight(at: row) }
+                first += part.count
+            }
+        }
+    }
+
+    /// The rows with NULLs of these types behind their columns, or else before them.
+    func padded(with types: [DataType], behind: Bool) -> Delta {
+        let (own, nulls): (Int, Int) = behind ? (0, columns.count) : (types.count, 0)
+        let all: [Column] = Column.list(columns.count + types.count, rows: count) { index in
+            columns.indices.contains(index - own)
+                ? columns[index - own] : Column(nulls: count, of: types[index - nulls])
+        }
+        return Delta(columns: all, weights: weights, count: count)
     }
 
     /// Splits the rows into batches of at most ``Delta/rowsMax`` rows and a few megabytes.

@@ -9,8 +9,6 @@ final class ProjectOperator: Operator {
     private let onlyChooses: Bool
     /// Whether the two rows of an update may become the same here.
     private var mayEmptyUpdates: Bool = false
-    /// The array for the next batch's columns. It is empty, but keeps its room.
-    private var output: [Column] = []
     private var clock: (() -> Int64)?
     /// The nanoseconds that each expression has taken. nil unless they are measured.
     private(set) var times: [Int64]?
@@ -34,33 +32,23 @@ final class ProjectOperator: Operator {
     }
 
     private func evaluate(_ delta: Delta, _ failures: inout [RowError]) -> [Column] {
-        var columns: [Column] = exchange(&output, with: [])
-        columns.reserveCapacity(expressions.count)
-        if onlyChooses {
-            for index in chosen { columns.append(delta.columns[index]) }
-            return columns
-        }
+        if onlyChooses { return Column.list(chosen.count, rows: delta.count) { delta.columns[chosen[$0]] } }
         var before: Int64 = clock?() ?? 0
-        for place in expressions.indices {
+        return Column.list(expressions.count, rows: delta.count) { place in
             let column: Column = expressions[place].evaluate(delta.columns, count: delta.count, errors: &failures)
             if computes[place], let now: Int64 = clock?() {
                 times?[place] += now - before
                 before = now
             }
-            columns.append(column)
+            return column
         }
-        return columns
     }
 
     override var needsFlush: Bool { false }
 
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
         var failures: [RowError] = []
-        var result = Delta(columns: evaluate(delta, &failures), weights: delta.weights, count: delta.count)
-        defer {
-            result.columns.removeAll(keepingCapacity: true)
-            output = result.columns
-        }
+        let result = Delta(columns: evaluate(delta, &failures), weights: delta.weights, count: delta.count)
         if failures.isEmpty {
             // Partial rows may differ in a column that a later error shows.
             guard mayEmptyUpdates, !holdsErrors || isReadWhole else { return emit(result) }

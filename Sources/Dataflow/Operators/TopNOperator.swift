@@ -17,6 +17,8 @@ final class TopNOperator: Operator {
     /// With ranks: this epoch's changes of the rows in shown ranks, as if no rank had moved.
     private var inRanks = Changes()
     private var pace = ExpiryPace()
+    /// Arrays that are empty, but keep their room.
+    private var spareShown: [[Shown]] = []
 
     private struct Partition: BitwiseCopyable {
         /// Its place in `touched`, or −1.
@@ -107,7 +109,7 @@ final class TopNOperator: Operator {
 
     /// With ranks, `end` is the position behind the last row shown, if no later row can ever be.
     private func shown(_ slot: Int32) -> (rows: [Shown], end: Int?) {
-        var shown: [Shown] = []
+        var shown: [Shown] = spareShown.popLast() ?? []
         guard isRanked else {
             shown.reserveCapacity(min(spec.limit, rows.count(of: slot)))
             rows.lists.forEach(slot) { entry in
@@ -133,11 +135,14 @@ final class TopNOperator: Operator {
     override func flush(_ emit: (Delta) -> Void) {
         var changes: Changes = exchange(&inRanks, with: Changes())
         let mayCancel: Bool = !changes.rows.isEmpty
-        for (slot, before) in touched {
-            let (now, end) = shown(slot)
-            compare(before, now, slot, &changes)
-            partitions[Int(slot)] = Partition(isFull: end != nil)
-            if spec.inputIsAppendOnly, let end { rows.remove(end..<rows.count(of: slot), of: slot) }
+        for place in touched.indices {
+            let slot: Int32 = touched[place].slot
+            var now: (rows: [Shown], end: Int?) = shown(slot)
+            compare(touched[place].shown, now.rows, slot, &changes)
+            reuse(exchange(&touched[place].shown, with: []))
+            reuse(exchange(&now.rows, with: []))
+            partitions[Int(slot)] = Partition(isFull: now.end != nil)
+            if spec.inputIsAppendOnly, let end: Int = now.end { rows.remove(end..<rows.count(of: slot), of: slot) }
         }
         pass(changes, mayCancel: mayCancel, emit)
         changes.removeAll()
@@ -145,6 +150,12 @@ final class TopNOperator: Operator {
         rows.tidy()
         for (slot, _) in touched where rows.count(of: slot) == 0 { keys.remove(slot) }
         touched.removeAll(keepingCapacity: true)
+    }
+
+    private func reuse(_ shown: consuming [Shown]) {
+        guard spareShown.count < 16, shown.capacity <= 256 else { return }
+        shown.removeAll(keepingCapacity: true)
+        spareShown.append(shown)
     }
 
     override var showsWhatItReads: Bool { spec.expiry == nil }
@@ -161,8 +172,11 @@ final class TopNOperator: Operator {
 
     private func pass(_ changes: Changes, mayCancel: Bool, _ emit: (Delta) -> Void) {
         guard !changes.rows.isEmpty else { return }
-        var columns: [Column] = changes.rows.withUnsafeBufferPointer { rows.store.gather($0) }
-        if spec.emitsRowNumber { columns.append(Column.bigints(changes.ranks)) }
+        let width: Int = rows.store.types.count
+        let columns: [Column] = Column.list(width + (spec.emitsRowNumber ? 1 : 0), rows: changes.rows.count) { index in
+            guard index < width else { return Column.bigints(changes.ranks) }
+            return changes.rows.withUnsafeBufferPointer { rows.store.gather(column: index, $0) }
+        }
         let all = Delta(columns: columns, weights: Column.bigints(changes.weights), count: changes.rows.count)
         guard mayCancel, changes.weights.contains(where: { $0 < 0 }) else { return all.forEachBatch(emit) }
         for rows in Consolidation.consolidate([all], types: columns.map(\.type)) { emit(rows) }

@@ -45,13 +45,20 @@ extension Delta {
             let weights = Column(type: .bigint, count: changes.count) { (out: UnsafeMutableBufferPointer<Int64>) in
                 for row in changes.indices { out[row] = changes[row] < 0 ? -1 : 1 }
             }
-            let both: [Column] = columns.indices.map { columns[$0].gather(changes, old: old.columns[$0]) }
+            let both: [Column] = Column.list(columns.count, rows: changes.count) {
+                columns[$0].gather(changes, old: old.columns[$0])
+            }
             return emit(Delta(columns: both, weights: weights, count: changes.count))
         }
-        if retractions > 0 {
-            emit(changes.compactMap { $0 < 0 ? ~$0 : nil }.withUnsafeBufferPointer(old.gather).negated())
+        withUnsafeTemporaryAllocation(of: Int32.self, capacity: changes.count) { rows in
+            var (gone, new): (Int, Int) = (0, retractions)
+            for change in changes {
+                rows[change < 0 ? gone : new] = change < 0 ? ~change : change
+                if change < 0 { gone += 1 } else { new += 1 }
+            }
+            if gone > 0 { emit(old.gather(UnsafeBufferPointer(rebasing: rows[..<gone])).negated()) }
+            guard new > gone else { return }
+            emit(new - gone == count ? self : gather(UnsafeBufferPointer(rebasing: rows[gone..<new])))
         }
-        guard retractions < changes.count else { return }
-        emit(changes.count - retractions == count ? self : changes.filter { $0 >= 0 }.withUnsafeBufferPointer(gather))
     }
 }

@@ -63,12 +63,16 @@ final class UpsertOperator: Operator {
     /// The number of the row that each key had at the last flush; −1 for none.
     func flushedRows(of wanted: EncodedKeys) -> [Int32] {
         var found: [Int32] = Array(repeating: -1, count: wanted.count)
-        keys.find(wanted, &found)
-        for place in found.indices where found[place] >= 0 {
+        findFlushedRows(of: wanted, &found)
+        return found
+    }
+
+    func findFlushedRows(of wanted: EncodedKeys, _ found: UnsafeMutablePointer<Int32>) {
+        keys.find(wanted, found)
+        for place in 0..<wanted.count where found[place] >= 0 {
             let slot = Int(found[place])
             found[place] = before[slot] == Self.untouched ? current[slot] : before[slot]
         }
-        return found
     }
 
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) { take(delta, ordersRecords: true) }
@@ -249,8 +253,11 @@ final class UpsertOperator: Operator {
             if now < 0 { keys.remove(slot) }
         }
         touched.removeAll(keepingCapacity: true)
-        guard let reader else { return rows.remove(all: change.removed) }
-        guard !change.added.isEmpty || !change.removed.isEmpty else { return }
+        guard let reader, !change.added.isEmpty || !change.removed.isEmpty else {
+            rows.remove(all: change.removed)
+            if change.added.capacity + change.removed.capacity <= 512 { spentChange = change }
+            return
+        }
         reader.note(added: change.added, removed: change.removed, hashes: change.hashes)
     }
 

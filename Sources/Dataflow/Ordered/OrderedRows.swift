@@ -16,6 +16,8 @@ final class OrderedRows {
     private(set) var notes: RowJournal.Notes?
     /// Rows that are in no list any more. They can be read until ``tidy()``.
     private var leaving: [Int32] = []
+    /// The entries of the last small batch. The next one uses the array again.
+    private var entries: [Entry] = []
 
     init(types: [DataType], order: [SortKey], whole: Range<Int>? = nil) {
         store = RowStore(types: types)
@@ -54,15 +56,24 @@ final class OrderedRows {
     /// Stores the rows of a batch. Each must then be added to a list, or be released.
     func store(_ columns: [Column], count: Int, weights: UnsafeBufferPointer<Int64>?) -> [Entry] {
         let key: SortKey = order.first ?? SortKey(column: 0, descending: false, nullsFirst: false)
-        let places: ContiguousArray<Int64> =
-            columns.isEmpty
-            ? ContiguousArray(repeating: 0, count: count) : RangeKeys.encode(columns[key.column], as: key)
-        return withUnsafeTemporaryAllocation(of: Int32.self, capacity: 2 * count) { memory in
-            guard let indices: UnsafeMutablePointer<Int32> = memory.baseAddress else { return [] }
-            for row in 0..<count { indices[row] = Int32(truncatingIfNeeded: row) }
-            store.insert(columns, rows: UnsafeBufferPointer(start: indices, count: count), numbers: indices + count)
-            return (0..<count).map { Entry(place: places[$0], value: weights?[$0] ?? 1, row: indices[count + $0]) }
+        entries.removeAll(keepingCapacity: true)
+        entries.reserveCapacity(count)
+        withUnsafeTemporaryAllocation(of: Int64.self, capacity: count) { places in
+            if columns.isEmpty {
+                places.initialize(repeating: 0)
+            } else {
+                RangeKeys.encode(columns[key.column], as: key, into: places)
+            }
+            withUnsafeTemporaryAllocation(of: Int32.self, capacity: 2 * count) { memory in
+                guard let indices: UnsafeMutablePointer<Int32> = memory.baseAddress else { return }
+                for row in 0..<count { indices[row] = Int32(truncatingIfNeeded: row) }
+                store.insert(columns, rows: UnsafeBufferPointer(start: indices, count: count), numbers: indices + count)
+                for row in 0..<count {
+                    entries.append(Entry(place: places[row], value: weights?[row] ?? 1, row: indices[count + row]))
+                }
+            }
         }
+        return count <= 256 ? entries : exchange(&entries, with: [])
     }
 
     func store(_ rows: Delta) -> [Entry] {

@@ -4,17 +4,22 @@
 /// Different values may have the same number, so a search must check what it finds.
 enum RangeKeys {
     /// The same in the order of a sort key, also for NULL. Values of a type that has no such numbers all get 0.
+    static func encode(_ column: Column, as key: SortKey, into places: UnsafeMutableBufferPointer<Int64>) {
+        switch column.type {
+        case .numeric: map(column, places, millionths)
+        case let type where OperatorKind.Join.Range.serves(type): encode(column, into: places)
+        default: places.initialize(repeating: 0)
+        }
+        if key.descending { for row in 0..<column.count { places[row] = ~places[row] } }
+        guard column.validity != nil else { return }
+        for row in 0..<column.count where column.isNull(row) { places[row] = key.nullsFirst ? .min : .max }
+    }
+
     static func encode(_ column: Column, as key: SortKey) -> ContiguousArray<Int64> {
-        var places: ContiguousArray<Int64> =
-            switch column.type {
-            case .numeric: map(column, millionths)
-            case let type where OperatorKind.Join.Range.serves(type): encode(column)
-            default: ContiguousArray(repeating: 0, count: column.count)
-            }
-        if key.descending { for row in places.indices { places[row] = ~places[row] } }
-        guard column.validity != nil else { return places }
-        for row in places.indices where column.isNull(row) { places[row] = key.nullsFirst ? .min : .max }
-        return places
+        ContiguousArray(unsafeUninitializedCapacity: column.count) { places, count in
+            encode(column, as: key, into: places)
+            count = column.count
+        }
     }
 
     /// The nearest double of a long numeric would take much longer.
@@ -36,34 +41,36 @@ enum RangeKeys {
 
     /// The number of each row; for NULL it has no meaning. Texts that begin with `prefix` are told apart by what follows.
     static func encode(_ column: Column, prefix: [UInt8] = []) -> ContiguousArray<Int64> {
+        ContiguousArray(unsafeUninitializedCapacity: column.count) { places, count in
+            encode(column, prefix: prefix, into: places)
+            count = column.count
+        }
+    }
+
+    private static func encode(_ column: Column, prefix: [UInt8] = [], into places: UnsafeMutableBufferPointer<Int64>) {
         switch column.type.storage {
-        case .uint8: map(column) { (value: UInt8) in Int64(value) }
-        case .int16: map(column) { (value: Int16) in Int64(value) }
-        case .int32: map(column) { (value: Int32) in Int64(value) }
-        case .int64: map(column) { (value: Int64) in value }
-        case .float32: map(column) { (value: Float) in key(Double(value)) }
-        case .float64: map(column) { (value: Double) in key(value) }
-        case .decimal: map(column) { (value: Decimal) in key(value.doubleValue) }
-        case .interval: map(column) { (value: Interval) in Int64(clamping: value.span) }
-        case .uuid: map(column) { (value: UUIDValue) in Int64(bitPattern: value.high ^ 1 << 63) }
+        case .uint8: map(column, places) { (value: UInt8) in Int64(value) }
+        case .int16: map(column, places) { (value: Int16) in Int64(value) }
+        case .int32: map(column, places) { (value: Int32) in Int64(value) }
+        case .int64: map(column, places) { (value: Int64) in value }
+        case .float32: map(column, places) { (value: Float) in key(Double(value)) }
+        case .float64: map(column, places) { (value: Double) in key(value) }
+        case .decimal: map(column, places) { (value: Decimal) in key(value.doubleValue) }
+        case .interval: map(column, places) { (value: Interval) in Int64(clamping: value.span) }
+        case .uuid: map(column, places) { (value: UUIDValue) in Int64(bitPattern: value.high ^ 1 << 63) }
         case .bytes:
-            ContiguousArray(
-                (0..<column.count).map { row in
-                    column.isNull(row) ? 0 : withText(column, row) { beginning($0, after: prefix) }
-                })
+            for row in 0..<column.count {
+                places[row] = column.isNull(row) ? 0 : withText(column, row) { beginning($0, after: prefix) }
+            }
         }
     }
 
     @inline(__always)
-    private static func map<Value: FixedWidthValue>(_ column: Column, _ key: (Value) -> Int64) -> ContiguousArray<Int64>
-    {
+    private static func map<Value: FixedWidthValue>(
+        _ column: Column, _ places: UnsafeMutableBufferPointer<Int64>, _ key: (Value) -> Int64
+    ) {
         column.withValues(as: Value.self) { values in
-            ContiguousArray(unsafeUninitializedCapacity: column.count) { target, count in
-                for row in 0..<column.count {
-                    target.initializeElement(at: row, to: column.isNull(row) ? 0 : key(values[row]))
-                }
-                count = column.count
-            }
+            for row in 0..<column.count { places[row] = column.isNull(row) ? 0 : key(values[row]) }
         }
     }
 

@@ -40,6 +40,8 @@ final class Arrangement {
     private(set) var tallies: UnsafeMutablePointer<Tally>
     /// Rows whose partners have changed since the last ``settle(_:)``. Some may be gone, or be listed twice.
     private var touched: [Int32] = []
+    /// The arrays of ``settle(_:)``. They are empty, but keep their room.
+    private var settled: ([Int32], [Bool]) = ([], [])
 
     /// How many partners a row has on the other side of a join, and whether the output shows it as having one. The row
     /// can change its weight or disappear at any time. Something must be emitted only when `isShown` differs from
@@ -140,18 +142,12 @@ final class Arrangement {
     /// The rows of a batch that can have partners.
     func withoutNullKeys(_ delta: Delta) -> Delta {
         guard strict.contains(where: { delta.columns[$0].validity != nil }) else { return delta }
-        let kept = (0..<delta.count).filter { row in strict.allSatisfy { !delta.columns[$0].isNull(row) } }.map {
-            Int32($0)
-        }
-        return kept.count == delta.count ? delta : kept.withUnsafeBufferPointer { delta.gather($0) }
+        return delta.kept { row in strict.allSatisfy { !delta.columns[$0].isNull(row) } }
     }
 
     /// The other rows, which never have partners.
     func withNullKeys(_ delta: Delta) -> Delta {
-        let kept = (0..<delta.count).filter { row in strict.contains { delta.columns[$0].isNull(row) } }.map {
-            Int32($0)
-        }
-        return kept.withUnsafeBufferPointer { delta.gather($0) }
+        delta.kept { row in strict.contains { delta.columns[$0].isNull(row) } }
     }
 
     /// Encodes the key columns of a batch into ``encoded``.
@@ -168,10 +164,12 @@ final class Arrangement {
     ) {
         guard rows.count > 0 else { return }
         let other: EncodedKeys = side.encoded
-        withUnsafeTemporaryAllocation(of: Int32.self, capacity: other.count + 2 * Delta.rowsMax) { memory in
-            withUnsafeTemporaryAllocation(of: Int64.self, capacity: Delta.rowsMax) { weights in
+        // The pairs of a few rows fit on the stack.
+        let room: Int = other.count <= 16 && !hasLargeKeys && ranges?.spans.isPlanned != true ? 120 : Delta.rowsMax
+        withUnsafeTemporaryAllocation(of: Int32.self, capacity: other.count + 2 * room) { memory in
+            withUnsafeTemporaryAllocation(of: Int64.self, capacity: room) { weights in
                 let base = memory.baseAddress.unsafelyUnwrapped
-                let (batchRows, stored, slots) = (base, base + Delta.rowsMax, base + 2 * Delta.rowsMax)
+                let (batchRows, stored, slots) = (base, base + room, base + 2 * room)
                 keys.find(other, slots)
                 if isTallied { willChange(UnsafeBufferPointer(start: slots, count: other.count)) }
                 var count = 0
@@ -206,7 +204,7 @@ final class Arrangement {
                         weights[count] = links[Int(current)].weight
                         count &+= 1
                         current = links[Int(current)].next
-                        if count == Delta.rowsMax {
+                        if count == room {
                             pass()
                             if stop?.endsWork() == true { return }
                         }
@@ -218,7 +216,7 @@ final class Arrangement {
                         place, row in
                         (batchRows[count], stored[count], weights[count]) = (place, row, links[Int(row)].weight)
                         count &+= 1
-                        guard count == Delta.rowsMax else { return true }
+                        guard count == room else { return true }
                         pass()
                         return stop?.endsWork() != true
                     }
@@ -505,8 +503,12 @@ final class Arrangement {
     /// Passes on the rows that, since the last call, have found a first partner (true) or lost their last one.
     func settle(_ body: (Delta, UnsafeBufferPointer<Bool>) -> Void) {
         guard !touched.isEmpty else { return }
-        var changed: [Int32] = []
-        var appeared: [Bool] = []
+        var (changed, appeared): ([Int32], [Bool]) = exchange(&settled, with: ([], []))
+        defer {
+            changed.removeAll(keepingCapacity: changed.count <= Delta.rowsMax)
+            appeared.removeAll(keepingCapacity: appeared.count <= Delta.rowsMax)
+            settled = (changed, appeared)
+        }
         let isNoted: Bool = isNoted
         for number in touched {
             let hasPartner = tallies[Int(number)].hasPartner
@@ -524,7 +526,9 @@ final class Arrangement {
         notes.flush()
         rows.forEachPiece(of: changed) { piece in
             let columns = changed[piece].withUnsafeBufferPointer { rows.gather($0) }
-            let weights = Column.bigints(changed[piece].map { links[Int($0)].weight })
+            let weights = Column(type: .bigint, count: piece.count) { (out: UnsafeMutableBufferPointer<Int64>) in
+                for (row, number) in changed[piece].enumerated() { out[row] = links[Int(number)].weight }
+            }
             appeared[piece].withUnsafeBufferPointer {
                 body(Delta(columns: columns, weights: weights, count: piece.count), $0)
             }

@@ -70,6 +70,8 @@ struct HeldRows {
     private(set) var all: [Delta] = []
     private var area: BacklogArea = BacklogArea()
     private var room: Int
+    /// For a few short rows.
+    private var encoded: EncodedKeys?
 
     init(isLimited: Bool = true) { room = isLimited ? BacklogArea.bytesMin : .max }
 
@@ -88,10 +90,13 @@ struct HeldRows {
     /// Leaves out the changes that undo each other.
     mutating func consolidate(types: [DataType]) {
         guard all.contains(where: { $0.weights != nil }) else { return }
-        // One row, or one update, needs no table.
         if all.count == 1, all[0].count == 1 { return }
-        if all.count == 1, all[0].count == 2, all[0].weight(at: 0) == -1, all[0].weight(at: 1) == 1 {
-            if all[0].withoutEmptyUpdates() == nil { all.removeLast() }
+        if room > 0, all.reduce(0, { $0 + $1.count }) <= Consolidation.fewRows {
+            let keys: EncodedKeys = encoded ?? EncodedKeys()
+            let net: Delta = Consolidation.consolidate(few: all.count == 1 ? all[0] : Delta(joining: all), types, keys)
+            encoded = keys.offsets[keys.count] <= 4 << 10 ? keys : nil
+            all.removeAll(keepingCapacity: true)
+            if net.count > 0 { all.append(net) }
             return
         }
         let net: [Delta] = Consolidation.consolidate(all, types: types)

@@ -15,6 +15,23 @@ package enum Consolidation {
         return batches(of: table.liveSlots().filter { weights[Int($0)] != 0 }, table) { weights[Int($0)] }
     }
 
+    /// So many rows are compared with each other, without a hash table.
+    static var fewRows: Int { 8 }
+
+    /// The same for at most ``fewRows``, which it encodes into `encoded`.
+    static func consolidate(few rows: Delta, _ types: [DataType], _ encoded: EncodedKeys) -> Delta {
+        KeyEncoder(types: types, equality: .exact).encode(rows.columns, count: rows.count, into: encoded)
+        var sums = SIMD8<Int64>()
+        for row in 0..<rows.count { sums[encoded.firstRow(equalTo: row, of: encoded) ?? row] += rows.weight(at: row) }
+        var net = Delta(columns: rows.columns, count: rows.count)
+        if (0..<rows.count).contains(where: { sums[$0] != 0 && sums[$0] != 1 }) {
+            net.weights = Column(type: .bigint, count: rows.count) { (out: UnsafeMutableBufferPointer<Int64>) in
+                for row in 0..<rows.count { out[row] = sums[row] }
+            }
+        }
+        return net.kept { sums[$0] != 0 }
+    }
+
     /// The slots of a table of whole rows, as batches with weights.
     static func batches(
         of slots: [Int32], _ table: KeyTable, needed: Set<Int>? = nil, weight: (Int32) -> Int64

@@ -25,8 +25,6 @@ final class ContentIndex {
     /// The arrays for the next small batch. They keep their room.
     private var spare = Found()
     private var spareCandidates: [Int32] = []
-    /// So many rows are compared with each other, without a hash table.
-    private static var fewRows: Int { 8 }
     /// Open addressing with linear probing.
     private var places: UnsafeMutablePointer<Place>
     private var mask: Int = 15
@@ -47,7 +45,7 @@ final class ContentIndex {
     var byteCount: Int { (mask + 1) * MemoryLayout<Place>.stride + hashes.byteCount }
 
     func find(_ columns: [Column], count: Int) -> Found {
-        if count <= Self.fewRows, !rows.hasLongRows { return findFew(columns, count: count) }
+        if count <= Consolidation.fewRows, !rows.hasLongRows { return findFew(columns, count: count) }
         let batch = KeyTable(encoder: encoder)
         batch.reserve(count)
         var groups: [Int32] = Array(repeating: 0, count: count)
@@ -88,7 +86,7 @@ final class ContentIndex {
     }
 
     /// Takes back the arrays of a result that is no longer needed.
-    func reuse(_ found: Found) { if found.groups.count <= Self.fewRows { spare = found } }
+    func reuse(_ found: Found) { if found.groups.count <= Consolidation.fewRows { spare = found } }
 
     private func encode(_ columns: [Column], count: Int) -> EncodedKeys {
         let keys: EncodedKeys = count <= 64 && !rows.hasLongRows ? kept : EncodedKeys(count: count)
@@ -158,7 +156,7 @@ final class ContentIndex {
 }
 
 extension EncodedKeys {
-    fileprivate func firstRow(equalTo wanted: Int, of other: EncodedKeys) -> Int? {
+    func firstRow(equalTo wanted: Int, of other: EncodedKeys) -> Int? {
         let length = other.offsets[wanted + 1] - other.offsets[wanted]
         return (0..<count).first { row in
             hashes[row] == other.hashes[wanted] && offsets[row + 1] - offsets[row] == length

@@ -256,7 +256,8 @@ package struct KeyEncoder: Sendable {
             for index in 0..<rows { places[index] = UnsafeRawPointer(row(index)) }
             // Where each row's bytes for this column begin. After each text the positions of later columns move on.
             var offset = 0
-            return types.enumerated().map { index, type in
+            return Column.list(types.count, rows: rows) { index in
+                let type: DataType = types[index]
                 let isNeeded = needed?.contains(index) ?? true
                 let starts = UnsafeBufferPointer(places)
                 let column = isNeeded ? decode(starts, offset, type, wides) : Column(nulls: rows, of: type)

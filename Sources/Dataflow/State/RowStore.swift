@@ -411,7 +411,7 @@ package final class RowStore {
 
     /// The rows with these numbers, as columns.
     package func gather(_ numbers: UnsafeBufferPointer<Int32>) -> [Column] {
-        columns.indices.map { gather(column: $0, numbers) }
+        Column.list(columns.count, rows: numbers.count) { gather(column: $0, numbers) }
     }
 
     package func gather(column index: Int, _ numbers: UnsafeBufferPointer<Int32>) -> Column {

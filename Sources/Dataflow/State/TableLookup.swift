@@ -14,30 +14,43 @@ struct TableLookup {
     /// While the join builds a slice.
     let sieve: SliceSieve?
 
-    /// Rows that were found. `columns` says where the store has those of the side.
-    struct Found {
-        let store: RowStore
-        let columns: [Int]
-        /// The places of the keys that have a row, and the numbers of these rows.
-        var places: [Int32]
-        var numbers: [Int32]
-    }
-
-    func find(_ keys: EncodedKeys) -> Found {
+    /// Passes on the pairs of these keys and the table's rows, if there are any.
+    ///
+    /// - Parameter skipped: keys whose rows do not count.
+    func match(_ keys: EncodedKeys, without skipped: KeyTable? = nil, _ body: (Pairs) -> Void) {
         let hot: UpsertOperator? = node.operation as? UpsertOperator
         let table: UpsertOperator = hot ?? read(keys)
-        let all: [Int32] = table.flushedRows(of: keys)
-        let places: [Int32] = KeyTable.select(0..<Int32(all.count)) { all[Int($0)] >= 0 }
-        var found: Found = Found(
-            store: table.rows, columns: hot == nil ? Array(columns.indices) : columns, places: places,
-            numbers: places.count == all.count ? all : places.map { all[Int($0)] })
-        guard let sieve, !sieve.takesAll, !places.isEmpty else { return found }
-        let passes: [Bool] = found.numbers.withUnsafeBufferPointer { [found] numbers in
-            sieve.passes(found.columns.map { found.store.gather(column: $0, numbers) }, count: numbers.count)
+        let stored: [Int]? = hot == nil ? nil : columns
+        withUnsafeTemporaryAllocation(of: Int32.self, capacity: 2 * keys.count) { memory in
+            guard let places: UnsafeMutablePointer<Int32> = memory.baseAddress else { return }
+            let numbers: UnsafeMutablePointer<Int32> = places + keys.count
+            var count: Int = 0
+            func keep(_ total: Int, _ place: (Int) -> Int32?) {
+                count = 0
+                for index in 0..<total {
+                    guard let kept: Int32 = place(index) else { continue }
+                    (places[count], numbers[count]) = (kept, numbers[index])
+                    count += 1
+                }
+            }
+            table.findFlushedRows(of: keys, numbers)
+            skipped?.find(keys, places)
+            keep(keys.count) { numbers[$0] >= 0 && (skipped == nil || places[$0] < 0) ? Int32($0) : nil }
+            if let sieve, !sieve.takesAll, count > 0 {
+                let found = UnsafeBufferPointer(start: numbers, count: count)
+                let rows: [Column] = columns.indices.map { table.rows.gather(column: stored?[$0] ?? $0, found) }
+                let passes: [Bool] = sieve.passes(rows, count: count)
+                keep(passes.count) { passes[$0] ? places[$0] : nil }
+            }
+            guard count > 0 else { return }
+            withUnsafeTemporaryAllocation(of: Int64.self, capacity: count) { ones in
+                ones.initialize(repeating: 1)
+                body(
+                    Pairs(
+                        batch: .init(start: places, count: count), stored: .init(start: numbers, count: count),
+                        weights: .init(rebasing: ones[..<count]), store: table.rows, columns: stored))
+            }
         }
-        found.places = zip(places, passes).filter { $0.1 }.map { $0.0 }
-        found.numbers = found.places.map { all[Int($0)] }
-        return found
     }
 
     /// The side's rows for these keys, of a table on disk.

@@ -17,6 +17,7 @@ extension Worker {
     ) {
         precondition(isEpochComplete, "an epoch begins after the last one is complete")
         schedule.reset()
+        kept.reclaim(givesUpRest: true)
         let moved: [RelationID] = watermarks.compactMap { lastWatermarks[$0.key] == $0.value ? nil : $0.key }
         lastWatermarks = watermarks
         lastClock = clock
@@ -143,6 +144,7 @@ extension Worker {
                 if node.operation.stateEntries == 0, node.operation.stateBytes > Self.emptyStateBytesMax { renew(node) }
             }
         }
+        kept.reclaim(givesUpRest: false)
         guard stage == ExchangeMessage.lastStage else { return outbox.sendBarrier(next: schedule.takeNextStage()) }
         // No lookup needs the rows of the last epoch any more.
         for node in schedule.active where node.role == .index && !node.stop.isSet {

@@ -41,7 +41,8 @@ package final class Worker {
     var fed: [Node] = []
     package let readers = OperatorReaders()
     let stop = StopFlag()
-    let large = LargeBuffers(small: KeptBuffers())
+    let kept = KeptBuffers()
+    let large: LargeBuffers
     /// Called before the batches that operators get and between the parts of long work. It may give relations up or ``end()`` the work, but
     /// not change the graph.
     package var pause: (() -> Void)? {
@@ -77,6 +78,7 @@ package final class Worker {
         precondition(index >= 0 && index < workerCount)
         self.index = index
         self.workerCount = workerCount
+        large = LargeBuffers(small: kept)
         self.owners =
             owners ?? (0..<VNode.count).map { Int32(Self.owner(ofVNode: $0, workerCount: workerCount)) }
         precondition(self.owners.count == VNode.count)

@@ -25,7 +25,8 @@ package struct Delta: Sendable {
 
     /// The rows at `indices`, with their weights.
     package func gather(_ indices: UnsafeBufferPointer<Int32>) -> Delta {
-        Delta(columns: columns.map { $0.gather(indices) }, weights: weights?.gather(indices), count: indices.count)
+        let picked: [Column] = Column.list(columns.count, rows: indices.count) { columns[$0].gather(indices) }
+        return Delta(columns: picked, weights: weights?.gather(indices), count: indices.count)
     }
 
     /// The same rows with every weight negated.

@@ -15,6 +15,24 @@ import Testing
         }
     }
 
+    @Test func anArrayIsUsedAgainOnlyWhenNoBatchHoldsIt() {
+        let kept = KeptBuffers()
+        LargeBuffers(small: kept).counting {
+            var held: [Int64: [Column]] = [:]
+            var places: Set<UnsafePointer<Column>?> = []
+            for number: Int64 in 0..<3_000 {
+                let columns = Column.list(3, rows: 1) { .bigints([number + Int64($0)]) }
+                places.insert(columns.withUnsafeBufferPointer(\.baseAddress))
+                if number % 30 == 0 { held[number] = columns }
+                if number % 1_000 == 0 { kept.reclaim(givesUpRest: true) }
+            }
+            #expect(places.count < 2 * held.count)
+            for (number, columns) in held {
+                #expect(columns.map { $0.datum(at: 0) } == (number..<number + 3).map(Datum.bigint))
+            }
+        }
+    }
+
     @Test(arguments: [DataType.bigint, .text], [1, 20, 100])
     func unreadColumnsStayNull(type: DataType, count: Int) {
         var unread = UnreadColumn(type)

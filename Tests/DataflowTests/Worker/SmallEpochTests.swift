@@ -1,6 +1,5 @@
-// Counts the operators, allocations and messages of an epoch with one change. None may grow with views that it does not concern.
+// Counts the operators and messages of an epoch with one change. None may grow with views that it does not concern.
 import Dataflow
-import Glibc
 import Testing
 
 @Suite struct SmallEpochTests {
@@ -9,7 +8,6 @@ import Testing
 
     private struct Cost: Equatable {
         var operators = 0
-        var allocations = 0
         var batches = 0
         var barriers = 0
     }
@@ -46,14 +44,9 @@ import Testing
             let changed: Set = [OperatorID(1)]
             let workers = cluster.workers
             var cost = Cost()
-            func counted(_ work: () -> Void) {
-                let before = WorkCount.allocations
-                workers[0].countingBatches(work)
-                cost.allocations += WorkCount.allocations - before
-            }
-            for worker in workers { counted { worker.beginEpoch(watermarks: [:], changed: changed) } }
-            counted { workers[0].push(row, source: OperatorID(1)) }
-            for worker in workers { counted { worker.finishSources() } }
+            for worker in workers { worker.beginEpoch(watermarks: [:], changed: changed) }
+            workers[0].push(row, source: OperatorID(1))
+            for worker in workers { worker.finishSources() }
             while !workers[0].isEpochComplete {
                 var next = Int.max
                 var mail: [OutboundMessage] = []
@@ -63,10 +56,10 @@ import Testing
                         next = min(next, stage)
                     } else {
                         cost.batches += 1
-                        counted { workers[sent.target].receive(sent.message) }
+                        workers[sent.target].receive(sent.message)
                     }
                 }
-                for worker in workers { counted { worker.receive(.barrier(cost.barriers, next: next)) } }
+                for worker in workers { worker.receive(.barrier(cost.barriers, next: next)) }
                 cost.barriers += 1
             }
             cost.operators = workers.reduce(0) { $0 + $1.activeCount }
@@ -90,25 +83,11 @@ import Testing
     }
 
     @Test func viewsThatAChangeDoesNotConcernCostNothing() throws {
-        // The runtime allocates when it first meets a type.
-        _ = try costs(besides: 1)
         let few = try costs(besides: 1)
         let many = try costs(besides: 200)
         #expect(many.seen.operators == 4, "the source, both ends of its exchange and the table")
         #expect(many.team.operators <= 9 && many.team.batches <= 2 && many.team.barriers == 2)
-        let folder = CommandLine.arguments[0].split(separator: "/", omittingEmptySubsequences: false).dropLast()
-        guard folder.last != "debug", access(folder.joined(separator: "/") + "/Dataflow.build/unoptimised", F_OK) != 0
-        else {
-            return print("allocations are not counted, because the engine is not optimised")
-        }
-        print("an update allocates \(many.seen.allocations) to \(many.team.allocations) blocks")
         #expect(few == many)
-        #if WORKING_BUILD
-        print("allocations have no limit here, because this build inlines nothing across modules")
-        #else
-        #expect((1...24).contains(many.seen.allocations))
-        #expect(many.team.allocations <= 30)
-        #endif
     }
 
     @Test(arguments: [1, 40]) func allViewsShareOneBarrierForEachDepth(views: Int) throws {

@@ -1,0 +1,139 @@
+// Counts the blocks of memory that two workers allocate for one changed row, from the source to the rows of a view.
+import Dataflow
+import Glibc
+import Testing
+
+@Suite struct AllocationTests {
+    enum Shape: CaseIterable {
+        case filter, groups, distinct, extreme, join, outerJoin, antiJoin, lookup, top
+    }
+
+    /// People with an id, a team, a score and a name.
+    private static let types: [DataType] = [.bigint, .bigint, .bigint, .text]
+
+    private final class View: Outlet, OutletProvider {
+        var table: ViewTable?
+        var epoch: Int64 = 0
+        var changes = 0
+
+        func consume(_ delta: Delta) {
+            changes += delta.count
+            table?.apply(delta, epoch: epoch)
+        }
+
+        func outlet(view: OperatorKind.View, types: [DataType]) -> any Outlet {
+            table = ViewTable(types: types, key: view.key)
+            return self
+        }
+
+        func outlet(sink: OperatorKind.Sink, types: [DataType]) -> any Outlet { BlackholeOutlet() }
+        func errorOutlet(owner: RelationID) -> any Outlet { BlackholeOutlet() }
+    }
+
+    /// Node 3 has the table's rows, and node 4 the same by team.
+    private static func graph(_ shape: Shape) -> [GraphNode] {
+        let score = Expression.column(2, type: .bigint)
+        func groups(_ calls: AggregateCall...) -> [(OperatorKind, [Int], [DataType])] {
+            [
+                (
+                    .aggregate(.init(groupBy: [1], calls: calls, inputIsAppendOnly: false)), [4],
+                    [.bigint] + calls.map(\.type)
+                )
+            ]
+        }
+        let steps: [(OperatorKind, [Int], [DataType])] =
+            switch shape {
+            case .filter:
+                [
+                    (
+                        .filter(
+                            .call(">(bigint,bigint)", [score, .literal(.bigint(1), type: .bigint)], type: .boolean)),
+                        [4], types
+                    ),
+                    (.project([.call("+(bigint,bigint)", [score, score], type: .bigint)]), [5], [.bigint]),
+                ]
+            case .groups:
+                groups(
+                    .init(function: .count, argument: nil, type: .bigint),
+                    .init(function: .sum, argument: 2, type: .numeric))
+            case .distinct: groups(.init(function: .count, argument: 2, isDistinct: true, type: .bigint))
+            case .extreme: groups(.init(function: .max, argument: 2, type: .bigint))
+            case .join: [(.join(.init(leftKeys: [1], rightKeys: [1])), [4, 4], types + types)]
+            case .outerJoin:
+                [(.join(.init(kind: .left, leftKeys: [1, 2], rightKeys: [1, 0])), [4, 4], types + types)]
+            case .antiJoin: [(.join(.init(kind: .anti, leftKeys: [1, 2], rightKeys: [1, 0])), [4, 4], types)]
+            case .lookup: [(.join(.init(leftKeys: [1], rightKeys: [0])), [4, 3], types + types)]
+            case .top:
+                [
+                    (
+                        .topN(
+                            .init(
+                                partitionBy: [1], orderBy: [SortKey(column: 2, descending: true, nullsFirst: true)],
+                                limit: 2,
+                                emitsRowNumber: true, inputIsAppendOnly: false)), [4], types
+                    )
+                ]
+            }
+        let first: [(OperatorKind, [Int], [DataType])] = [
+            (.source(table: "t"), [], types), (.exchange(key: [0]), [1], types), (.upsert(key: [0]), [2], types),
+            (.exchange(key: [1]), [3], types),
+        ]
+        let view = (OperatorKind.view(.init(id: "v", key: [])), [first.count + steps.count], steps[steps.count - 1].2)
+        return (first + steps + [view]).enumerated().map { WorkerTests.node($0 + 1, $1.0, $1.1, $1.2) }
+    }
+
+    /// Returns how many blocks the workers have allocated.
+    private func run(_ row: Delta, on workers: [Worker]) -> Int {
+        let changed: Set = [OperatorID(1)]
+        var (blocks, barriers) = (0, 0)
+        func counted(_ worker: Worker, _ work: () -> Void) {
+            let before = WorkCount.allocations
+            worker.countingBatches(work)
+            blocks += WorkCount.allocations - before
+        }
+        for worker in workers { counted(worker) { worker.beginEpoch(watermarks: [:], changed: changed) } }
+        counted(workers[0]) { workers[0].push(row, source: OperatorID(1)) }
+        for worker in workers { counted(worker) { worker.finishSources() } }
+        while !workers[0].isEpochComplete {
+            var next = Int.max
+            var mail: [OutboundMessage] = []
+            for worker in workers { worker.drainOutbox { mail.append($0) } }
+            for sent in mail {
+                if case .barrier(_, let stage) = sent.message {
+                    next = min(next, stage)
+                } else {
+                    counted(workers[sent.target]) { workers[sent.target].receive(sent.message) }
+                }
+            }
+            for worker in workers { counted(worker) { worker.receive(.barrier(barriers, next: next)) } }
+            barriers += 1
+        }
+        return blocks
+    }
+
+    @Test(arguments: Shape.allCases) func aChangedRowAllocatesNothing(_ shape: Shape) throws {
+        let (workers, views) = ((0..<2).map { Worker(index: $0, workerCount: 2) }, [View(), View()])
+        for (worker, view) in zip(workers, views) { try worker.install(Self.graph(shape), outlets: view) }
+        var blocks: [Int] = []
+        for epoch: Int64 in 1...600 {
+            for view in views {
+                view.table?.forget(before: view.epoch)
+                view.epoch = epoch
+            }
+            let row: Row = [.bigint(epoch % 11), .bigint(epoch % 4), .bigint(epoch % 7), .text("name \(epoch % 3)")]
+            blocks.append(run(Values.delta([row], Self.types, weights: nil), on: workers))
+        }
+        #expect(views[0].changes + views[1].changes > 300)
+        let folder = CommandLine.arguments[0].split(separator: "/", omittingEmptySubsequences: false).dropLast()
+        guard folder.last != "debug", access(folder.joined(separator: "/") + "/Dataflow.build/unoptimised", F_OK) != 0
+        else { return print("allocations are not counted, because the engine is not optimised") }
+        // Now and then, a table grows or is packed.
+        let usual = blocks.suffix(100).sorted()[89]
+        print("\(shape): nine of ten changes allocate at most \(usual) blocks")
+        #if WORKING_BUILD
+        print("allocations have no limit here, because this build inlines nothing across modules")
+        #else
+        #expect(blocks[0] > 0 && usual == 0)
+        #endif
+    }
+}
