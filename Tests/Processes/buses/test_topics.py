@@ -177,6 +177,7 @@ def test_offsets_are_shown_and_set(bare, topics, tasks):
     shows(bare, "SHOW OFFSETS FROM t", [5, 3])
     bare.sql("ALTER SOURCE t SET (start = '1:99')")
     says(bare, "has the offsets 0 to 3, and not 99")
+    assert "has the offsets 0 to 3, and not 99" in str(bare.sql("CHECK CONNECTOR t"))
     bare.sql("ALTER SOURCE t SET (start = '1:2')")
     shows(bare, "SELECT id FROM t ORDER BY 1", [3, 4, 10, 11, 12, 12])
     bare.sql(f"ALTER TABLE t SET (start = '{time.strftime('%F %T', time.gmtime(ago(HOUR) / 1000))}')")
