@@ -22,7 +22,8 @@ extension Lane {
             }
             for (partition, shares) in divided.sorted(by: { $0.key < $1.key }) {
                 number += 1
-                let (edge, key) = (OperatorID(number), TopicPartition(topic, partition))
+                let edge = OperatorID(number)
+                let key = TopicPartition(topic, partition)
                 guard let place: Int = shares.workers.firstIndex(of: index), let end: Int64 = plan.bounds[key]?.end
                 else { continue }
                 let feed: StoredFeed =

@@ -13,7 +13,7 @@ package struct ReadShares: Equatable {
     /// - Parameter vnodes: how many each worker has.
     /// - Returns: the partitions whose owners get help.
     package static func divide(_ records: [Int: Int64], vnodes: [Int]) -> [Int: ReadShares] {
-        let perVNode: Double = Double(records.values.reduce(0, +)) / Double(vnodes.reduce(0, +))
+        let perVNode = Double(records.values.reduce(0, +)) / Double(vnodes.reduce(0, +))
         let fair: [Int64] = vnodes.map { Int64(perVNode * Double($0)) }
         var room: [Int64] = fair
         for (partition, count) in records { room[partition % vnodes.count] -= count }
@@ -39,8 +39,8 @@ package struct ReadShares: Equatable {
 
     /// Cuts offsets into ranges of at most about `most` records, which the workers take in turn. Returns their limits.
     package func cut(_ offsets: Range<Int64>, most: Int64) -> [Int64] {
-        let scale: Double = Double(offsets.count) / Double(records.reduce(0, +))
-        let rounds: Int = Int(scale * Double(records.max() ?? 0) / Double(most)) + 1
+        let scale = Double(offsets.count) / Double(records.reduce(0, +))
+        let rounds = Int(scale * Double(records.max() ?? 0) / Double(most)) + 1
         var before: Int64 = 0
         let starts: [Int64] = repeatElement(records, count: rounds).joined().map { count in
             defer { before += count }

@@ -55,7 +55,7 @@ final class SharedRead {
     func begin(_ shares: ReadShares, upTo end: Int64) -> Bool {
         var limits: [Int64] = []
         if feed.canShare, end - feed.position >= 2 * ReadShares.recordsMin {
-            let recordBytes: Int64 = Int64(feed.bytesRead) / max(inputs.map(\.decoded).max() ?? 0, 1)
+            let recordBytes = Int64(feed.bytesRead) / max(inputs.map(\.decoded).max() ?? 0, 1)
             limits = shares.cut(feed.position..<end, most: Int64(rangeBytes) / max(recordBytes, 128) + 1)
         }
         for helper in workers.dropFirst() { send(.limits(limits), to: helper) }

@@ -366,7 +366,8 @@ final class AggregateOperator: Operator {
     /// Groups may have seen retractions before their insertions, so they have no results.
     override func abandonEpoch() {
         (touched, before, texts, rowsInEpoch) = ([], [], nil, 0)
-        (journaled, existed) = ([], [])
+        journaled = []
+        existed = []
         epoch += 1
     }
 

@@ -51,7 +51,8 @@ extension Delta {
             return emit(Delta(columns: both, weights: weights, count: changes.count))
         }
         withUnsafeTemporaryAllocation(of: Int32.self, capacity: changes.count) { rows in
-            var (gone, new): (Int, Int) = (0, retractions)
+            var gone: Int = 0
+            var new: Int = retractions
             for change in changes {
                 rows[change < 0 ? gone : new] = change < 0 ? ~change : change
                 if change < 0 { gone += 1 } else { new += 1 }

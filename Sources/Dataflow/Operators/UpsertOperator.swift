@@ -41,7 +41,8 @@ final class UpsertOperator: Operator {
 
     /// An operator with the same keys in the same slots, as if the other had flushed. It only reads the other one.
     init(copying other: UpsertOperator) {
-        (key, newestBy, partitionColumn) = (other.key, other.newestBy, other.partitionColumn)
+        (key, newestBy) = (other.key, other.newestBy)
+        partitionColumn = other.partitionColumn
         keys = KeyTable(copying: other.keys, into: nil)
         rows = RowStore(types: other.rows.types)
         super.init()

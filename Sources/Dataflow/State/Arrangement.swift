@@ -169,7 +169,9 @@ final class Arrangement {
         withUnsafeTemporaryAllocation(of: Int32.self, capacity: other.count + 2 * room) { memory in
             withUnsafeTemporaryAllocation(of: Int64.self, capacity: room) { weights in
                 let base = memory.baseAddress.unsafelyUnwrapped
-                let (batchRows, stored, slots) = (base, base + room, base + 2 * room)
+                let batchRows: UnsafeMutablePointer<Int32> = base
+                let stored: UnsafeMutablePointer<Int32> = base + room
+                let slots: UnsafeMutablePointer<Int32> = base + 2 * room
                 keys.find(other, slots)
                 if isTallied { willChange(UnsafeBufferPointer(start: slots, count: other.count)) }
                 var count = 0

@@ -130,7 +130,9 @@ package final class SourceDecoder {
 
     /// The second half of ``decode(_:values:)``. Other batches may have been parsed meanwhile.
     package func judge(_ parsed: Parsed, of records: RawRecords) -> SourceBatch {
-        (numbers, tombstones, passed) = (parsed.numbers, parsed.tombstones, (0, 0))
+        numbers = parsed.numbers
+        tombstones = parsed.tombstones
+        passed = (0, 0)
         _ = findMarks(records)
         return finish(parsed, records)
     }
@@ -232,7 +234,9 @@ package final class SourceDecoder {
 
     private func finish(_ batch: consuming Parsed, _ records: RawRecords) -> SourceBatch {
         var columns: [Column] = exchange(&batch.columns, with: [])
-        let (dead, keeping, truncations) = (batch.dead, batch.keeping, batch.truncations)
+        let dead = batch.dead
+        let keeping = batch.keeping
+        let truncations = batch.truncations
         let parsed = numbers.count
         let malformed = records.count - batch.markCount - parsed
         if addsWatermarks { watermarks = (Array(repeating: .min, count: parsed), [:]) }
@@ -327,7 +331,7 @@ package final class SourceDecoder {
 
     /// The rows of these records once more, with all their values.
     package func wholeRows(_ records: RawRecords, after origins: Origins) -> Delta {
-        let again: SourceDecoder = SourceDecoder(schema: schema, partition: partition, origins: origins)
+        let again = SourceDecoder(schema: schema, partition: partition, origins: origins)
         again.amendments = amendments
         return again.decode(records).rows
     }

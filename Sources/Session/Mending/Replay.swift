@@ -38,7 +38,8 @@ struct Replay: OwnStatement {
             if let splice: Splice = plan.splice {
                 var made: SpliceReport = try await Self.run(splice, of: view, plan.narrowed, readers, context, &notes)
                 if made.checksum == 0, made.rowsRemoved == made.rowsAdded {
-                    (made.rowsRemoved, made.rowsAdded) = (0, 0)
+                    made.rowsRemoved = 0
+                    made.rowsAdded = 0
                 }
                 let counts: [Int64] = [
                     made.recordsRead, made.records, Int64(made.entriesBuilt), Int64(made.entries), made.rowsRemoved,

@@ -85,7 +85,8 @@ import Testing
     /// Returns how many blocks the workers have allocated.
     private func run(_ row: Delta, on workers: [Worker]) -> Int {
         let changed: Set = [OperatorID(1)]
-        var (blocks, barriers) = (0, 0)
+        var blocks = 0
+        var barriers = 0
         func counted(_ worker: Worker, _ work: () -> Void) {
             let before = WorkCount.allocations
             worker.countingBatches(work)
@@ -112,7 +113,8 @@ import Testing
     }
 
     @Test(arguments: Shape.allCases) func aChangedRowAllocatesNothing(_ shape: Shape) throws {
-        let (workers, views) = ((0..<2).map { Worker(index: $0, workerCount: 2) }, [View(), View()])
+        let workers = (0..<2).map { Worker(index: $0, workerCount: 2) }
+        let views = [View(), View()]
         for (worker, view) in zip(workers, views) { try worker.install(Self.graph(shape), outlets: view) }
         var blocks: [Int] = []
         for epoch: Int64 in 1...600 {
