@@ -130,6 +130,13 @@ enum GoldenCalls {
     private static let change = DriverRequest.change(
         ChangeRequest(after: 5, operations: [.create(Fixture.table("t", id: 1)), .drop(["v"])]))
 
+    /// Version 1 has no checksum.
+    private static var firstReport: SpliceReport {
+        var report = SpliceReport()
+        report.checksum = nil
+        return report
+    }
+
     static func cases() throws -> [Case] {
         let (setup, facts, status) = (try setup(), try facts(), try status())
         let generation = argument(Self.generation)
@@ -199,7 +206,7 @@ enum GoldenCalls {
             try asking("sink", [generation, argument(SinkRequest.example, isStruct: true)], SinkAnswer()) {
                 try await $0.sink(number, .example)
             },
-            try asking("replay", [argument(Splice(), isStruct: true), argument(Int64(5))], SpliceReport()) {
+            try asking("replay", [argument(Splice(), isStruct: true), argument(Int64(5))], firstReport) {
                 try await $0.replay(Splice(), after: 5)
             },
             try asking(
