@@ -74,10 +74,9 @@ package struct EpochClock: Sendable, Equatable {
     package var nodeCount: Int = 1
 
     /// It grows a little slower than the cost, so a load near the limit still has short epochs. It reaches
-    /// ``Limits/delayMax`` at 100 ms of CPU. A node that is alone spends 1.4 times the cost, since it also takes in the
-    /// records. In a cluster, each node spends the cost. Beyond three, the added cores pay.
+    /// ``Limits/delayMax`` at a cost of 100 ms. In a cluster, each node spends that time. Beyond three, the added cores pay.
     private var interval: Int64 {
-        let share = min(1, Double(cost) * max(1.4, Double(min(nodeCount, 3))) / 100_000)
+        let share = min(1, Double(cost) * Double(min(nodeCount, 3)) / 100_000)
         return Int64((share * share.squareRoot()).squareRoot() * Double(limits.delayMax))
     }
 
