@@ -500,8 +500,8 @@ final class Lane {
         return .success(hasAdvanced || isDone)
     }
 
-    /// The least bytes of rows for a message to another worker. A message costs as much as some hundred rows.
-    private static let sentBytesMin = 64 << 10
+    /// The least bytes of rows for one message to each other node. A message costs as much as some hundred rows.
+    private var sentBytesMin: Int { max(1, fabric.placement.members.count - 1) * (64 << 10) }
 
     /// Adds a message of the lane's own to those for the next flush.
     func post(_ message: ExchangeMessage, to target: Int, before barrier: Int = LaneMove.barrier) {
@@ -520,7 +520,7 @@ final class Lane {
             if case .rows(_, let delta) = entry.message { waitingBytes += delta.byteCount }
             waiting.append(entry)
         }
-        guard !waiting.isEmpty, isWhole || waitingBytes >= Self.sentBytesMin else { return }
+        guard !waiting.isEmpty, isWhole || waitingBytes >= sentBytesMin else { return }
         var outbox: [OutboundMessage] = exchange(&waiting, with: [])
         waitingBytes = 0
         fabric.send(outbox, lane: id, step: step, from: index)

@@ -1,7 +1,7 @@
 /// Sends each row to the worker that owns the vnode of its key.
 ///
 /// Each exchange splits its batches, so behind a few of them, rows would travel one by one. If an exchange has had several
-/// batches in its last epoch, small ones wait for the barrier and go on as one. Other rows pass on at once.
+/// batches in its last epoch, small ones wait for more or for the barrier, and go on as one. Other rows pass on at once.
 final class ExchangeOperator: Operator {
     private let key: [Int]
     private let index: Int
@@ -18,13 +18,14 @@ final class ExchangeOperator: Operator {
     /// See ``Worker/restoreOrder(behind:by:)``. It holds for one epoch.
     var orderColumn: Int?
     private var held: [Delta] = []
+    private var heldRows: Int = 0
     private var heldBytes: Int = 0
     /// How many batches have come for this worker in this epoch.
     private var batches: Int = 0
     private var joinsBatches: Bool = false
 
     private static var heldBatchesMax: Int { 32 }
-    private static var heldBytesMax: Int { 64 << 10 }
+    private static var heldBytesMax: Int { 256 << 10 }
 
     /// `send` sends a batch to another worker.
     init(
@@ -58,6 +59,7 @@ final class ExchangeOperator: Operator {
         }
         let rows = held.count == 1 ? held[0] : Delta(joining: held)
         held.removeAll(keepingCapacity: true)
+        heldRows = 0
         heldBytes = 0
         emit(rows)
     }
@@ -65,13 +67,21 @@ final class ExchangeOperator: Operator {
     override func receive(_ delta: Delta, emit: (Delta) -> Void) {
         batches += 1
         if orderColumn != nil { return held.append(delta) }
-        guard joinsBatches, delta.isSmall, !UpsertOperator.isTruncation(delta), case let bytes = delta.byteCount,
-            heldBytes + bytes <= Self.heldBytesMax, held.count < Self.heldBatchesMax
+        // Among many workers, even the parts of a whole batch are worth the copy.
+        let isPart: Bool = delta.isSmall || workerCount > 3 && delta.count <= Delta.rowsMax / 3
+        guard joinsBatches, isPart, !UpsertOperator.isTruncation(delta), case let bytes = delta.byteCount,
+            bytes <= Self.heldBytesMax / 2
         else {
             flush(emit)
             return emit(delta)
         }
+        if heldRows + delta.count > Delta.rowsMax || heldBytes + bytes > Self.heldBytesMax
+            || held.count == Self.heldBatchesMax
+        {
+            flush(emit)
+        }
         held.append(delta)
+        heldRows += delta.count
         heldBytes += bytes
     }
 

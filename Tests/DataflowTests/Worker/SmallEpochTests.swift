@@ -99,8 +99,8 @@ import Testing
     }
 
     /// The weights of the batches behind an exchange, in the second of two equal epochs.
-    private func batches(of weights: [[Int64]]) throws -> [[Int64]] {
-        let cluster = Cluster(workers: 2, seed: 1)
+    private func batches(of weights: [[Int64]], workers: Int = 2) throws -> [[Int64]] {
+        let cluster = Cluster(workers: workers, seed: 1)
         try cluster.install([
             WorkerTests.node(1, .source(table: "t"), [], [.bigint], "t"),
             WorkerTests.node(2, .exchange(key: [0]), [1], [.bigint], "v"),
@@ -125,6 +125,13 @@ import Testing
         for alone in [[UpsertWeight.truncation], Array(repeating: 5, count: 100)] {
             #expect(try batches(of: [[1], [2], alone, [3], [4]]) == [[1, 2], alone, [3, 4]])
         }
+    }
+
+    @Test func amongManyWorkersPartsBecomeWholeBatches() throws {
+        let parts = (2...8).map { [Int64](repeating: $0, count: 700) }
+        let found = try batches(of: parts, workers: 6)
+        #expect(found.map(\.count) == [3500, 1400])
+        #expect(Array(found.joined()) == Array(parts.joined()))
     }
 
     /// Its error shows the whole row, so the update must reach it.
