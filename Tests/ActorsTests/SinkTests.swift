@@ -136,6 +136,20 @@ import Testing
         for _ in 0..<5 { #expect(texts() == first) }
     }
 
+    /// A batch that an earlier release has begun goes on in the same order.
+    @Test func rowsAreSortedByTheBytesOfTheirKeys() {
+        let names = (0..<600).map { String(repeating: "ab", count: $0 % 7) + "\($0 * 7919 % 1000)" }
+        let texts = ColumnBuilder(type: .text)
+        for name in names { texts.append(name) }
+        let numbers = Column.repeating(.bigint(1), type: .bigint, count: names.count)
+        let record = SinkRecord(writer: 0, from: nil, to: SinkPoint(epoch: 1, frontier: "f1", clock: nil))
+        let batch = SinkBatch(record: record, changes: [Delta(columns: [numbers, texts.finish()], count: names.count)])
+        var keys: [[UInt8]] = []
+        let rows = SinkText(batch, of: Self.sink("", key: [1]), JSONRecordFormat(), slices: 1).rows(ofSlice: 0)
+        rows.forEach(in: nil) { key, _, _ in keys.append(Array(key)) }
+        #expect(keys == names.map { Array("{\"v\":\"\($0)\"}".utf8) }.sorted { $0.lexicographicallyPrecedes($1) })
+    }
+
     @Test func aRecordIsReadAsItWasWritten() {
         let point = SinkPoint(epoch: 5, frontier: "f1~t.0.9", clock: 77)
         for record in [

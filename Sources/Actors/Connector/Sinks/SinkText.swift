@@ -241,15 +241,48 @@ package struct SinkRows: Sendable {
     fileprivate var bytes: [UInt8] = []
     fileprivate var entries: [Entry] = []
 
+    /// What decides most comparisons of two entries.
+    private struct Head {
+        /// Eight bytes of the key, behind those that all keys share.
+        var bytes: UInt64
+        var rank: Int32
+        var entry: Int32
+    }
+
     fileprivate mutating func sort() {
-        bytes.withUnsafeBytes { bytes in
-            entries.sort { a, b in
-                if a.rank != b.rank { return a.rank < b.rank }
+        guard entries.count > 1 else { return }
+        entries = bytes.withUnsafeBytes { [entries] bytes in
+            var heads: [Head] = Self.heads(of: entries, in: bytes)
+            heads.sort { first, second in
+                if first.rank != second.rank { return first.rank < second.rank }
+                if first.bytes != second.bytes { return first.bytes < second.bytes }
+                let a: Entry = entries[Int(first.entry)]
+                let b: Entry = entries[Int(second.entry)]
                 let keys = Self.compare(bytes[a.start..<a.text], bytes[b.start..<b.text])
                 if keys != 0 { return keys < 0 }
                 if a.isRemoved != b.isRemoved { return a.isRemoved }
                 return Self.compare(bytes[a.text..<a.end], bytes[b.text..<b.end]) < 0
             }
+            return heads.map { entries[Int($0.entry)] }
+        }
+    }
+
+    private static func heads(of entries: [Entry], in bytes: UnsafeRawBufferPointer) -> [Head] {
+        var shared: Int = .max
+        let first: Int = entries[0].start
+        for entry in entries {
+            shared = min(shared, entry.text - entry.start)
+            while shared > 0, compare(bytes[first..<first + shared], bytes[entry.start..<entry.start + shared]) != 0 {
+                shared -= 1
+            }
+        }
+        return entries.indices.map { index in
+            let entry: Entry = entries[index]
+            var head: UInt64 = 0
+            for place in entry.start + shared..<entry.start + shared + 8 {
+                head = head << 8 | UInt64(place < entry.text ? bytes[place] : 0)
+            }
+            return Head(bytes: head, rank: entry.rank, entry: Int32(index))
         }
     }
 
