@@ -24,6 +24,8 @@ package actor KafkaSink: SinkTarget {
     private var progress = Progress(epoch: .min, slices: 0, arrived: 0)
     /// Of the batch that `progress` is of.
     private var kept: KeptText?
+    /// Whether a row that can change has become a record without a key.
+    private var hadNullKey: Bool = false
 
     /// How much of the batch that ends with an epoch has arrived.
     private struct Progress {
@@ -72,7 +74,11 @@ package actor KafkaSink: SinkTarget {
     package nonisolated var knowsArrival: Bool { isExact }
     package nonisolated var awaitsRecord: Bool { isExact }
 
-    package func notes() async -> [String] { await output.notes() }
+    package func notes() async -> [String] {
+        let warning: String =
+            "a row's key was NULL. Its record has no key, so no later record replaces it. Filter such rows, or take key_format = 'json'"
+        return await output.notes() + (hadNullKey ? [warning] : [])
+    }
 
     private func id(_ producer: String) -> String { "dataprism.sink.\(sink.name).\(producer)" }
 
@@ -166,6 +172,7 @@ package actor KafkaSink: SinkTarget {
                 if rows.count > before { filled.append(next) }
                 next += 1
             } while part == nil && next < progress.slices && rows.bytes.count < transactionBytes
+            if hasKey, rows.lengths.contains(where: { $0.key < 0 }) { hadNullKey = true }
             let mark = KafkaSinkMark(
                 epoch: progress.epoch, arrived: part == nil ? next : progress.arrived, rows: part?.upperBound ?? 0)
             var marks = RecordSet()

@@ -31,7 +31,7 @@ package protocol SinkTarget: Sendable {
     /// Whether it gets a first batch, and one after each change of its input, also without rows. Its columns may have to follow.
     var hasSchema: Bool { get }
 
-    /// What ``open(_:)`` has found that the user should know.
+    /// What opening and writing have shown that the user should know.
     func notes() async -> [String]
 }
 

@@ -65,7 +65,10 @@ package actor SinkWriter {
             answer.hasArrived = try await target.open(batch?.record)
             answer.notes = await target.notes()
         case (.prepare, let batch?): answer.note = try await target(call.sink).prepare(batch)
-        case (.publish, let batch?): try await target(call.sink).publish(batch)
+        case (.publish, let batch?):
+            let target: any SinkTarget = try target(call.sink)
+            try await target.publish(batch)
+            answer.notes = await target.notes()
         case (.prepare, nil), (.publish, nil): throw ConnectorError("a task of the sink cannot read its batch's record")
         }
         return answer

@@ -187,6 +187,7 @@ package actor SinkWriters: SinkTarget {
             if step == .open {
                 (tasks[task, default: Writer()].opened, findings) = (definition(of: task, sink), answer.notes)
             }
+            if step == .publish, !answer.notes.isEmpty { findings = answer.notes }
             if step == .publish, records[task]??.part?.rows == nil { arrived.tasks.insert(task) }
         }
         guard !isAfar else {
