@@ -224,8 +224,11 @@ struct BackupCommand: AsyncParsableCommand {
                     )
                 }
                 let status: PipelineStatus = await $0.coordinator.status()
-                for (name, failure) in status.sources.compactMapValues(\.failure).sorted(by: <) {
-                    complain("warning: \"\(name)\" has stopped, so its views are stale or lost: \(failure)")
+                let failures: [String] = status.sources.compactMapValues(\.failure).sorted(by: <).map {
+                    "\"\($0)\" has stopped, so its views are stale or lost: \($1)"
+                }
+                guard failures.isEmpty else {
+                    throw CommandFailure("the test restore has failed: " + failures.joined(separator: "; "))
                 }
                 let found: [String: Int] = status.views.mapValues(\.rows)
                 rows.with { $0 = found }

@@ -12,7 +12,7 @@ import pytest
 from confluent_kafka import TopicPartition
 from node import Refused, binary
 from schema_registry import Registry
-from support import PATIENCE_SECONDS, succeed, until
+from support import PATIENCE_SECONDS, run, succeed, until
 from topic_client import Topics
 
 pytestmark = pytest.mark.seconds(15)
@@ -141,6 +141,13 @@ def test_usual_keys_name_rows_and_deletions(bare, topics):
         topics.send(name, [(key(1), {"n": 5}), (key(2), {}), (key(1), None)])
         bare.sql(f"CREATE SOURCE {name}s (id {kind} PRIMARY KEY, n int) WITH ({topics.options(name)}{options})")
         shows(bare, f"SELECT id::int FROM {name}s", [2])
+
+
+def test_a_row_that_loses_its_key_is_told(bare, topics):
+    topics.create("out")
+    bare.start().sql(f"""CREATE TABLE t (k text); CREATE MATERIALIZED VIEW counts AS SELECT k, count(*) FROM t GROUP BY 1;
+                         CREATE SINK onward FROM counts WITH ({topics.options('out')}, key_format = 'text'); INSERT INTO t VALUES (NULL)""")
+    says(bare, "key was NULL")
 
 
 def test_keys_in_avro_are_written_and_read(bare, topics):
@@ -278,7 +285,7 @@ def test_a_sink_of_events_is_released_after_their_records_have_gone(bare, topics
     assert sorted(values(arrived(topics, "out", 12))[9:], key=lambda row: row["id"]) == [{"_deleted": True, "id": 0}, {"id": 9}, {"id": 10}]
 
 
-def test_a_test_restore_ends_and_names_the_records_that_have_gone(bare, topics, folder):
+def test_a_test_restore_fails_and_names_the_records_that_have_gone(bare, topics, folder):
     topics.create("in", config={"retention.ms": str(24 * HOUR)})
     topics.send("in", numbers(10))
     bare.start().sql(f"CREATE SOURCE t (id int) WITH ({topics.options('in')}, storage = 'virtual'); CREATE MATERIALIZED VIEW total AS SELECT count(*) FROM t")
@@ -287,7 +294,9 @@ def test_a_test_restore_ends_and_names_the_records_that_have_gone(bare, topics, 
     bare.stop()
     topics.send("in", numbers(10, 20))
     topics.expire("in", {0: 15})
-    assert '"t" has stopped' in succeed(binary(), "backup", "restore", folder / "backups", "--data", folder / "trial", "--test")
+    code, text = run(binary(), "backup", "restore", folder / "backups", "--data", folder / "trial", "--test")
+    assert code == 1
+    assert '"t" has stopped' in text
 
 
 def test_a_topic_is_both_copied_and_read_in_place_and_an_unused_start_is_told(bare, topics):
