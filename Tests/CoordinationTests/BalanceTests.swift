@@ -14,12 +14,15 @@ import Testing
         var slowness = [1.0, 1, 1]
         var bytes = [Int](repeating: 0, count: 256)
         var rows = [Int](repeating: 0, count: 256)
+        /// How many other rows cost as much as one of vnode 9, and how busy epochs keep each node.
+        var dearness = 1
+        var fixed = 0.01
         var assignment = Assignment(generation: 0, workers: [], owners: [])
-        private var watch = LoadWatch()
+        private(set) var watch = LoadWatch()
 
         init() { assignment = plan(after: nil, nil) }
 
-        private func plan(after previous: Assignment?, _ load: ClusterLoad?) -> Assignment {
+        func plan(after previous: Assignment?, _ load: ClusterLoad?) -> Assignment {
             AssignmentPlanner.plan(
                 candidates: nodes.map { .init(node: $0, workers: 1) }, tasks: [], previous: previous, start: .beginning,
                 load: load)
@@ -29,7 +32,9 @@ import Testing
             Double(assignment.vnodes(of: nodes[node]).reduce(0) { $0 + values[$1] })
         }
 
-        func busy(_ node: Int) -> Double { slowness[node] * (0.01 + sum(rows, node) / 1e6) }
+        func busy(_ node: Int) -> Double {
+            slowness[node] * (fixed + sum(rows.indices.map { rows[$0] * ($0 == 9 ? dearness : 1) }, node) / 1e6)
+        }
 
         /// Returns the measurements after which vnodes have moved. Each errs by up to a tenth.
         mutating func run(_ count: Int) -> [Int] {
@@ -79,6 +84,27 @@ import Testing
         model.rows[9] = 400_000
         #expect(model.run(30).count == 1)
         #expect(model.busy(model.assignment.owners[9]) < 0.42)
+    }
+
+    @Test func aKeyWithDearRowsDoesNotWander() {
+        var model = Model()
+        model.rows = model.rows.map { _ in 1_000 }
+        model.rows[9] = 40_000
+        model.dearness = 15
+        let home = model.assignment.owners[9]
+        #expect(model.run(60).count <= 1)
+        #expect(model.assignment.owners[9] == home)
+    }
+
+    @Test func aNodeWithFewVNodesDoesNotLookSlow() {
+        var model = Model()
+        model.rows = model.rows.map { _ in 100 }
+        model.bytes = model.bytes.map { _ in 1 << 20 }
+        model.fixed = 0.1
+        model.assignment.owners = (0..<256).map { $0 < 10 ? 2 : $0 % 2 }
+        _ = model.run(1)
+        let next = model.plan(after: model.assignment, model.watch.load?.withoutLightWork)
+        #expect(next.vnodes(of: model.nodes[2]).count > 75)
     }
 
     @Test func noiseAndBurstsMoveNothing() {

@@ -41,15 +41,14 @@ package struct Balance: Sendable {
     package init(_ ids: [WorkerID], owners: [Int?], _ load: ClusterLoad) {
         bytes = load.bytes.map { Double($0) }
         rows = load.rows.map { Double($0) }
-        var rowsOf: [NodeID: Double] = [:]
-        for vnode in rows.indices { rowsOf[load.assignment.owner(ofVNode: vnode).node, default: 0] += rows[vnode] }
-        let costs: [Double] = rowsOf.filter { $0.value > 0 }.map { (load.nodes[$0.key]?.busy ?? 0) / $0.value }.sorted()
-        let usualCost: Double = costs.isEmpty ? 0 : costs[(costs.count - 1) / 2]
+        let rowsOf: [NodeID: Double] = load.rowsByNode
+        let measuredCost: Double? = load.usualCost
+        let usualCost: Double = measuredCost ?? 0
         let usualRoom: Int = load.nodes.values.map(\.room).sorted().dropFirst(load.nodes.count / 2).first ?? 1
         for (id, own) in Dictionary(grouping: ids, by: \.node).sorted(by: { $0.key < $1.key }) {
             let measured: NodeLoad? = load.nodes[id]
             let rows: Double = rowsOf[id] ?? 0
-            let busy: Double = costs.isEmpty ? 0 : measured?.busy ?? 0
+            let busy: Double = measuredCost == nil ? 0 : measured?.busy ?? 0
             let cost: Double = rows > 0 ? min(busy / rows, 64 * usualCost) : usualCost
             workers += own.map { _ in
                 Worker(node: nodes.count, rowCost: cost, busy: max(busy - cost * rows, 0) / Double(own.count))

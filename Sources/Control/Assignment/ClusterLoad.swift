@@ -46,6 +46,40 @@ package struct ClusterLoad: Hashable, Sendable {
         for vnode in unknown { bytes[vnode] = mean }
         // A backfill keeps workers busy with rows that are not counted.
         if nodes.values.contains(where: \.hasBackfills) { rows = rows.map { _ in 0 } }
+        weighHotVNodes()
+    }
+
+    /// Below this share of its time, a worker is mostly busy with epochs, however few rows it has.
+    static let busyMin: Double = 0.3
+
+    /// The same without the work, unless a node is short of time. A node with few vnodes would look slow, and get fewer still.
+    package var withoutLightWork: ClusterLoad {
+        guard nodes.values.allSatisfy({ $0.busy < Self.busyMin }) else { return self }
+        var light: ClusterLoad = self
+        light.rows = rows.map { _ in 0 }
+        return light
+    }
+
+    var rowsByNode: [NodeID: Double] {
+        rows.indices.reduce(into: [:]) { $0[assignment.owner(ofVNode: $1).node, default: 0] += Double(rows[$1]) }
+    }
+
+    /// The median share of a worker's time that one row a minute takes. nil if there are no rows.
+    var usualCost: Double? {
+        let costs: [Double] = rowsByNode.filter { $0.value > 0 }.map { (nodes[$0.key]?.busy ?? 0) / $0.value }.sorted()
+        return costs.isEmpty ? nil : costs[(costs.count - 1) / 2]
+    }
+
+    /// If a node with a hot key seems slow, that key's rows are dear. They would be just as dear on any other node.
+    private mutating func weighHotVNodes() {
+        guard let usualCost, usualCost > 0 else { return }
+        let mean: Int = rows.reduce(0, +) / rows.count
+        for (node, own) in rowsByNode {
+            guard let hot: Int = assignment.vnodes(of: node).max(by: { rows[$0] < rows[$1] }), rows[hot] > 8 * mean,
+                Double(rows[hot]) >= own / 5
+            else { continue }
+            rows[hot] += Int(min(max((nodes[node]?.busy ?? 0) / usualCost - own, 0), 64 * own))
+        }
     }
 
     var isComplete: Bool { assignment.nodes.allSatisfy { nodes[$0]?.vnodes != nil } }

@@ -14,7 +14,7 @@ package struct LoadWatch: Sendable {
     private static let worthwhile: Double = 0.87
     /// Below these shares of the memory and the time, no node needs help.
     private static let fullnessMin: Double = 0.08
-    private static let busyMin: Double = 0.3
+    private static let busyMin: Double = ClusterLoad.busyMin
     /// Work comes in bursts, and bytes do not.
     private static let streakMin: Int = 4
 
