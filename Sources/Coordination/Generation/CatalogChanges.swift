@@ -49,7 +49,9 @@ internal import Log
     /// Does what another node asks of the driver.
     func answer(_ request: DriverRequest) async throws(CoordinationError) -> ChangeAnswer {
         guard generation.leads else { throw served.catchingUp }
-        return ChangeAnswer(version: try await decide(request), notice: generation.notice)
+        let version: Int64 = try await decide(request)
+        return ChangeAnswer(
+            version: version, notice: generation.leads ? generation.notice : served.notice ?? generation.notice)
     }
 
     /// Lets the driver decide, wherever it is. Returns the new catalog version, or the epoch of a snapshot.
@@ -137,6 +139,9 @@ internal import Log
         }
         let version: Int64 = try await control.decide(.change(change))
         do throws(CoordinationError) { try await activation(of: version) } catch {
+            if error.code == .indefinite, !change.operations.switchVersions, try await awaitOtherDriver(deployments) {
+                return version
+            }
             // A switch has happened, whatever cannot follow it. Its client finds that with `Coordinator.troubles`.
             guard change.operations.switchVersions, [.sourceFailed, .tooLarge].contains(error.code) else { throw error }
             await awaitEpochs { generation.isSwitching }
@@ -371,6 +376,23 @@ internal import Log
             waiters[version, default: []].append(continuation)
         }
         try result.get()
+    }
+
+    /// A build that shows no progress for so long has probably failed. Only its driver knows why.
+    private static let silenceMax: Duration = .seconds(15)
+
+    /// Waits for relations that another node builds, since it has taken over. Returns whether they have their rows.
+    private func awaitOtherDriver(_ deployments: [Deployment]) async throws(CoordinationError) -> Bool {
+        let ids: [RelationID] = deployments.map(\.relation.id)
+        var seen: ContinuousClock.Instant = .now
+        while !ids.isEmpty, served.phase == .ready, seat.pause == nil, .now - seen < Self.silenceMax {
+            let open: [RelationID] = ids.filter { served.serving?.isActive($0) != true }
+            if open.isEmpty { return true }
+            guard open.allSatisfy({ state.catalog[$0] != nil && state.suspension(of: $0) == nil }) else { break }
+            if open.contains(where: { served.buildProgress($0) != nil }) || state.move != nil { seen = .now }
+            try await context.pause(.milliseconds(20))
+        }
+        return false
     }
 
     /// The change has taken effect, or never will.
