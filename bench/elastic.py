@@ -118,10 +118,11 @@ def sizes(nodes: list[Member], given: argparse.Namespace) -> None:
     nodes[2].sql("""CREATE TABLE visits (page int, note text); CREATE TABLE pages (id int);
                     CREATE MATERIALIZED VIEW known AS SELECT note FROM visits JOIN pages ON page = id""")
     chance = random.Random(1)
-    # As by Zipf's law: the first page has 6 % of the visits.
-    load(nodes[2], "visits", ({"page": int(100_000 ** chance.random()), "note": os.urandom(100).hex()} for _ in range(int(1_500_000 * given.scale))))
-    for _ in range(4):
-        time.sleep(20)
+    # A node keeps the memory of what it gives away, and fills it again in the second round.
+    for _ in range(2):
+        # As by Zipf's law: the first page has 6 % of the visits.
+        load(nodes[2], "visits", ({"page": int(100_000 ** chance.random()), "note": os.urandom(100).hex()} for _ in range(int(750_000 * given.scale))))
+        time.sleep(60)
         kept: list[float] = [metric(node, 'memory_kept_bytes{kind="views"}') / 1e6 for node in nodes]
         fullest: float = max(own / size for own, size in zip(kept, megabytes, strict=True))
         print(f"sizes: {', '.join(f'{own:.0f}' for own in kept)} MB; the fullest to the mean: {fullest * sum(megabytes) / sum(kept):.2f}", flush=True)
