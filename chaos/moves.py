@@ -110,6 +110,7 @@ def without_replay(a, b, folder, push, check_rows):
     open(place, "w").close()
     b.kill()
     until("a node that waits for its snapshots", 120, lambda: "new rows wait for a snapshot" in warnings(a))
+    until("the recovery among the moves", 120, lambda: "the cluster is recovering" in a.command("admin", "moves"))
     keys = itertools.cycle(range(100))
     until("a row of the surviving shard", 120,
           lambda: b'"times":1' in a.request("GET", f"/views/seen?key={next(keys)}", timeout=1)[2])

@@ -27,7 +27,7 @@ package struct ClusterNews {
         case .assign(let assign):
             let assignment = assign.assignment
             self.init(
-                "a new generation",
+                "the nodes get their work",
                 [
                     "generation": "\(assignment.generation)", "nodes": "\(assignment.nodes.count)",
                     "workers": "\(assignment.workers.count)", "reason": "\(assign.reason)",

@@ -41,7 +41,7 @@ import Testing
         }
         #expect(
             lines == [
-                "a node has joined: a#1", "there is a new coordinator: a#1", "a new generation: 2",
+                "a node has joined: a#1", "there is a new coordinator: a#1", "the nodes get their work: 2",
                 "a node is being drained: a#1", "a node was removed: a#1",
             ])
     }

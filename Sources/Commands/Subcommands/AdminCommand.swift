@@ -36,17 +36,18 @@ struct AdminCommand: AsyncParsableCommand {
         func run() async throws {
             guard let status = try await AdminClient(flags).status() else { return }
             print(
-                "coordinator \(status.coordinator ?? "none"), term \(status.term), generation \(status.generation), epoch \(Display.count(status.epoch.rawValue)), \(status.isReady ? "ready" : status.moves == nil ? "catching up" : "moving vnodes")"
+                "coordinator \(status.coordinator ?? "none"), epoch \(Display.count(status.epoch.rawValue)), \(status.isReady ? "ready" : status.moves == nil ? "catching up" : "moving vnodes")"
             )
             TableText.show(
                 ["node", "status", "role", "listen", "http", "zone", "workers", "vnodes", "epoch"],
                 status.members.map { member in
+                    let drain: String = member.vnodes == 0 && status.moves == nil ? "drained" : "draining"
                     let role = [
-                        member.isCoordinator ? "coordinator" : "", member.isDraining ? "draining" : "",
+                        member.isCoordinator ? "coordinator" : "", member.isDraining ? drain : "",
                         member.isAdmitted ? "" : "joining",
                     ].filter { !$0.isEmpty }.joined(separator: ", ")
                     return [
-                        "\(member.name)#\(member.incarnation)", member.status, role, member.listen, member.http ?? "",
+                        member.name, member.status, role, member.listen, member.http ?? "",
                         member.zone, "\(member.workers)", "\(member.vnodes)",
                         Display.count(member.committedEpoch.rawValue),
                     ]
@@ -102,7 +103,8 @@ struct AdminCommand: AsyncParsableCommand {
             let format = ISO8601DateFormatter()
             TableText.show(
                 ["offset", "time", "kind", "who", "what", "why", "refused"],
-                entries.map { entry in
+                // A move notes its progress twice a second.
+                entries.filter { ($0["what"] as? String)?.hasSuffix(" more vnodes") != true }.map { entry in
                     let time = (entry["time"] as? NSNumber)?.doubleValue ?? 0
                     return [
                         Display.count((entry["offset"] as? NSNumber)?.int64Value ?? 0),
@@ -257,6 +259,12 @@ struct NodeArgument: ParsableArguments {
 
     @Option(help: "The reason, for the history.")
     var reason: String?
+
+    func validate() throws {
+        guard !node.isEmpty else {
+            throw ValidationError("The node's name is empty. dataprism admin members lists them.")
+        }
+    }
 
     func path(_ action: String) -> String {
         "/admin/v1/nodes/\(node.addingPercentEncoding(withAllowedCharacters: .alphanumerics) ?? node)/\(action)"

@@ -62,7 +62,7 @@ extension AdminCommand {
                 return [node.name, node.room.map { Figure.bytes(Double($0)) } ?? "no answer"] + changes
             }
             if !rows.isEmpty {
-                TableText.show(["node", "room", "vnodes", "state", "busy"], rows, numbers: [1, 2, 3, 4])
+                TableText.show(["node", "memory for state", "vnodes", "state", "busy"], rows, numbers: [1, 2, 3, 4])
             }
             if found.moves.isEmpty {
                 print("nothing to move")

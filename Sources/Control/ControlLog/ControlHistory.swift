@@ -128,7 +128,7 @@ package struct ControlHistory: Sendable {
             line.what =
                 "at \(join.description.cluster) with \(join.description.workers) workers"
                 + (join.description.zone.isEmpty ? "" : " in zone \(join.description.zone)")
-            line.why = join.after.map { "after incarnation \($0)" } ?? "new"
+            line.why = join.after == nil ? "new" : "it was a member before"
         case .admit(let admit):
             line.kind = "admit"
             line.what = name(admit.life, before)
@@ -184,11 +184,10 @@ package struct ControlHistory: Sendable {
     }
 
     private func describe(_ assignment: Assignment, before: Assignment?) -> String {
-        guard assignment.flaw == nil else { return "generation \(assignment.generation)" }
+        guard assignment.flaw == nil else { return "" }
         let shares = assignment.nodes.map { "\($0.name) \(assignment.vnodes(of: $0).count)" }
-        let moves = before.map { "\(AssignmentPlanner.moves(from: $0, to: assignment)) vnodes move" }
-        return "generation \(assignment.generation): " + shares.joined(separator: ", ")
-            + (moves.map { "; " + $0 } ?? "")
+        let moves: Int = before.map { AssignmentPlanner.moves(from: $0, to: assignment) } ?? 0
+        return "vnodes: " + shares.joined(separator: ", ") + (moves > 0 ? "; \(moves) change their owner" : "")
     }
 
     private func why(askedOf node: Incarnation?, _ cluster: ClusterState) -> String {

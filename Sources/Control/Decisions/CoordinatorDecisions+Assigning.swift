@@ -17,6 +17,7 @@ extension CoordinatorDecisions {
         }
         let chosen = facts.fold.preferred(of: members)
         guard !chosen.isEmpty else { return }
+        drained = cluster.lives.filter { $0.isDraining || drained.contains($0.node) }.map(\.node)
         if let reason: String = failure(facts, members: members, chosen: chosen, now: now) {
             return begin(plan(for: chosen, facts), because: reason, facts, now: now, into: &effects)
         }
@@ -92,7 +93,7 @@ extension CoordinatorDecisions {
         AssignmentPlanner.plan(
             candidates: chosen.map(AssignmentPlanner.Candidate.init), tasks: facts.tasks,
             previous: facts.cluster.assignment, start: facts.start,
-            vnodes: facts.cluster.vnodeCount, load: watch.load)
+            vnodes: facts.cluster.vnodeCount, load: watch.reason == nil ? watch.load?.withoutLightWork : watch.load)
     }
 
     private mutating func begin(
@@ -146,8 +147,11 @@ extension CoordinatorDecisions {
         }
         // The coordinator drives.
         if cluster.driver != facts.own, cluster.move == nil { return ("\(facts.own) leads now", true) }
-        if let new = chosen.first(where: { !nodes.contains($0) }) { return ("\(new) has joined", false) }
-        if cluster.wantsRebalance { return ("an operator asked to even out the load", false) }
+        let new: [String] = chosen.filter { !nodes.contains($0) }.map {
+            "\($0) \(drained.contains($0) ? "is no longer drained" : "has joined")"
+        }
+        if !new.isEmpty { return (new.joined(separator: ", "), false) }
+        if cluster.wantsRebalance { return (cluster.move?.reason ?? "an operator asked to even out the load", false) }
         guard cluster.move == nil, watch.load?.assignment.hasSameOwners(as: goal) == true else { return nil }
         return watch.reason.map { ($0, true) }
     }

@@ -173,6 +173,8 @@ package struct CoordinatorDecisions: Sendable {
     var firstChange: Instant?
     var lastChange: Instant?
     var lastCandidates: [NodeID] = []
+    /// The present lives that it has seen being drained.
+    var drained: [NodeID] = []
     var restart: (generation: Generation, reason: String) = (0, "")
     var watch = LoadWatch()
     /// When it last asked for the load.
@@ -278,7 +280,7 @@ package struct CoordinatorDecisions: Sendable {
                     term: cluster.term + 1, after: cluster.term, author: facts.own.incarnation, reason: reason))
         }
         if cluster.leadTarget == facts.own {
-            append(.lead(after: cluster.term), record("moved to it by an operator"), now: now, into: &effects)
+            append(.lead(after: cluster.term), record("the lead was handed to it"), now: now, into: &effects)
             return
         }
         let reason: String

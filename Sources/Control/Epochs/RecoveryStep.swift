@@ -62,7 +62,8 @@ extension ControlHistory {
         let since = before.lastIndex { $0.kind == "assign" } ?? before.startIndex
         let found = before[since...].filter { causes.contains($0.kind) }
         // A node that leaves has usually handed its work over before.
-        guard let cause = found.first(where: { $0.kind != "leave" }) ?? found.last else { return nil }
+        let failure: Entry? = found.first { $0.kind == "remove" }
+        guard let cause = failure ?? found.first(where: { $0.kind != "leave" }) ?? found.last else { return nil }
         return (cause, accepted[assigned])
     }
 }

@@ -22,13 +22,14 @@ extension Generations {
         await control.readNews()
         if let plan = plannedEnd(of: part) {
             context.logger.info(
-                "the generation has ended", metadata: ["generation": "\(part.generation)", "reason": "\(plan)"])
+                "the workers begin anew", metadata: ["generation": "\(part.generation)", "reason": "\(plan)"])
             return plan
         }
         let lost = await lostNodes(of: part).joined(separator: ", ")
-        let reason = lost.isEmpty ? error.message : "the connection with \(lost) ended: \(error.message)"
-        context.logger.warning(
-            "the generation cannot continue", metadata: ["generation": "\(part.generation)", "reason": "\(reason)"])
+        let reason = lost.isEmpty ? error.message : "the connection with \(lost) ended"
+        var metadata: Logger.Metadata = ["generation": "\(part.generation)", "reason": "\(reason)"]
+        if !lost.isEmpty { metadata["error"] = "\(error.message)" }
+        context.logger.warning("the workers cannot go on, and will recover", metadata: metadata)
         return reason
     }
 

@@ -349,7 +349,7 @@ internal import Synchronization
         await part.member.close("generation \(part.generation) is over")
         kept = await part.member.handover.map { Kept(handover: $0, threads: part.member.pool.threads) }
         part.exchange?.close()
-        snapshots.end(CoordinationError(.superseded, "the generation of workers has ended: ask again"))
+        snapshots.end(CoordinationError(.superseded, "the nodes have changed: ask again"))
         served.retain(part)
     }
 

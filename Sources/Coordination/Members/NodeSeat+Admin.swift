@@ -74,6 +74,9 @@ extension NodeSeat {
                 ClusterRecord.Remove(life: life.node.incarnation, reason: reason, author: author, term: nil))
         case .rebalance: return .rebalance(ClusterRecord.Rebalance(author: author, reason: reason))
         case .moveLead(let name):
+            guard try !life(name).isDraining else {
+                throw CoordinationError(.refused, "\"\(name)\" is drained, so it cannot lead; undrain it first")
+            }
             return .moveLead(
                 ClusterRecord.MoveLead(to: try life(name).node.incarnation, author: author, reason: reason))
         }

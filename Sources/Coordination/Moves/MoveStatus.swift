@@ -67,8 +67,12 @@ extension ClusterState {
 }
 
 extension Coordinator {
-    /// Empty if nothing moves.
-    package func moveLines() -> [MoveLine] { control.state.cluster.moveLines }
+    /// Empty if nothing moves. A recovery is one line.
+    package func moveLines() -> [MoveLine] {
+        guard let reason: String = reports.recoveryNote else { return control.state.cluster.moveLines }
+        let replay: Progress = served.replay
+        return [MoveLine(vnodesLeft: 0, progress: Double(replay.done) / Double(max(replay.total, 1)), reason: reason)]
+    }
 
     /// - Parameter showsKeys: whether the caller may see the values of a relation's keys.
     package func rebalancePlan(showsKeys: @Sendable (Relation) -> Bool = { _ in false }) async -> RebalancePlan {
@@ -81,13 +85,15 @@ extension Coordinator {
         }
         let candidates = control.state.preferred(of: members).map(AssignmentPlanner.Candidate.init)
         guard !candidates.isEmpty else { return RebalancePlan() }
+        let counted: ClusterLoad = load.withoutLightWork
         let next = AssignmentPlanner.plan(
-            candidates: candidates, tasks: [], previous: now, start: .beginning, load: load)
+            candidates: candidates, tasks: [], previous: now, start: .beginning, load: counted)
         let before = Balance(now, load)
         let after = Balance(next, load)
         func share(of node: NodeID, _ assignment: Assignment, _ balance: Balance) -> RebalancePlan.Share {
-            let own = balance.load(of: node)
-            return RebalancePlan.Share(vnodes: assignment.vnodes(of: node).count, bytes: own.bytes, busy: own.busy)
+            RebalancePlan.Share(
+                vnodes: assignment.vnodes(of: node).count, bytes: balance.load(of: node).bytes,
+                busy: (counted == load ? balance : before).load(of: node).busy)
         }
         return RebalancePlan(
             nodes: Set(now.nodes + next.nodes).sorted().map {
@@ -102,22 +108,31 @@ extension Coordinator {
             }, notes: await hotKeys(load, next, showsKeys))
     }
 
-    /// The keys whose vnodes alone have more rows than a worker's share.
+    /// The keys whose vnodes alone have more work than a worker's share, or more state than half of a node's.
     private func hotKeys(_ load: ClusterLoad, _ assignment: Assignment, _ showsKeys: (Relation) -> Bool) async
         -> [String]
     {
-        let fair: Int = load.rows.reduce(0, +) / assignment.workers.count
-        guard load.rows.contains(where: { $0 > fair }) else { return [] }
-        let operators = await measures(Measures.Wanted(operators: true)).operators
+        let fairRows: Int = load.rows.reduce(0, +) / assignment.workers.count
+        let fairBytes: Int = max(load.bytes.reduce(0, +) / assignment.nodes.count / 2, Self.hotBytesMin)
+        let vnodes: [Int] = load.rows.indices.filter { load.rows[$0] > fairRows || load.bytes[$0] > fairBytes }
+        guard !vnodes.isEmpty, assignment.workers.count > 1 else { return [] }
+        let operators = await measures(Measures.Wanted(operators: true)).operators.sorted { $0.key < $1.key }
         let catalog = control.state.catalog
-        return operators.sorted { $0.key < $1.key }.compactMap { id, own in
-            guard let hot: HotKey = own.hot, load.rows[hot.vnode] > fair,
-                hot.share * Double(assignment.workers.count) > 1,
-                let owner: Relation = catalog.node(id).flatMap({ catalog[$0.owner] })
-            else { return nil }
-            let key = showsKeys(owner) ? "the key \(hot.text)" : "the same key"
-            return
-                "\(Figure.percent(hot.share)) of the rows in \"\(owner.name)\" have \(key). No move can help, because one worker has all rows of a key"
+        return vnodes.flatMap { vnode -> [String] in
+            let keys: [String] = operators.compactMap { id, own in
+                guard let hot: HotKey = own.hot, hot.vnode == vnode, hot.share * Double(assignment.workers.count) > 1,
+                    let owner: Relation = catalog.node(id).flatMap({ catalog[$0.owner] })
+                else { return nil }
+                let key = showsKeys(owner) ? "the key \(hot.text)" : "the same key"
+                return "\(Figure.percent(hot.share)) of the rows in \"\(owner.name)\" have \(key)"
+            }
+            let node: NodeName = assignment.owner(ofVNode: vnode).node.name
+            let state: String = "one key on \(node) seems to have \(Figure.bytes(Double(load.bytes[vnode]))) of state"
+            return (keys + (load.bytes[vnode] > fairBytes ? [state] : [])).map {
+                $0 + ". No move can help, because one worker has all rows of a key"
+            }
         }
     }
+
+    private static let hotBytesMin: Int = 8 << 20
 }

@@ -78,7 +78,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
     /// This node drives another generation.
     func beginRun(of term: Term) {
         run = ("\(term)-" + String(UInt64.random(in: .min ... .max), radix: 36), term)
-        end(CoordinationError(.superseded, "another generation has begun: ask again"))
+        end(CoordinationError(.superseded, "the nodes have changed: ask again"))
     }
 
     /// The newest snapshot that a generation can begin with. nil if there is none: then everything is replayed.

@@ -71,17 +71,19 @@ extension Reports {
                 "\(ProcessMemory.overflowBytes >> 20) MB do not fit into --memory, and slow the node down on disk. Add memory or a node, or shrink the largest view"
             )
         }
-        if context.cluster != nil, served.phase == .ready, !isHandingOver,
-            !served.isReady || (generation.part != nil && !generation.isAtWork)
-        {
-            var text = "the cluster is recovering, so views show their last rows"
-            if let end = generations.lastEnd, end.generation >= state.cluster.generation - 1 {
-                text += ": \(state.cluster.withPlainNames(end.reason))"
-            }
-            found.append(text)
-        }
+        if let recoveryNote { found.append(recoveryNote) }
         if let (_, reason) = snapshots.unwritten { found.append("the last snapshot was not written: \(reason)") }
         return found + move.warnings
+    }
+
+    /// nil unless the cluster recovers.
+    var recoveryNote: String? {
+        guard context.cluster != nil, served.phase == .ready, !isHandingOver,
+            !served.isReady || (generation.part != nil && !generation.isAtWork)
+        else { return nil }
+        let text: String = "the cluster is recovering, so views show their last rows"
+        guard let end = generations.lastEnd, end.generation >= state.cluster.generation - 1 else { return text }
+        return "\(text): \(state.cluster.withPlainNames(end.reason))"
     }
 
     /// The nodes change, and keep their state. That takes a moment, and is no recovery.

@@ -6,6 +6,7 @@ import os
 import random
 import threading
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 
 import moves
 import pytest
@@ -181,6 +182,23 @@ def test_a_backfill_goes_on_after_a_join_and_a_kill(cluster, folder, key, memory
     until("the end of the checkpoints", lambda: not list(folder.rglob("*-*-b[0-9]*.state")))
 
 
+def test_a_statement_waits_for_its_view_while_the_coordinator_is_drained(cluster):
+    a, b = cluster.start(2, "--snapshot-interval", "1")
+    a.sql("CREATE TABLE notes (note text) WITH (partitions = 1)")
+    a.sql("SELECT 1", after=a.append("notes", [{"note": f"n{id}"} for id in range(300_000)])["token"])
+    with ThreadPoolExecutor() as pool:
+        made = pool.submit(b.sql, "CREATE MATERIALIZED VIEW slow AS SELECT count(md5(repeat(note, 2000))) FROM notes", timeout=600)
+        until("the view", lambda: a.sql("SELECT 1 FROM dataprism.views"))
+        order(a, "nodes/a/drain")
+        made.result()
+    assert b.sql("TABLE slow") == [{"count": 300_000}]
+    until("the drain", lambda: "drained" in b.command("admin", "members"))
+    with pytest.raises(Refused, match="undrain it first"):
+        order(b, "nodes/a/lead")
+    order(b, "nodes/a/undrain")
+    until("the reason", lambda: "is no longer drained" in b.command("admin", "history"))
+
+
 def test_an_erasure_deletes_checkpoints(cluster, folder):
     [a] = cluster.start(1, "--snapshot-interval", "1")
     a.sql("CREATE TABLE people (id int PRIMARY KEY); CREATE TABLE notes (note text) WITH (partitions = 1); INSERT INTO people VALUES (1)")
@@ -197,7 +215,7 @@ def test_a_small_node_gets_what_it_can_hold(cluster):
     fill(a)
     cluster.start(1, "--memory", "100MB", "--state-disk", "none")
     assert 0 < shares(a)["b"] < 64
-    assert "room" in a.command("admin", "rebalance", "--plan")
+    assert "memory for state" in a.command("admin", "rebalance", "--plan")
     assert a.sql("SELECT name FROM dataprism.views WHERE state <> 'ready'") == []
 
 
@@ -206,6 +224,13 @@ def test_the_plan_names_a_key_that_no_move_can_help(cluster):
     a.sql("CREATE TABLE seen (id int PRIMARY KEY, n int); CREATE MATERIALIZED VIEW total AS SELECT id, n + 1 AS n FROM seen")
     with repeating(lambda: a.append("seen", [{"id": 7 if n % 10 else n, "n": n} for n in range(500)])):
         until("the note", lambda: "have the key (7)" in a.command("admin", "rebalance", "--plan"))
+
+
+def test_the_plan_names_a_key_with_much_state(cluster):
+    a, _ = cluster.start(2)
+    a.sql("CREATE TABLE l (k int, note text); CREATE TABLE r (k int); CREATE MATERIALIZED VIEW pairs AS SELECT note FROM l JOIN r USING (k)")
+    a.sql("SELECT 1", after=a.append("l", [{"k": 7, "note": os.urandom(300).hex()} for _ in range(20_000)])["token"])
+    until("the note", lambda: "MB of state. No move can help" in a.command("admin", "rebalance", "--plan"))
 
 
 def test_a_query_waits_no_longer_than_its_limit(cluster):

@@ -461,6 +461,6 @@ def test_it_says_why_and_what_if_and_steers_a_cluster(cluster, browser, folder):
     tab.card("Members").get_by_role("row").last.get_by_role("button", name="Drain").click()
     tab.press("Drain")
     expect(tab.card("Vnodes").locator(".legend span")).to_have_text(["a"])
-    expect(tab.card("Moves and decisions")).to_contain_text(re.compile(r"a 256; \d+ vnodes move"))
+    expect(tab.card("Moves and decisions")).to_contain_text("128 vnodes from b to a")
     assert tab.page.locator(".vnodes i").count() == 256
     tab.check()

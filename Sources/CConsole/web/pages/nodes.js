@@ -17,6 +17,9 @@ const order = (label, path, question, effect, style = 'small') => button(label, 
   if (await confirm(question, effect, label, label === 'Remove')) done(`${label}: ${(await post(`admin/v1/${path}`)).result}.`);
 }, {style});
 
+/** Without the numbers that tell a node's starts apart. @param {string} text */
+const plain = text => text.replace(/#\d+/g, '');
+
 /** @param {Row} node */
 function actions({name, draining, state, coordinator}) {
   if (name == null) return whatIfButton('What if it stops?', 'this node', 'NODE', {style: 'small'});
@@ -24,7 +27,7 @@ function actions({name, draining, state, coordinator}) {
   return [
     whatIfButton('What if it stops?', `node ${name}`, `NODE ${literal(name)}`, {style: 'small'}),
     state !== 'alive' ? order('Remove', `${path}/remove`, `Remove ${name}?`, 'The others take over its work.') : [
-      !coordinator && order('Lead', `${path}/lead`, `Let ${name} lead?`, 'It becomes the coordinator.'),
+      !coordinator && !draining && order('Lead', `${path}/lead`, `Let ${name} lead?`, 'It becomes the coordinator.'),
       draining ? order('Undrain', `${path}/undrain`, `Undrain ${name}?`, 'It gets a share of the work again.')
         : order('Drain', `${path}/drain`, `Drain ${name}?`, 'It hands all its work to the other nodes.'),
     ],
@@ -58,9 +61,9 @@ export function page(root, signal) {
     return members;
   }
   return put(root,
-    heading(title[0], title[1], order('Rebalance', 'rebalance', 'Rebalance?', 'All nodes get equal shares of the vnodes.', '')),
+    heading(title[0], title[1], order('Rebalance', 'rebalance', 'Rebalance?', 'State and work move to the nodes that have more room and time.', '')),
     tiles(signal, 'SELECT * FROM dataprism.capacity', row => [
-      {label: 'Nodes', value: count(row.nodes), note: `${count(row.workers)} workers`},
+      {label: 'Nodes', value: count(row.nodes), note: `${count(row.workers)} ${Number(row.workers) === 1 ? 'worker' : 'workers'}`},
       {label: 'Busy', value: percent(row.busy), note: 'of the workers’ time'},
       {label: 'Memory', value: percent(row.memory_share), note: 'of what views may use'},
       {label: 'Nodes needed', value: count(row.nodes_needed), note: row.reason},
@@ -68,7 +71,7 @@ export function page(root, signal) {
     panel(signal, {title: 'Members', sql: 'SELECT * FROM dataprism.nodes ORDER BY name', render: rows => table(noted(rows), [
       {title: 'Node', cell: row => [h('b', '', row.name || 'this node'), row.name && row.is_this && muted(' (this one)')]},
       {title: 'State', cell: row => [h('span', 'actions', badge(row.state === 'alive' && !row.ready ? 'starting' : row.state),
-        row.coordinator && badge('coordinator'), row.draining && badge('draining')), row.error && h('p', 'muted', row.error)]},
+        row.coordinator && badge('coordinator'), row.draining && badge(Number(row.vnodes) ? 'draining' : 'drained')), row.error && h('p', 'muted', row.error)]},
       {title: 'Address', cell: row => row.http || location.host}, {title: 'Zone', cell: row => row.zone || '–'},
       {title: 'Vnodes', cell: row => count(row.name == null ? 256 : row.vnodes), style: 'number'},
       {title: 'Epoch', cell: row => count(row.epoch), style: 'number'},
@@ -76,7 +79,7 @@ export function page(root, signal) {
     ], row => row.name)}),
     panel(signal, {title: 'Moving now', sql: 'SELECT * FROM dataprism.moves', seconds: 1, render: rows => (rows.length ? table(rows, [
       {title: 'From', cell: row => row.from_node ?? '–'}, {title: 'To', cell: row => row.to_node ?? '–'},
-      {title: 'Vnodes left', cell: row => count(row.vnodes_left), style: 'number'}, {title: 'Whole move', cell: row => meter(row.progress)},
+      {title: 'Vnodes left', cell: row => (row.from_node ? count(row.vnodes_left) : '–'), style: 'number'}, {title: 'Whole move', cell: row => meter(row.progress)},
       {title: 'Why', cell: row => [row.reason, row.waits_because && muted(`. It waits because ${row.waits_because}`)], style: 'prose'},
     ]) : empty('node', 'Nothing is moving', 'Work moves when nodes come or go, or when the load stays uneven.'))}),
     h('div', 'columns',
@@ -93,8 +96,8 @@ WHERE kind IN ('assign', 'move', 'join', 'leave', 'remove', 'lead', 'drain', 'un
 ORDER BY number DESC LIMIT 20`,
       render: rows => (rows.length ? table(rows, [
         {title: 'Time', cell: row => time(row.time)}, {title: 'Kind', cell: row => badge(row.kind)},
-        {title: 'What', cell: row => (['join', 'lead'].includes(row.kind) ? `${row.who}, ${row.what}` : row.what), style: 'prose'},
-        {title: 'Why', cell: row => muted(row.why), style: 'prose'},
+        {title: 'What', cell: row => plain({join: `${row.who}, ${row.what}`, lead: row.who}[String(row.kind)] ?? row.what), style: 'prose'},
+        {title: 'Why', cell: row => muted(plain(row.why)), style: 'prose'},
       ]) : empty('node', 'Nothing has moved', 'Vnodes move when a node joins, leaves or is drained.')),
     }),
     panel(signal, {title: 'Jobs', sql: 'SELECT * FROM dataprism.jobs LIMIT 100', seconds: 5, render: rows => table(rows, [

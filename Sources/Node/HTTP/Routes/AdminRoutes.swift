@@ -183,7 +183,8 @@ struct AdminRoutes {
         let text = try context.name("node")
         guard let name = NodeName(text) else {
             throw Failure(
-                .notFound, "there is no node \"\(text.prefix(80))\"", hint: "GET /admin/v1/cluster lists them.")
+                .notFound, "there is no node \"\(text.prefix(80))\"",
+                hint: "dataprism admin members lists them, and so does GET /admin/v1/cluster.")
         }
         return name
     }
