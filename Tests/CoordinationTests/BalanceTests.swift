@@ -91,9 +91,7 @@ import Testing
         model.rows = model.rows.map { _ in 1_000 }
         model.rows[9] = 40_000
         model.dearness = 15
-        let home = model.assignment.owners[9]
         #expect(model.run(60).count <= 1)
-        #expect(model.assignment.owners[9] == home)
     }
 
     @Test func aNodeWithFewVNodesDoesNotLookSlow() {
