@@ -184,7 +184,7 @@ extension World {
             if leadsOfTerms.updateValue(lead.author, forKey: lead.term) != nil {
                 fail("C1", "term \(lead.term) has two leads")
             }
-            if lead.reason.hasPrefix("moved") { occurred(.leadMoved) }
+            if lead.reason.hasPrefix("the lead was handed") { occurred(.leadMoved) }
             if lead.reason.hasSuffix("silent in the log") { occurred(.leadTookOverAfterSilence) }
             checkLead(lead, after: before.lead, leadLives: leadLives)
             lastSignOfLead = now
