@@ -101,7 +101,7 @@ def test_from_a_dropped_csv_to_a_live_chart_by_keyboard(bare, browser, folder):
 def test_a_source_from_a_connector_and_a_retry_of_late_records(bare, browser, folder):
     (folder / "people.json").write_text('{"name": "ada", "age": 36}\n')
     tab = tab_of(browser, bare.start()).open("new/connection")
-    tab.page.get_by_label("Read from").select_option("file")
+    tab.page.get_by_role("combobox", name="Read from").select_option("file")
     tab.page.get_by_label("Name of the source").fill("My People")
     tab.page.locator("input[name=path]").fill(str(folder / "people.json"))
     tab.keys.press("Enter")

@@ -53,7 +53,10 @@ class Handler(http.server.BaseHTTPRequestHandler):
     server: Server
 
     def take(self) -> Request:
-        request = Request(self.command, self.path, self.headers, self.rfile.read(int(self.headers["Content-Length"] or 0)))
+        length = int(self.headers["Content-Length"] or 0)
+        request = Request(self.command, self.path, self.headers, self.rfile.read(length))
+        if len(request.body) < length:
+            raise ConnectionError("the client has given its request up")
         self.server.requests.append(request)
         return request
 
