@@ -177,10 +177,11 @@ def test_catching_up_takes_as_long_as_foretold(bare: Bare, folder: Path) -> None
 
     def follows_from_the_load() -> bool:
         """The work of the outage must be done in the time that new records leave. A nap may last longer than it asks for, but not less."""
-        [row] = plan(bare, "t FOR '15 seconds'", "catch-up")
-        [twice] = plan(bare, "t FOR '30 seconds'", "catch-up")
-        load = (measured(bare, "rates", "t")["rows_in"] or 0) * 0.01
-        return (row["outcome"] == twice["outcome"] == "takes" and 0 < load < 1 and row["after"] >= 0.8 * 15 * load / (1 - load)
+        [row] = plan(bare, "t FOR '60 seconds'", "catch-up")
+        [twice] = plan(bare, "t FOR '120 seconds'", "catch-up")
+        # All workers read such a backlog, although it has one partition.
+        load = (measured(bare, "rates", "t")["rows_in"] or 0) * 0.01 / len(bare.sql("TABLE dataprism.workers"))
+        return (row["outcome"] == twice["outcome"] == "takes" and 0 < load < 1 and row["after"] >= 0.8 * 60 * load / (1 - load)
                 and twice["after"] == pytest.approx(2 * row["after"], rel=0.2))
 
     with Traffic(lambda number: write(number + 1), each_second=5):
