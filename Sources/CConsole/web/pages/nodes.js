@@ -17,8 +17,11 @@ const order = (label, path, question, effect, style = 'small') => button(label, 
   if (await confirm(question, effect, label, label === 'Remove')) done(`${label}: ${(await post(`admin/v1/${path}`)).result}.`);
 }, {style});
 
-/** Without the numbers that tell a node's starts apart. @param {string} text */
-const plain = text => text.replace(/#\d+/g, '');
+/**
+ * Without the numbers that tell a node's starts apart.
+ * @param {string | null} text
+ */
+const plain = text => (text ?? '').replace(/#\d+/g, '');
 
 /** @param {Row} node */
 function actions({name, draining, state, coordinator}) {
@@ -79,7 +82,8 @@ export function page(root, signal) {
     ], row => row.name)}),
     panel(signal, {title: 'Moving now', sql: 'SELECT * FROM dataprism.moves', seconds: 1, render: rows => (rows.length ? table(rows, [
       {title: 'From', cell: row => row.from_node ?? '–'}, {title: 'To', cell: row => row.to_node ?? '–'},
-      {title: 'Vnodes left', cell: row => (row.from_node ? count(row.vnodes_left) : '–'), style: 'number'}, {title: 'Whole move', cell: row => meter(row.progress)},
+      {title: 'Vnodes left', cell: row => (row.from_node ? count(row.vnodes_left) : '–'), style: 'number'},
+      {title: 'Whole move', cell: row => meter(row.progress)},
       {title: 'Why', cell: row => [row.reason, row.waits_because && muted(`. It waits because ${row.waits_because}`)], style: 'prose'},
     ]) : empty('node', 'Nothing is moving', 'Work moves when nodes come or go, or when the load stays uneven.'))}),
     h('div', 'columns',
