@@ -15,7 +15,7 @@ package enum RareState: Int, Sendable, CaseIterable {
     case snapshotRestored, snapshotPassedOver, inputTrimmed
     case viewTooLarge, viewSlow, laneRestored
     case stateHandedOver, snapshotAddedAcrossHandover
-    case killedInTakeover, killedInPreparation, killedInTransfer, killedInEmptying, killedInPause
+    case killedInTakeover, killedInPreparation, killedInSplit, killedInTransfer, killedInEmptying, killedInPause
     case sinkDeparted, rowsRemembered, differenceWritten, rowLeftToNextBatch, batchMadeAgain, sinkFenced
     case sinkHandedOver, releaseSwitched, releaseRolledBack, secondReleaseRefused, killedInRelease
 }

@@ -137,7 +137,7 @@ struct Workers {
     private var positions: [LaneID: Int64] = [:]
     /// What the last step with a snapshot has put out.
     private(set) var saved: (epoch: Epoch, state: SavedState)?
-    private(set) var transfers: [(epoch: Epoch, owners: [Int32])] = []
+    private(set) var transfers: [(epoch: Epoch, owners: KeyOwners)] = []
     private(set) var hasPaused = false
 
     func state(of lane: LaneID) -> SavedState { SavedState(frontier: positions[lane] ?? 0, from: built[lane] ?? [:]) }
@@ -187,6 +187,15 @@ struct Workers {
             for (name, first) in views where first == .max { views[name] = epoch }
             if plan.move != nil, !built.isEmpty || plan.snapshot != nil {
                 return "vnodes move beside a backfill or a snapshot"
+            }
+            if let split = transfers.last?.owners.split {
+                guard built.isEmpty, plan.snapshot == nil else { return "a backfill or a snapshot meets a split vnode" }
+                switch plan.move?.action {
+                case nil: break
+                case .transfer(let next, _) where next.split == nil && next.vnodes[split.vnode] == split.taker: break
+                case .transfer(let next, _) where next.split?.moved.contains(split.end) == true && next.split?.taker == split.taker: break
+                default: return "vnode \(split.vnode) is left half moved"
+                }
             }
             if case .transfer(let owners, _) = plan.move?.action { transfers.append((epoch, owners)) }
             hasPaused = plan.move?.pauses == true

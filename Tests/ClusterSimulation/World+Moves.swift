@@ -25,7 +25,7 @@ extension World {
             switch order.action {
             case .copy: .killedInTakeover
             case .prepare, .spread: .killedInPreparation
-            case .transfer: .killedInTransfer
+            case .transfer(let owners, _): owners.split == nil ? .killedInTransfer : .killedInSplit
             case .empty: .killedInEmptying
             case .pause: .killedInPause
             }
@@ -95,7 +95,7 @@ extension World {
     }
 
     private func owners(in generation: Generation, _ workers: Workers, at epoch: Epoch) -> [Int32] {
-        workers.transfers.last { $0.epoch <= epoch }?.owners ?? assignment(of: generation).owners.map { Int32($0) }
+        workers.transfers.last { $0.epoch <= epoch }?.owners.vnodes ?? assignment(of: generation).owners.map { Int32($0) }
     }
 
     /// - Parameter told: nil for the owners that the generation began with.

@@ -46,6 +46,11 @@ extension PipelineHarness {
             }
             return try runEpoch(records)
         }
+        if rng.chance(25), StateMove(catalog.nodes).spread.isSubset(of: moves?.spread ?? []) {
+            return try workers.whileSplit(
+                { rng.pick(Array(0..<$0)) }, views: { views(of: workers[$0], $0, changingIn: epoch) },
+                epoch: { try runEpoch(records) })
+        }
         let point = Point(
             epoch: epoch, offsets: offsets, times: decoders.mapValues { $0.map(\.highestEventTime) },
             refusals: refusals, errors: errors, spread: moves?.spread ?? [], owners: workers[0].owners)
@@ -78,7 +83,7 @@ extension PipelineHarness {
     private func transfer() throws {
         guard StateMove(catalog.nodes).spread.isSubset(of: moves?.spread ?? []) else { return }
         try workers.transfer(
-            to: workers[0].owners.map { rng.chance(40) ? Int32(rng.pick(Array(workers.indices))) : $0 }
+            to: KeyOwners(workers[0].owners.map { rng.chance(40) ? Int32(rng.pick(Array(workers.indices))) : $0 })
         ) { views(of: workers[$0], $0, changingIn: epoch) }
     }
 

@@ -39,9 +39,26 @@ struct WorkerMail {
 }
 
 extension [Worker] {
-    /// Gives the vnodes other owners, between two epochs.
-    func transfer(to new: [Int32], views: (Int) -> [StateTable] = { _ in [] }) throws {
-        let old = self[0].owners
+    /// Splits a vnode that has got many rows, so that some of them are likely to move.
+    private func splitting(_ below: (Int) -> Int) -> KeyOwners {
+        let rows = reduce([Int](repeating: 0, count: VNode.count)) { zip($0, $1.rowsByVNode).map(+) }
+        let vnode = rows.indices.sorted { rows[$0] > rows[$1] }[below(3)]
+        let taker = (Int(self[0].owners[vnode]) + 1) % count
+        let end = vnode * VNode.partsEach + 1 + below(VNode.partsEach - 1)
+        return KeyOwners(self[0].owners, split: VNode.Split(end: end, taker: Int32(taker)))
+    }
+
+    /// Runs an epoch while a vnode is split, and then moves the rest of it.
+    func whileSplit(_ below: (Int) -> Int, views: (Int) -> [StateTable] = { _ in [] }, epoch: () throws -> Void) throws {
+        var owners = splitting(below)
+        try transfer(to: owners, views: views)
+        try epoch()
+        if let split = owners.split.take() { owners.vnodes[split.vnode] = split.taker }
+        try transfer(to: owners, views: views)
+    }
+
+    /// Gives the keys other owners, between two epochs.
+    func transfer(to new: KeyOwners, views: (Int) -> [StateTable] = { _ in [] }) throws {
         var mail: [(rows: Delta, table: String, list: Int, target: Int)] = []
         let sender = StateSender { mail.append(($0, $1, $2, $3)) }
         func forEach(_ index: Int, _ body: ([StateTable]) throws -> Void) throws {
@@ -53,8 +70,8 @@ extension [Worker] {
             if let failure { throw failure }
         }
         for index in indices {
-            let targets = zip(old, new).map { $0 == index && $1 != index ? $1 : -1 }
-            try forEach(index) { try sender.send($0) { $0.place.isByVNode ? .vnodes(targets) : nil } }
+            let targets = self[index].targets(for: new)
+            try forEach(index) { try sender.send($0) { $0.place.isByVNode ? .keys(targets) : nil } }
         }
         for (index, worker) in enumerated() {
             let renewed = worker.changeOwners(to: new)

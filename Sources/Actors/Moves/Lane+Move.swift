@@ -114,22 +114,21 @@ extension Lane {
         switch order.action {
         case .copy(let source, let targets):
             if source == index { send { $0.place == .everywhere ? .copy(to: targets) : nil } }
-        case .spread(let vnodes):
-            let targets: [Int32] = owners.enumerated().map { vnodes.contains($0) && $1 != index ? $1 : -1 }
-            send { [names = move.spreading.tables] in names.contains($0.name) ? .vnodes(targets) : nil }
-            worker.spread(below: vnodes.upperBound, but: move.spreading.done)
+        case .spread(let parts):
+            let targets: KeyTargets = worker.spread(parts, but: move.spreading.done)
+            send { [names = move.spreading.tables] in names.contains($0.name) ? .keys(targets) : nil }
         case .prepare(let workers):
             for table in workers.contains(index) ? all.flatMap(\.tables) : [] {
-                keysLeft -= table.findVNodes(keysMax: keysLeft)
+                keysLeft -= table.findParts(keysMax: keysLeft)
             }
         case .transfer(let new, let isLast):
             if let table = all.flatMap(\.tables).first(where: { $0.place == .unmovable }) {
                 move.failure = "the rows of \(table.name) name no vnode"
             }
-            let targets: [Int32] = zip(owners, new).map { $0 == index && $1 != index ? $1 : -1 }
-            if targets.contains(where: { $0 >= 0 }) { send { $0.place.isByVNode ? .vnodes(targets) : nil } }
+            let targets: KeyTargets = worker.targets(for: new)
+            send { $0.place.isByVNode ? .keys(targets) : nil }
             renewed = worker.changeOwners(to: new)
-            for table in isLast ? all.flatMap(\.tables) : [] { table.forgetVNodes() }
+            for table in isLast ? all.flatMap(\.tables) : [] { table.forgetParts() }
         case .empty(let leaving), .pause(let leaving):
             let staying: [Int] = (0..<workerCount).filter { !leaving.contains($0) }
             let heir: Int? = leaving.contains(index) ? staying[(index + Int(step)) % staying.count] : nil
@@ -174,7 +173,7 @@ extension Lane {
         guard source.isSpreadFurther == true else { return }
         let done = Set(source.spread ?? [])
         move.spreading = (worker.tablesMoved(since: done, table: Self.table), done)
-        worker.spread(below: 0, but: done)
+        _ = worker.spread(0..<0, but: done)
         for table in stateTables where move.spreading.tables.contains(table.name) { table.forgetSnapshots() }
     }
 

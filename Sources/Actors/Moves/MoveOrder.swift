@@ -1,3 +1,5 @@
+package import Dataflow
+
 /// What the workers of the main lane do for a move of vnodes, at the end of a step.
 ///
 /// The rows of views leave one shard and enter another as changes of that epoch. So a query finds each row once, at any epoch.
@@ -5,12 +7,12 @@ package struct MoveOrder: Hashable, Sendable, Codable {
     package enum Action: Hashable, Sendable, Codable {
         /// New workers get the tables that each worker has a copy of.
         case copy(from: Int, to: Set<Int>)
-        /// The tables that this generation spreads put the rows of these vnodes where they belong. See ``StateMove``.
+        /// The tables that this generation spreads put the rows of these parts where they belong. See ``StateMove``.
         case spread(Range<Int>)
-        /// These workers find the vnodes of more of their keys.
+        /// These workers find the parts of more of their keys.
         case prepare(Set<Int>)
-        /// The vnodes have these owners from now on.
-        case transfer(owners: [Int32], isLast: Bool)
+        /// The keys have these owners from now on.
+        case transfer(owners: KeyOwners, isLast: Bool)
         /// These workers give away some of the rows that belong to no vnode.
         case empty(Set<Int>)
         /// These workers give away all that they have left. The others keep their state for the next generation, and no step follows.

@@ -52,6 +52,7 @@ package struct MainLane: Sendable {
     /// The owners of the vnodes when the generation began, and those at the committed epoch if vnodes have moved since.
     private(set) var firstOwners: [Int32] = []
     package internal(set) var owners: [Int32]?
+    var split: VNode.Split?
     /// The last epoch that did something for a move.
     var movedAt: Epoch?
     private var nextLane = LaneID(1)
@@ -79,6 +80,7 @@ package struct MainLane: Sendable {
             builds: progress, stale: stale.isEmpty ? nil : stale)
         notice.activeVersion = activeVersion
         notice.owners = owners
+        notice.split = split
         notice.holds = holds.isEmpty ? nil : holds
         notice.switching = switching.isEmpty ? nil : switching
         return notice

@@ -29,6 +29,7 @@ package struct CommitNotice: Sendable, Codable, Hashable {
     package var holds: [ViewHold]?
     /// The owners of the vnodes at the epoch. nil if none has moved in this generation, or since the notice that ``changes`` add to.
     package var owners: [Int32]?
+    package var split: VNode.Split?
 
     /// The last epoch in which a view's rows are correct.
     package struct Stale: Sendable, Codable, Hashable {

@@ -3,7 +3,7 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// Carries out a ``Move``, a few vnodes at the end of an epoch.
+/// Carries out a ``Move``, a few vnodes or some parts of one at the end of an epoch.
 ///
 /// ```
 /// nodes join: pause ─► next generation ─► copy ─► prepare ─► spread ─► transfer
@@ -16,14 +16,14 @@ struct VNodeMoves: Sendable {
     private var driver: NodeID?
     /// What the generation's first step does.
     private(set) var first: MoveOrder?
-    /// The vnodes whose rows have still to be spread, and whether that must happen in one step.
+    /// The parts whose rows have still to be spread, and whether that must happen in one step.
     private var unspread: Range<Int> = 0..<0
     private var spreadsAtOnce: Bool = false
     /// The workers that are done with these actions.
     private var prepared: Set<Int> = []
     private var emptied: Set<Int> = []
     private var running: (order: MoveOrder, began: Instant)?
-    private var vnodesPerStep: Int = 1
+    private var partsPerStep: Int = Self.firstParts
     private var emptyingSteps: Int = 0
     private var restsUntil = Instant(microseconds: 0)
     /// Since when it waits for backfills.
@@ -35,13 +35,17 @@ struct VNodeMoves: Sendable {
     /// A step sends about so much. It takes some milliseconds.
     private static let stepBytes: Int = 1 << 20
     private static let stepRows: Int = 8192
+    /// The first step shows how large the parts are.
+    private static let firstParts: Int = 16
     private static let tellInterval: Int64 = 500_000
     /// So long a backfill without checkpoints may hold a move up, in microseconds. Then it begins again after the move.
     private static let joinPatience: Int64 = 600_000_000
     private static let drainPatience: Int64 = 5_000_000
 
     /// While this is so, some rows are not where a snapshot or a new view would look for them.
-    var isSpreading: Bool { !unspread.isEmpty }
+    func displacesRows(_ lane: MainLane) -> Bool { isSpreading || lane.split != nil }
+
+    private var isSpreading: Bool { !unspread.isEmpty }
 
     mutating func open(_ opening: EpochDriver.Opening, _ lane: MainLane, _ fold: ControlState) {
         guard let own: Assignment = fold.cluster.assignment, own.generation == lane.generation else { return }
@@ -53,11 +57,9 @@ struct VNodeMoves: Sendable {
         let new = Set(own.workers.indices.filter { !keepers.contains(own.workers[$0].node) })
         first = MoveOrder(.copy(from: own.owners[0], to: new))
         guard start.source.isSpreadFurther == true else { return }
-        unspread = own.owners.indices
+        unspread = 0..<VNode.partCount
         spreadsAtOnce = StateMove.isNested(start.spread.subtracting(start.source.spread ?? []), in: fold.nodes)
     }
-
-    func isUnderway(_ fold: ControlState) -> Bool { isSpreading || move(fold) != nil }
 
     private func move(_ fold: ControlState) -> Move? {
         fold.cluster.generation == assignment?.generation ? fold.move : nil
@@ -68,7 +70,11 @@ struct VNodeMoves: Sendable {
         guard let assignment else { return nil }
         if isSpreading {
             let all = Set(assignment.workers.indices)
-            return prepared == all ? .spread(spreadsAtOnce ? unspread : unspread.prefix(vnodesPerStep)) : .prepare(all)
+            return prepared == all ? .spread(spreadsAtOnce ? unspread : unspread.prefix(partsPerStep)) : .prepare(all)
+        }
+        // Whatever the plan has become meanwhile.
+        if let split: VNode.Split = lane.split {
+            return transfer([split.vnode: Int(split.taker)], from: split.end, assignment, fold)
         }
         guard let target: Assignment = move(fold)?.target else { return nil }
         guard fold.cluster.lead == driver, Set(assignment.nodes).isSuperset(of: target.nodes),
@@ -87,9 +93,25 @@ struct VNodeMoves: Sendable {
         }
         let givers = Set(due.map { assignment.owners[$0] })
         guard givers.isSubset(of: prepared) else { return .prepare(givers) }
-        var owners = assignment.owners
-        for vnode in due.prefix(vnodesPerStep) { owners[vnode] = wanted[vnode] }
-        return .transfer(owners: owners.map { Int32($0) }, isLast: owners == wanted)
+        let next: ArraySlice<Int> = due.prefix(max(1, partsPerStep / VNode.partsEach))
+        let takers = Dictionary(uniqueKeysWithValues: next.map { ($0, wanted[$0]) })
+        return transfer(takers, from: due[0] * VNode.partsEach, assignment, fold)
+    }
+
+    /// Gives vnodes to their `takers`. If the first one is too large, only some of its parts go, from `start` on.
+    private func transfer(_ takers: [Int: Int], from start: Int, _ assignment: Assignment, _ fold: ControlState)
+        -> MoveOrder.Action
+    {
+        let (vnode, done) = start.quotientAndRemainder(dividingBy: VNode.partsEach)
+        var owners: [Int] = assignment.owners
+        if done + partsPerStep < VNode.partsEach, let taker: Int = takers[vnode] {
+            let split = VNode.Split(end: start + partsPerStep, taker: Int32(taker))
+            return .transfer(owners: KeyOwners(owners.map { Int32($0) }, split: split), isLast: false)
+        }
+        for (vnode, taker) in takers { owners[vnode] = taker }
+        return .transfer(
+            owners: KeyOwners(owners.map { Int32($0) }),
+            isLast: owners == move(fold)?.target.owners(among: assignment.workers))
     }
 
     // MARK: Between two epochs
@@ -98,7 +120,7 @@ struct VNodeMoves: Sendable {
     ///
     /// - Parameter isFree: whether other work allows a step.
     mutating func review(isFree: Bool, isAmending: Bool, _ lane: inout MainLane, _ pass: inout Pass) -> Instant? {
-        guard isUnderway(pass.fold) else {
+        guard displacesRows(lane) || move(pass.fold) != nil else {
             lane.checkpoints.held = nil
             blockedSince = nil
             return nil
@@ -173,17 +195,20 @@ struct VNodeMoves: Sendable {
         switch order.action {
         case .copy: break
         case .prepare(let workers): if !hasMore { prepared.formUnion(workers) }
-        case .spread(let vnodes):
-            unspread = vnodes.upperBound..<unspread.upperBound
-            adapt(to: moved, rows: order.rows)
-            if !isSpreading { vnodesPerStep = 1 }
+        case .spread(let parts):
+            unspread = parts.upperBound..<unspread.upperBound
+            adapt(to: moved, parts: parts.count, rows: order.rows)
+            if !isSpreading { partsPerStep = Self.firstParts }
         case .transfer(let owners, let isLast):
-            assignment?.owners = owners.map { Int($0) }
-            lane.owners = owners
-            adapt(to: moved, rows: order.rows)
+            let whole: Int = zip(owners.vnodes, assignment?.owners ?? []).count { $0 != $1 }
+            let more: Int = (owners.split?.moved.count ?? 0) - (lane.split?.moved.count ?? 0)
+            adapt(to: moved, parts: whole * VNode.partsEach + more, rows: order.rows)
+            assignment?.owners = owners.vnodes.map { Int($0) }
+            lane.owners = owners.vnodes
+            lane.split = owners.split
             guard isLast else { break }
             prepared = []
-            vnodesPerStep = 1
+            partsPerStep = Self.firstParts
         case .empty(let workers):
             emptyingSteps += 1
             if !hasMore { emptied = workers }
@@ -193,10 +218,10 @@ struct VNodeMoves: Sendable {
     }
 
     /// If tables must be read whole for each step, there are fewer steps.
-    private mutating func adapt(to reports: [MoveReport], rows: Int) {
+    private mutating func adapt(to reports: [MoveReport], parts: Int, rows: Int) {
         let sent: Int = reports.reduce(1) { $0 + $1.sentBytes }
         let wanted: Int = max(Self.stepBytes / Self.stepRows * rows, reports.reduce(0) { $0 + $1.scannedBytes } / 8)
-        vnodesPerStep = max(1, min(vnodesPerStep * wanted / sent, 4 * vnodesPerStep))
+        partsPerStep = max(1, min(parts * wanted / sent, max(partsPerStep, 4 * parts)))
     }
 
     /// The workers have paused. The leader begins the next generation once it has read this.

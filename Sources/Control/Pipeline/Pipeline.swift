@@ -160,7 +160,7 @@ struct Pipeline: Sendable {
         changes.prepare(&plan, &record, lane, pass.fold)
         deadLetters.prepare(&plan)
         lane.checkpoints.forgetDropped(pass.fold)
-        if !moves.isSpreading, !lane.checkpoints.isWriting { plan.snapshot = snapshots.order(lane, pass) }
+        if !moves.displacesRows(lane), !lane.checkpoints.isWriting { plan.snapshot = snapshots.order(lane, pass) }
         if allowsMoves { plan.move = moves.order(records: records, &lane, pass) }
         if plan.move != nil { plan.isSmall = nil }
     }
@@ -210,12 +210,13 @@ struct Pipeline: Sendable {
             reports, after: before, lane, partial: partial, isSwitching: changes.switches.isUnderway, pass.fold)
         slowViews.committed(lane, pass)
         snapshots.save(lane, &pass) { unfit }
+        // A snapshot may have waited for the move's step.
+        if moves.displacesRows(lane), snapshots.isWanted { lane.isForced = true }
         switch moves.committed(reports, &lane, pass)?.action {
         case .pause(let leaving):
             moves.handOver(snapshots.manifest(lane, pass.fold, unfit: unfit), snapshots, leaving: leaving, lane, &pass)
         // Until the next snapshot, a failure would make all workers read all their state.
         case .transfer(_, isLast: true): snapshots.noteChange()
-        case .spread where snapshots.isWanted: lane.isForced = true
         default: break
         }
         changes.endReleases(partial: partial, sinks, &lane, pass.fold)
@@ -229,7 +230,7 @@ struct Pipeline: Sendable {
         snapshots.review(&lane, &pass)
         let due: Instant? = moves.review(isFree: allowsMoves, isAmending: !slices.views.isEmpty, &lane, &pass)
         let wait: EpochDriver.Wait = due.map { $0 <= pass.now } == true ? .none : given.ending(at: due)
-        if moves.isSpreading { return changes.dropAny(&lane, &pass) ? .changing : .look(wait) }
+        if moves.displacesRows(lane) { return changes.dropAny(&lane, &pass) ? .changing : .look(wait) }
         replays.begin(&changes, &lane, &pass)
         guard let slice: Splice = slices.takeDue(&changes, &lane, &pass) else {
             return changes.next(orWait: wait, &sinks, &lane, &pass)

@@ -37,15 +37,15 @@ struct Serving: Sendable {
     var controlVersion: Int64
     var switching: Set<Int64>
     var holds: [ViewHold]
-    /// The worker that has each vnode's rows of the newest epoch.
-    var owners: [Int32]
+    /// The worker that has each key's rows of the newest epoch.
+    var owners: KeyOwners
 
     init(_ notice: CommitNotice, in group: WorkerGroup) {
         (self.group, frontier) = (group, notice.frontier)
         (epoch, clock, activeSince, stale) = (notice.epoch, notice.clock, notice.activeSince, notice.stale ?? [:])
         (controlVersion, switching) = (notice.controlVersion, notice.switching ?? [])
         holds = notice.holds ?? []
-        owners = notice.owners ?? group.placement.owners
+        owners = KeyOwners(notice.owners ?? group.placement.owners, split: notice.split)
     }
 
     /// Whether the names of a change have not switched yet.

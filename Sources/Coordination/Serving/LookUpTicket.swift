@@ -43,7 +43,7 @@ package final class LookUpTicket: Sendable {
 
     private func place(of values: [Datum]) -> (key: [Column], worker: Int) {
         let columns: [Column] = zip(values, types).map { Column.repeating($0, type: $1, count: 1) }
-        return (columns, Int(serving.owners[ViewPlaces.vnode(route.map { columns[$0] })]))
+        return (columns, serving.owners.worker(ofHash: ViewPlaces.hash(route.map { columns[$0] })))
     }
 
     /// The rows with this key. nil if they cannot be read.

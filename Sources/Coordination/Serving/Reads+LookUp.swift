@@ -36,8 +36,8 @@ extension Reads {
         if !places.knows(output) { places = ViewPlaces(control.state.nodes) }
         guard places.knows(output) else { return nil }
         let values = zip(key, relation.key).map { Column.repeating($0, type: relation.columns[$1].type, count: 1) }
-        guard let vnode = places.vnode(of: output, key: relation.key, values) else { return nil }
-        let worker = Int(serving.owners[vnode])
+        guard let hash = places.hash(of: output, key: relation.key, values) else { return nil }
+        let worker: Int = serving.owners.worker(ofHash: hash)
         let member = serving.group.members[serving.group.placement.member(ofWorker: worker)]
         served.pin(serving.epoch)
         defer { served.release(serving.epoch) }

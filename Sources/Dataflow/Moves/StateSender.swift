@@ -2,8 +2,7 @@
 package final class StateSender {
     /// Which rows of a table go where.
     package enum Route {
-        /// Each vnode goes to this worker. Those with −1 stay.
-        case vnodes([Int32])
+        case keys(KeyTargets)
         /// About so many rows go to one worker. It does not matter which.
         case portion(Int, to: Int)
         /// These workers get a copy of all rows.
@@ -31,13 +30,14 @@ package final class StateSender {
             case .copy(let targets):
                 table.forEachPart { list, rows in for target in targets { send(rows, of: table, list, to: target) } }
             case .portion(let count, let target): sendSome(count, of: table, to: target)
-            case .vnodes(let targets):
-                if table.place == .columns([]), targets[Worker.emptyKeyVNode] < 0 { continue }
+            case .keys(let targets):
+                let emptyKeyPart = VNode.of(hash: Worker.emptyKeyHash, shift: VNode.partShift)
+                if targets.ranges.isEmpty || table.place == .columns([]) && targets.ofPart[emptyKeyPart] < 0 { continue }
                 if let store: ColdStore = table.cold {
                     sendCold(store, of: table, targets)
                 } else if table.hasVNodeInKey {
                     let slots = sendKeys(of: table, targets)
-                    if !slots.isEmpty { removals.append { table.remove(slots, asVNodes: targets) } }
+                    if !slots.isEmpty { removals.append { table.remove(slots, of: targets.vnodes) } }
                 } else {
                     try sendRows(of: table, targets)
                 }
@@ -59,28 +59,28 @@ package final class StateSender {
     }
 
     /// Returns the slots that were sent.
-    private func sendKeys(of table: StateTable, _ targets: [Int32]) -> [Int32] {
+    private func sendKeys(of table: StateTable, _ targets: KeyTargets) -> [Int32] {
         guard let keys: KeyTable = table.keys else { return [] }
-        _ = table.findVNodes(keysMax: .max)
-        let slots: [Int32] = keys.vnodes.slots(in: targets.map { $0 >= 0 }).filter(keys.isLive)
-        for target in Set(targets) where target >= 0 {
-            send(KeyTable.select(slots) { targets[keys.vnodes[$0]] == target }, of: table, to: Int(target))
+        _ = table.findParts(keysMax: .max)
+        let slots = keys.parts.slots(in: targets.span).filter { targets.ofPart[keys.parts[$0]] >= 0 && keys.isLive($0) }
+        for target in targets.workers {
+            send(KeyTable.select(slots) { targets.ofPart[keys.parts[$0]] == target }, of: table, to: Int(target))
         }
         return slots
     }
 
     /// Sends those of the rows that must go, and returns them.
-    private func sendLeaving(_ rows: Delta, of table: StateTable, _ list: Int, _ targets: [Int32]) -> Delta {
+    private func sendLeaving(_ rows: Delta, of table: StateTable, _ list: Int, _ targets: KeyTargets) -> Delta {
         scannedBytes += Self.cost(of: rows)
-        let own: [Int32] = table.place.vnodes(of: rows).map { targets[$0] }
-        for target in Set(targets) where target >= 0 && own.contains(target) {
+        let own: [Int32] = targets.of(rows, at: table.place)
+        for target in targets.workers where own.contains(target) {
             send(rows.kept { own[$0] == target }, of: table, list, to: Int(target))
         }
         return rows.kept { own[$0] >= 0 }
     }
 
     /// The rows of a key may belong to several vnodes. So the key goes, and comes back with the rows that stay.
-    private func sendRows(of table: StateTable, _ targets: [Int32]) throws(StateError) {
+    private func sendRows(of table: StateTable, _ targets: KeyTargets) throws(StateError) {
         for slots in table.batches {
             var hit: [Int32] = []
             var isHit = false
@@ -98,8 +98,8 @@ package final class StateSender {
             let all = table.rows(of: hit)
             table.remove(hit)
             try table.take(all) { rows in
-                let vnodes = table.place.vnodes(of: rows)
-                return rows.kept { targets[vnodes[$0]] < 0 }
+                let own: [Int32] = targets.of(rows, at: table.place)
+                return rows.kept { own[$0] < 0 }
             }
         }
     }
@@ -122,7 +122,7 @@ package final class StateSender {
         table.remove(slots)
     }
 
-    private func sendCold(_ store: ColdStore, of table: StateTable, _ targets: [Int32]) {
+    private func sendCold(_ store: ColdStore, of table: StateTable, _ targets: KeyTargets) {
         guard table.place == .columns(store.key) else {
             return store.version.forEachList(on: store.disk) { list, rows in
                 let gone = sendLeaving(rows, of: table, list, targets).negated()
@@ -131,9 +131,10 @@ package final class StateSender {
                 store.add(gone, list: list)
             }
         }
-        for (vnode, target) in targets.enumerated() where target >= 0 {
-            let hashes = (UInt64(vnode) << VNode.shift)...(UInt64(vnode + 1) << VNode.shift &- 1)
-            _ = sendCold(hashes, rowsMax: .max, store, of: table, to: Int(target))
+        for parts in targets.ranges {
+            let first = UInt64(parts.lowerBound) << VNode.partShift
+            let last = UInt64(parts.upperBound) << VNode.partShift &- 1
+            _ = sendCold(first...last, rowsMax: .max, store, of: table, to: Int(targets.ofPart[parts.lowerBound]))
         }
     }
 

@@ -9,12 +9,16 @@ extension StatePlace {
     func vnodes(of rows: Delta) -> [Int] { vnodes(count: rows.count) { rows.columns[$0] } }
 
     /// The vnode of each row. `column` gives those that place it.
-    func vnodes(count: Int, column: (Int) -> Column) -> [Int] {
-        if case .vnode(let place) = self { return column(place).withValues(as: Int16.self) { $0.map { Int($0) } } }
+    ///
+    /// With ``VNode/partShift``, it returns parts. A row that stands for a whole vnode belongs to the last part.
+    func vnodes(count: Int, shift: UInt64 = VNode.shift, column: (Int) -> Column) -> [Int] {
+        if case .vnode(let place) = self {
+            let each: Int = 1 << Int(VNode.shift - shift)
+            return column(place).withValues(as: Int16.self) { $0.map { (Int($0) + 1) * each - 1 } }
+        }
         guard case .columns(let places) = self else { preconditionFailure("rows that lie \(self) have no vnode") }
         let columns: [Column] = places.map(column)
         let keys = KeyEncoder(types: columns.map(\.type), equality: .sql).encode(columns, count: count)
-        let shift = VNode.shift
         return (0..<count).map { VNode.of(hash: keys.hash(at: $0), shift: shift) }
     }
 }
@@ -26,19 +30,19 @@ extension StateTable {
         return keys != nil && placeInKey != nil
     }
 
-    /// Notes the vnodes of more keys. Returns how many slots it has read, which is fewer than `keysMax` once all are known.
-    package func findVNodes(keysMax: Int) -> Int {
+    /// Notes the parts of more keys. Returns how many slots it has read, which is fewer than `keysMax` once all are known.
+    package func findParts(keysMax: Int) -> Int {
         guard hasVNodeInKey, let keys else { return 0 }
-        let range = keys.vnodes.end..<keys.vnodes.end + Int32(min(keysMax, Int(keys.slotEnd - keys.vnodes.end)))
-        var known = exchange(&keys.vnodes, with: KeyVNodes())
+        let range = keys.parts.end..<keys.parts.end + Int32(min(keysMax, Int(keys.slotEnd - keys.parts.end)))
+        var known = exchange(&keys.parts, with: KeyParts())
         let slots: [Int32] = known.extend(to: range.upperBound).filter(keys.isLive) + keys.liveSlots(in: range)
-        DecimalScratch.scoped { forVNodes(of: slots) { known[$0] = $1 } }
-        keys.vnodes = known
+        DecimalScratch.scoped { forVNodes(of: slots, shift: VNode.partShift) { known[$0] = $1 } }
+        keys.parts = known
         return range.count
     }
 
     /// The move is over.
-    package func forgetVNodes() { keys?.vnodes = KeyVNodes() }
+    package func forgetParts() { keys?.parts = KeyParts() }
 
     /// Passes on all rows, also of a table without keys.
     package func forEachPart(_ body: (_ list: Int, Delta) -> Void) {
@@ -53,10 +57,10 @@ extension StateTable {
 
     /// Removes keys that another worker has got.
     ///
-    /// - Parameter targets: set if these are all keys of some vnodes. The next snapshot then names the vnodes, and not each key.
-    func remove(_ slots: [Int32], asVNodes targets: [Int32]? = nil) {
-        if let targets, let keys, isKeyedByColumns, !keys.isReferredTo {
-            keys.leave(slots, vnodes: targets.indices.filter { targets[$0] >= 0 })
+    /// - Parameter vnodes: set if all keys of these go before the next snapshot. That then names the vnodes, and not each key.
+    func remove(_ slots: [Int32], of vnodes: [Int]? = nil) {
+        if let vnodes, let keys, isKeyedByColumns, !keys.isReferredTo {
+            keys.leave(slots, vnodes: vnodes)
             growing?.growth?.noteRemoval()
         } else if growing != nil {
             // Its snapshots cannot name keys that have gone.

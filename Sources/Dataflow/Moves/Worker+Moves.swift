@@ -23,14 +23,24 @@ extension Worker {
         node.operation.errors = errors
     }
 
-    /// Call it once the rows have left whose vnodes it loses, and before others come. Returns the operators that must
-    /// ``settle(_:)`` after that.
-    package func changeOwners(to new: [Int32]) -> [OperatorID] {
-        let hadEmptyKey = owners[Self.emptyKeyVNode] == index
-        owners = new
-        updateExchanges()
-        for node in nodes.values { (node.operation as? ColdOperator)?.forgetLargeKeys() }
-        guard hadEmptyKey != (new[Self.emptyKeyVNode] == index) else { return [] }
+    /// The keys that it must give away before ``changeOwners(to:)``.
+    package func targets(for new: KeyOwners) -> KeyTargets {
+        KeyTargets(of: index, from: KeyOwners(owners, split: split), to: new)
+    }
+
+    /// Call it once the rows have left that it loses, and before others come. Returns the operators that must
+    /// ``settle(_:)`` after that. A vnode that is split must go on to its taker before any other one moves.
+    package func changeOwners(to new: KeyOwners) -> [OperatorID] {
+        let hadEmptyKey = ownsEmptyKey
+        owners = new.vnodes
+        split = new.split
+        let detours: Set<OperatorID> = updateDetours()
+        let routes: [Int32] = new.routes
+        for node in nodes.values {
+            (node.operation as? ExchangeOperator)?.owners = detours.contains(node.id) ? owners : routes
+            (node.operation as? ColdOperator)?.forgetLargeKeys()
+        }
+        guard hadEmptyKey != ownsEmptyKey else { return [] }
         // A total has its row only where the empty key is, and a recursion cannot lose single keys.
         let whole: [OperatorID] = movingOperators.filter {
             $0.tables[0].place == .columns([]) && $0.tables[0].drop == nil && $0.tables[0].removeKeys == nil
@@ -45,18 +55,46 @@ extension Worker {
         for id in ids { work(on: id) { nodes[id]?.operation.flush { _ in } } }
     }
 
-    /// The exchanges that spread rows for other nodes than these leave the rows of vnodes from `end` on where they are.
-    package func spread(below end: Int, but done: Set<OperatorID>) {
-        partlySpread = end < VNode.count ? (end, done) : nil
-        updateExchanges()
+    /// A partial aggregate has groups for whole vnodes, which move with their last parts. So while a vnode is split, one
+    /// more exchange takes the taker's rows back to these groups. Returns those exchanges.
+    private func updateDetours() -> Set<OperatorID> {
+        var all: [Node] = []
+        var detours: Set<OperatorID> = []
+        for case let node? in order.map({ nodes[$0] }) {
+            defer { all.append(node) }
+            guard case .aggregate(let aggregate) = node.spec.kind, let key: [Int] = aggregate.apart else { continue }
+            let id: OperatorID = Self.exchange(before: node.id, 0)
+            detours.insert(id)
+            if split == nil, nodes[id] != nil {
+                node.spec.inputs = all.removeLast().spec.inputs
+            } else if split != nil, nodes[id] == nil {
+                let spec = GraphNode(
+                    id: id, kind: .exchange(key: key), inputs: node.spec.inputs, types: node.inputs[0],
+                    owner: node.spec.owner)
+                all.append(Node(spec, makeExchange(spec), inputs: node.inputs, in: self))
+                all.last?.readers = node.readers
+                node.spec.inputs = [id]
+            }
+        }
+        if all.count != order.count { reconnect(all) }
+        return detours
     }
 
-    private func updateExchanges() {
-        let partial: [Int32] = owners.indices.map { $0 < partlySpread?.end ?? .max ? owners[$0] : Int32(index) }
-        for node in nodes.values {
-            let isPartial = Self.node(behind: node.id).map { partlySpread?.done.contains($0) == false } == true
-            (node.operation as? ExchangeOperator)?.owners = isPartial ? partial : owners
+    /// The exchanges that spread rows for other nodes than these now do so up to the end of `parts`. They leave later
+    /// parts where they are. Returns the keys that must follow.
+    package func spread(_ parts: Range<Int>, but done: Set<OperatorID>) -> KeyTargets {
+        func placed(below end: Int) -> KeyOwners {
+            let (vnode, rest) = end.quotientAndRemainder(dividingBy: VNode.partsEach)
+            return KeyOwners(
+                owners.indices.map { $0 < vnode ? owners[$0] : Int32(index) },
+                split: rest == 0 ? nil : VNode.Split(end: end, taker: owners[vnode]))
         }
+        let new: KeyOwners = placed(below: parts.upperBound)
+        let routes: [Int32] = new.routes
+        for node in nodes.values where Self.node(behind: node.id).map(done.contains) == false {
+            (node.operation as? ExchangeOperator)?.owners = routes
+        }
+        return KeyTargets(of: index, from: placed(below: parts.lowerBound), to: new)
     }
 
     /// Before the first epoch: goes on with the operators of a worker that has stopped between two epochs.

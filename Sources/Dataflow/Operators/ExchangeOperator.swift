@@ -9,7 +9,7 @@ final class ExchangeOperator: Operator {
     private let encoder: KeyEncoder
     private let encoded = EncodedKeys()
     private let send: (Int, Delta) -> Void
-    /// The owner of each vnode.
+    /// The owner of each vnode, or of each part while a vnode is split.
     var owners: [Int32]
     private let counter: VNodeCounter
     private let combiner: Combiner?
@@ -122,15 +122,15 @@ final class ExchangeOperator: Operator {
                 let shift: UInt64 = VNode.shift
                 let counts: UnsafeMutableBufferPointer<Int> = counter.counts
                 owners.withUnsafeBufferPointer { owners in
+                    let ownerShift: UInt64 = owners.count == VNode.partCount ? VNode.partShift : shift
                     for row in 0..<delta.count {
-                        let vnode: Int = VNode.of(hash: hashes[row], shift: shift)
-                        counts[vnode] &+= 1
-                        ends[Int(owners[vnode]) &+ 1] &+= 1
+                        counts[VNode.of(hash: hashes[row], shift: shift)] &+= 1
+                        ends[Int(owners[VNode.of(hash: hashes[row], shift: ownerShift)]) &+ 1] &+= 1
                     }
                     for target in 0..<workerCount { ends[target + 1] += ends[target] }
                     // Each owner's end moves from its start to its end.
                     for row in 0..<delta.count {
-                        let target = Int(owners[VNode.of(hash: hashes[row], shift: shift)])
+                        let target = Int(owners[VNode.of(hash: hashes[row], shift: ownerShift)])
                         rows[ends[target]] = Int32(truncatingIfNeeded: row)
                         ends[target] &+= 1
                     }

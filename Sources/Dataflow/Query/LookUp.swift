@@ -69,9 +69,9 @@ package struct ViewPlaces {
 
     package func knows(_ node: OperatorID) -> Bool { places.types[node] != nil }
 
-    /// The vnode of the row whose columns `key` have these values. nil if it may lie anywhere.
-    package func vnode(of node: OperatorID, key: [Int], _ values: [Column]) -> Int? {
-        route(of: node, key: key).map { Self.vnode($0.map { values[$0] }) }
+    /// The hash that places the row whose columns `key` have these values. nil if it may lie anywhere.
+    package func hash(of node: OperatorID, key: [Int], _ values: [Column]) -> UInt64? {
+        route(of: node, key: key).map { Self.hash($0.map { values[$0] }) }
     }
 
     /// The parts of the key that decide the vnode. nil if a row may lie anywhere.
@@ -79,8 +79,7 @@ package struct ViewPlaces {
         if case .columns(let list) = places.place(of: node, column: key.firstIndex) { list } else { nil }
     }
 
-    package static func vnode(_ columns: [Column]) -> Int {
-        VNode.of(
-            hash: KeyEncoder(types: columns.map(\.type), equality: .sql).encode(columns, count: 1).hash(at: 0))
+    package static func hash(_ columns: [Column]) -> UInt64 {
+        KeyEncoder(types: columns.map(\.type), equality: .sql).encode(columns, count: 1).hash(at: 0)
     }
 }

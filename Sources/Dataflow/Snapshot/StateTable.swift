@@ -94,18 +94,16 @@ package struct StateTable: @unchecked Sendable {
         return places.count == columns.count ? places : nil
     }
 
-    /// Passes on each slot with the vnode of its key.
+    /// Passes on each slot with the vnode of its key. For `shift`, see ``StatePlace/vnodes(count:shift:column:)``.
     @inline(__always)
-    func forVNodes(of slots: [Int32], _ body: (_ slot: Int32, _ vnode: Int) -> Void) {
+    func forVNodes(of slots: [Int32], shift: UInt64 = VNode.shift, _ body: (_ slot: Int32, _ vnode: Int) -> Void) {
         if case .vnode(let column) = place, let position: Int = key.firstIndex(of: column) {
             return TableRows.forEachBatch(of: slots) { batch in
-                for (slot, vnode) in zip(batch, place.vnodes(count: batch.count) { _ in decode(batch)[position] }) {
-                    body(slot, vnode)
-                }
+                let vnodes: [Int] = place.vnodes(count: batch.count, shift: shift) { _ in decode(batch)[position] }
+                for (slot, vnode) in zip(batch, vnodes) { body(slot, vnode) }
             }
         }
         guard let keys, let places = placeInKey else { preconditionFailure("keys of \(name) tell no vnode") }
-        let shift: UInt64 = VNode.shift
         if isKeyedByColumns, keys.encoder.isHashed(by: places) {
             for slot in slots { body(slot, VNode.of(hash: keys.hash(of: slot), shift: shift)) }
             return

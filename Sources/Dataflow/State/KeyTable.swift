@@ -79,7 +79,7 @@ package final class KeyTable {
     var isReferredTo = false
     /// The vnodes that have gone to other workers since the last snapshot.
     var leftVNodes: [Int] = []
-    var vnodes = KeyVNodes()
+    var parts = KeyParts()
     /// Snapshots that add to each other have the same number.
     private var chain: UInt16 = 1
     /// No snapshot has anything of the table.
@@ -506,7 +506,7 @@ package final class KeyTable {
     /// The snapshot has said that these keys are gone, so their slots can be used again.
     func release(_ told: ArraySlice<Int32>) { for slot in told { free(slot) } }
 
-    /// These are all keys of some vnodes, and they are about to be removed. No snapshot will name them.
+    /// These keys are about to be removed. The next snapshot will find their vnodes gone, and name only those.
     func leave(_ slots: [Int32], vnodes: [Int]) {
         for slot in slots { entries[Int(slot)].savedIn = 0 }
         leftVNodes = Set(leftVNodes + vnodes).sorted()
@@ -600,7 +600,7 @@ package final class KeyTable {
         let slot: Int32
         if !freeSlots.isEmpty {
             slot = freeSlots.removeLast()
-            vnodes.noteReuse(of: slot)
+            parts.noteReuse(of: slot)
         } else {
             slot = slotEnd
             slotEnd += 1

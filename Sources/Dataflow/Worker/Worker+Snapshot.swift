@@ -103,7 +103,7 @@ extension Worker {
     }
 
     /// The number of the exchange that spreads the rows of a node's input: negative, so that no deployed node has it.
-    private static func exchange(before node: OperatorID, _ port: Int) -> OperatorID {
+    static func exchange(before node: OperatorID, _ port: Int) -> OperatorID {
         OperatorID(-2 * node.rawValue - port)
     }
 

@@ -9,8 +9,8 @@ package final class Worker {
     package let workerCount: Int
     /// The worker that owns each vnode.
     package internal(set) var owners: [Int32]
-    /// See ``spread(below:but:)``.
-    var partlySpread: (end: Int, done: Set<OperatorID>)?
+    /// While it is set, no node may be installed, and no snapshot may begin.
+    var split: VNode.Split?
     private(set) lazy var vnodeRows = VNodeCounter()
     var nodes: [OperatorID: Node] = [:]
     /// In topological order.
@@ -97,8 +97,8 @@ package final class Worker {
     var ownVNodes: [Bool] { owners.map { Int($0) == index } }
 
     /// The owner of the empty key has the global aggregates.
-    private static let emptyKeyHash: UInt64 = KeyEncoder(types: [], equality: .sql).encode([], count: 1).hash(at: 0)
-    static var emptyKeyVNode: Int { VNode.of(hash: emptyKeyHash) }
+    static let emptyKeyHash: UInt64 = KeyEncoder(types: [], equality: .sql).encode([], count: 1).hash(at: 0)
+    var ownsEmptyKey: Bool { KeyOwners(owners, split: split).worker(ofHash: Self.emptyKeyHash) == index }
 
     // MARK: graph
 
@@ -178,6 +178,21 @@ package final class Worker {
         }
     }
 
+    /// These are its nodes from now on, in this order. Only exchanges may have come or gone.
+    func reconnect(_ all: [Node]) {
+        nodes = Dictionary(uniqueKeysWithValues: all.map { ($0.id, $0) })
+        order = all.map(\.id)
+        for node in all {
+            addedCount += 1
+            node.rank = addedCount
+            node.consumers = []
+            node.depth = 0
+            node.feedsExchange = false
+            connect(node)
+        }
+        forgetDemands()
+    }
+
     /// An exchange behind these nodes may have come or gone.
     private func updateStages(of ids: [OperatorID]) {
         var open = workerCount > 1 ? ids : []
@@ -189,7 +204,6 @@ package final class Worker {
     }
 
     func makeOperator(_ spec: GraphNode, _ inputs: [[DataType]]) throws(GraphError) -> Operator {
-        let ownsEmptyKey = Int(owners[Self.emptyKeyVNode]) == index
         switch spec.kind {
         case .source, .scan, .unionAll, .paths: return PassOperator()
         case .index(let key): return IndexOperator(key: key, types: spec.types)
@@ -263,7 +277,7 @@ package final class Worker {
     }
 
     /// An exchange sends its messages through this worker's outbox.
-    private func makeExchange(_ spec: GraphNode) -> Operator {
+    func makeExchange(_ spec: GraphNode) -> Operator {
         let (outbox, edge) = (outbox, spec.id)
         let send = { (target: Int, delta: Delta) in outbox.send(delta, on: edge, to: target) }
         guard case .exchange(let key, let combine) = spec.kind else {

@@ -37,6 +37,13 @@ extension Cluster {
             moves?.clock = clock
             return runEpoch(input, watermarks: watermarks, clock: clock)
         }
+        if rng.chance(20), StateMove(nodes).spread.isSubset(of: moves?.spread ?? []) {
+            moves?.undos = []
+            if let clock { moves?.clock = clock }
+            do {
+                return try workers.whileSplit({ rng.below($0) }, epoch: { runEpoch(input, watermarks: watermarks, clock: clock) })
+            } catch { preconditionFailure("a vnode cannot move in parts: \(error)") }
+        }
         let files = workers.map { _ in File() }
         let largeRows = rng.pick([nil, 0, 0, 0, 0, 3, 3, StateSnapshot.largeRows])
         let snapshots = workers.enumerated().map { index, worker in
@@ -68,7 +75,7 @@ extension Cluster {
             moves?.undos = []
             do {
                 try workers.transfer(
-                    to: workers[0].owners.map { rng.chance(40) ? Int32(rng.below(workers.count)) : $0 })
+                    to: KeyOwners(workers[0].owners.map { rng.chance(40) ? Int32(rng.below(workers.count)) : $0 }))
             } catch { preconditionFailure("vnodes cannot move: \(error)") }
         }
         if let clock { moves?.clock = clock }
