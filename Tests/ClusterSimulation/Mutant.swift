@@ -70,4 +70,8 @@ package enum Mutant: String, Sendable, CaseIterable {
     case takeOverAfterFailure
     /// After a handover, a worker adds to the files of whoever had its number.
     case chainKeepsNumbers
+    /// A notice does not say that some parts of a vnode have moved.
+    case noticeForgetsSplit
+    /// A sink goes on from a checkpoint as if it had written nothing.
+    case checkpointForgetsCuts
 }

@@ -89,7 +89,7 @@ struct SinkShard {
             add(records.lowerBound, -1)
             add(isSpoiled ? -1 : records.upperBound, 1)
         }
-        given.add(rows)
+        if remembersRows { given.add(rows) }
         if plan.departs == true, remembersRows { rows.add(given, -1) }
         changes.append((plan.epoch, rows))
         if plan.departs == true { settle() }
@@ -127,7 +127,8 @@ struct SinkShard {
         var saved = self
         let first = max(forgotten, taken.map { $0.upTo + 1 } ?? .min)
         saved.changes = (taken.map { [($0.upTo, $0.rows)] } ?? []) + changes.map { (max($0.epoch, first), $0.rows) }
-        (saved.taken, saved.given, saved.forgotten) = (nil, Rows(), epoch)
+        saved.taken = nil
+        saved.forgotten = epoch
         return saved
     }
 }

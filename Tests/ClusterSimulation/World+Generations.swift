@@ -245,7 +245,8 @@ extension World {
         case .publish(var notice):
             guard notice.isReady else { return }
             if mutant == .noticeForgetsMoves { notice.owners = nil }
-            checkOwners(notice.owners, in: drive.generation, at: notice.epoch, by: "the notice")
+            if mutant == .noticeForgetsSplit { notice.split = nil }
+            checkOwners(notice.owners, split: notice.split, in: drive.generation, at: notice.epoch, by: "the notice")
             serve(index, notice)
             checkVersion(index, drive, notice)
             for node in drive.nodes where node != drive.own { call(index, node, .notice(notice)) }

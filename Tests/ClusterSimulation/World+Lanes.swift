@@ -17,7 +17,7 @@ extension World {
     mutating func command(_ index: Int, _ drive: Drive, _ command: EpochDriver.Command, _ lane: LaneID) {
         var command = command
         if case .install(var setup, let isNew) = command,
-            let epoch = setup.baseline?.epoch ?? drive.progress.checkpoint(of: lane)?.epoch
+            let epoch = setup.baseline?.epoch ?? drive.progress.checkpoint(of: lane)?.manifest.epoch
         {
             guard let source = source(of: epoch, for: &setup, lane, index, drive) else {
                 let failure = CoordinationError(.sourceFailed, "snapshot \(epoch) cannot be read")
@@ -57,14 +57,19 @@ extension World {
         of epoch: Epoch, for setup: inout LaneSetup, _ lane: LaneID, _ index: Int, _ drive: Drive
     ) -> SnapshotSource? {
         let kept = machines[index].core?.state.snapshots ?? []
-        guard let manifest = drive.progress.checkpoint(of: lane) ?? kept.first(where: { $0.epoch == epoch }),
+        let checkpoint = drive.progress.checkpoint(of: lane)
+        guard let manifest = checkpoint?.manifest ?? kept.first(where: { $0.epoch == epoch }),
             let content = contents[manifest.allFiles[0]]
         else { return nil }
         // Sometimes the newest of several is damaged.
         if !isLiveness, kept.count > 1, manifest == kept.last, sinks.random.chance(100) { return nil }
         let owners = drive.progress.owners
         do throws(CoordinationError) {
-            return try setup.begin(with: manifest, content, in: lane, owners: owners)
+            guard let checkpoint else { return try setup.begin(with: manifest, content, in: lane, owners: owners) }
+            var source = try setup.resume(from: checkpoint, content, in: lane)
+            if !source.cuts.isEmpty { occurred(.sinkResumedAtCheckpoint) }
+            if mutant == .checkpointForgetsCuts { source.cuts = [:] }
+            return source
         } catch {
             fail("S2", error.message)
             return nil

@@ -99,12 +99,15 @@ extension World {
     }
 
     /// - Parameter told: nil for the owners that the generation began with.
-    mutating func checkOwners(_ told: [Int32]?, in generation: Generation, at epoch: Epoch, by what: String) {
+    mutating func checkOwners(_ told: [Int32]?, split: VNode.Split? = nil, in generation: Generation, at epoch: Epoch, by what: String) {
         guard let workers = progress[generation]?[assignment(of: generation).nodes[0]],
             told != nil || !workers.transfers.isEmpty
         else { return }
         if owners(in: generation, workers, at: epoch) != told ?? assignment(of: generation).owners.map({ Int32($0) }) {
             fail("M1", "\(what) of epoch \(epoch) names workers that lack the vnodes")
+        }
+        if workers.transfers.last(where: { $0.epoch <= epoch })?.owners.split != split {
+            fail("M1", "\(what) of epoch \(epoch) names a worker that lacks some parts of a vnode")
         }
     }
 

@@ -24,7 +24,7 @@ import Testing
         #expect(Simulation.run(seed: seed).violation == nil)
     }
 
-    @Test(arguments: [Mutant.snapshotForgetsMoves, .noticeForgetsMoves, .handOverToTarget])
+    @Test(arguments: [Mutant.snapshotForgetsMoves, .noticeForgetsMoves, .noticeForgetsSplit, .handOverToTarget])
     func mutantOfMovesIsCaught(_ mutant: Mutant) throws {
         #expect(try #require(Simulation.firstCatch(of: mutant, seeds: 0..<40)).violation.invariant == "M1")
     }

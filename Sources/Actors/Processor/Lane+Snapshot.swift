@@ -29,7 +29,7 @@ extension Lane {
         for index in tables.indices { tables[index].isDerived = derived.contains(tables[index].name) }
         // Where an error lies does not matter to those who read them: they add up those of all workers.
         add(shards.errors, .errors) { _ in .anywhere }
-        add(shards.deadLetters, .deadLetters) { _ in .anywhere }
+        add(shards.deadLetters.filter { $0.key != amended }, .deadLetters) { _ in .anywhere }
         return tables
     }
 
@@ -38,6 +38,7 @@ extension Lane {
         var tables: [StateTable] = []
         for (name, shard) in shards.sinks.sorted(by: { $0.key < $1.key }) {
             tables.append(shard.changeTable("sinks/\(name.rawValue)", place: places[name] ?? .unmovable))
+            if let given = shard.assumeIsolated({ $0.givenTable("sinks/\(name.rawValue)/given") }) { tables.append(given) }
             for (shape, former) in shard.assumeIsolated({ $0.formers }).sorted(by: { $0.key < $1.key }) {
                 tables.append(former.changeTable("sinks/\(name.rawValue)/\(shape)", place: .anywhere))
             }

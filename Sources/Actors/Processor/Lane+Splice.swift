@@ -22,6 +22,7 @@ extension Lane {
         guard let heir, let last: Amendment = heir.amendments?.last, let own: ViewShard = new.deadLetters[heir.id],
             let former: ViewShard = splice.times.keys.first.flatMap({ main.shards.deadLetters[$0] })
         else { return }
+        amended = heir.id
         for rows in former.assumeIsolated({ $0.newestRows() }) { own.assumeIsolated { $0.adopt(rows) } }
         let closed: OffsetSet = OffsetSet(joining: [heir.void, last.admitted])
         own.assumeIsolated { $0.dismiss(closed, remembers: false) }

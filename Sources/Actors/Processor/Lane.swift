@@ -32,6 +32,8 @@ final class Lane {
 
     /// What a splice has found to differ in the rows of views. The next step makes these changes.
     var corrections: [Correction] = []
+    /// This table takes its dead letters from its former version, so checkpoints leave them out.
+    var amended: RelationID?
     private var running: Running?
     /// The tables' watermarks, as the plans so far have them.
     private var planned: [RelationID: Int64] = [:]

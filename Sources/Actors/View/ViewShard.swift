@@ -253,6 +253,9 @@ package actor ViewShard {
     /// From now on, ``leaveInput()`` takes back what comes. Only rows that `areNew` are changes.
     func rememberRows(areNew: Bool) { given = (ViewTable(types: table.types, key: table.key, in: table.home), areNew) }
 
+    /// The rows that it remembers, for a checkpoint.
+    func givenTable(_ name: String) -> StateTable? { given?.rows.stateTable(name: name, place: .anywhere) }
+
     /// The changes go on with another input, in another lane.
     func leaveInput() {
         for delta in given?.rows.backlog(asOf: .max) ?? [] { table.apply(delta.negated(), epoch: clock.epoch.rawValue) }

@@ -52,12 +52,14 @@ struct Backfill: Sendable {
     private let end: End
     /// Those that it has still to reach.
     private var stops: [SinkStop]
+    /// Where the changes of each sink were cut last.
+    private var cuts: [RelationID: Epoch] = [:]
     private let taps: Taps?
     /// The last epoch whose changes the taps have given.
     private var tapped: Epoch?
     private var tableRows = TappedCount()
     /// Whether it has run a step after which nothing more can come.
-    private var hasClosed: Bool = false
+    private(set) var hasClosed: Bool = false
     /// When its progress was last told.
     private var told: Instant?
     private(set) var aborted: Abort?
@@ -70,8 +72,8 @@ struct Backfill: Sendable {
         get { setup.hasCheckpoints == true }
         set { replay.setup.hasCheckpoints = newValue ? true : nil }
     }
-    private(set) var resumed: SnapshotManifest?
-    private var resumedAt: Progress?
+    private(set) var resumed: Checkpoint?
+    private(set) var purpose = Checkpoint.Purpose()
 
     /// How long a step reads the rows of tables, in microseconds. Between steps, progress is told.
     private static let tapTime: Int64 = 1_000_000
@@ -93,11 +95,20 @@ struct Backfill: Sendable {
         self.nodes = nodes
         self.shared = shared
         self.seeds = seeds
-        guard case .adopt = use else { return }
-        // What a sink has written may differ when it goes on.
-        hasCheckpoints =
-            stops.isEmpty && setup.splice == nil && setup.inherited == nil
-            && setup.baseline?.cuts.isEmpty != false
+        hasCheckpoints = true
+        cuts = (setup.baseline?.cuts ?? [:]).compactMapValues { $0.max() }
+        if case .passOn(let progress) = use { purpose.after = progress }
+    }
+
+    /// Notes what its change knows beyond the operators. `written` is ``Checkpoint/Purpose/written``.
+    mutating func serve(_ change: Activation, written: [Epoch]) {
+        purpose.slice = change.slice
+        purpose.written = written
+        guard let (former, progress) = change.departed else { return }
+        let sink: RelationID = setup.copies?.departure?.sink ?? change.ids[0]
+        purpose.before = progress
+        cuts[sink] = progress.cut
+        replay.setup.inherited = former.map { [sink: $0] }
     }
 
     var lane: LaneID { replay.lane }
@@ -108,18 +119,33 @@ struct Backfill: Sendable {
     /// Whether it computes the views that it reads itself.
     var hasCopies: Bool { setup.copies != nil }
 
-    /// The names under which its progress is told.
-    var progressNames: [RelationID] {
-        if case .replaceSlice(let views) = use { views.map(PartialReplays.progressName) } else { Array(ids) }
+    /// The names under which its progress is told, and its checkpoints are kept.
+    var names: Set<RelationID> {
+        if case .replaceSlice(let views) = use { Set(views.map(PartialReplays.progressName)) } else { ids }
     }
 
     var position: Frontier { Frontier(replay.cursor.position) }
     var clock: Int64? { replay.clock }
 
-    mutating func resume(from checkpoint: Checkpoint, at frontier: Frontier, spread: Set<OperatorID>) {
-        resumed = checkpoint.manifest
-        resumedAt = checkpoint.progress
-        replay.cursor.skip(to: frontier)
+    var place: Checkpoint.Place {
+        let starts = Dictionary(setup.sources.flatMap(\.tables).map { ($0.schema.id, $0.start) }) { $1 }
+        return Checkpoint.Place(origin: Frontier(replay.cursor.start), starts: starts, cuts: cuts, stops: stops)
+    }
+
+    mutating func resume(
+        from checkpoint: Checkpoint, at frontier: Frontier, _ place: Checkpoint.Place, spread: Set<OperatorID>
+    ) {
+        resumed = checkpoint
+        cuts = place.cuts
+        stops = place.stops
+        replay.cursor.resume(at: frontier, from: place.origin)
+        for (source, own) in setup.sources.enumerated() {
+            for (index, table) in own.tables.enumerated() {
+                replay.setup.sources[source].tables[index].start = place.starts[table.schema.id] ?? table.start
+            }
+        }
+        // The first try has found that it needs none of the deleted records.
+        replay.setup.splice?.cut = []
         replay.setup.baseline = nil
         replay.setup.rows = nil
         replay.setup.place(asIn: spread)
@@ -143,11 +169,12 @@ struct Backfill: Sendable {
     var tappedRows: Int { max(tableRows.all - tableRows.left, 0) }
 
     func progress(to frontier: Frontier) -> Progress {
-        if let known: Progress = resumedAt, taps != nil, tableRows.all == 0, replay.step <= 1 { return known }
         var progress = replay.cursor.progress(to: frontier)
         progress.done += Int64(tappedRows)
         progress.total += Int64(tableRows.all)
-        return progress
+        guard let known: Progress = resumed?.progress, taps != nil else { return progress }
+        // Taps begin again, and pass over what the checkpoint has.
+        return tableRows.all == 0 && replay.step <= 1 || progress.done < known.done ? known : progress
     }
 
     /// True twice a second.
@@ -183,6 +210,7 @@ struct Backfill: Sendable {
         }
         if let stop, replay.cursor.lag(to: target) == 0 {
             plan.cuts = stop.cuts
+            cuts.merge(stop.cuts) { $1 }
             stops.removeFirst()
         } else if let takenBack {
             plan.seeds = takenBack

@@ -72,7 +72,7 @@ package struct MainLane: Sendable {
             for id in checkpoint.relations.keys { progress[id] = checkpoint.progress }
         }
         for backfill in backfills.values {
-            for id in backfill.progressNames { progress[id] = backfill.progress(to: clock.frontier) }
+            for id in backfill.names { progress[id] = backfill.progress(to: clock.frontier) }
         }
         var notice = CommitNotice(
             generation: generation, controlVersion: fold.version, epoch: committed.epoch, frontier: committed.frontier,
@@ -258,6 +258,7 @@ package struct MainLane: Sendable {
             activeSince[id] = atOnce ? clock.epoch : clock.epoch + 1
             stale[id] = nil
         }
+        checkpoints.forget(ids)
         activations.count += ids.count
         guard !atOnce else { return }
         activations.epoch = clock.epoch + 1

@@ -106,7 +106,7 @@ struct CatchUp: Sendable {
 
 /// An epoch at which a replay cuts the changes for sinks, because the last batch of each began or ended there. So
 /// everything after that is new to the sink.
-struct SinkStop: Sendable {
+struct SinkStop: Hashable, Sendable, Codable {
     var epoch: Epoch
     var frontier: Frontier
     /// The last tick below the frontier.

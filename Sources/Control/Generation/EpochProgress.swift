@@ -79,7 +79,7 @@ package struct EpochProgress: Sendable {
     }
 
     /// What a backfill goes on from. nil if it begins at its start.
-    package func checkpoint(of id: LaneID) -> SnapshotManifest? { lane.backfills[id]?.resumed }
+    package func checkpoint(of id: LaneID) -> Checkpoint? { lane.backfills[id]?.resumed }
 
     /// The owners of the vnodes at the committed epoch.
     package var owners: [Int32] { lane.owners ?? lane.firstOwners }
@@ -87,6 +87,8 @@ package struct EpochProgress: Sendable {
     package var movedAt: Epoch? { lane.movedAt }
     /// Whether the recovery is over.
     package var isLive: Bool { lane.isLive }
+
+    package var isReplayingSlice: Bool { parts.replays.isRunning(parts.changes) }
 
     /// nil unless that partial replay was the last one of this generation, and has taken effect.
     package func report(ofReplay version: Int64) -> SpliceReport? { parts.replays.report(of: version) }

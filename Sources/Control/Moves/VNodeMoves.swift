@@ -139,7 +139,7 @@ struct VNodeMoves: Sendable {
                 pass.fold.cluster.lead == driver
                 && Set(move(pass.fold)?.target.nodes ?? []).isSuperset(of: assignment?.nodes ?? [])
             if pass.now - blockedSince >= (isJoin ? Self.joinPatience : Self.drainPatience) {
-                lane.checkpoints.held?.formUnion(ids)
+                lane.checkpoints.held?.formUnion(lane.backfills.values.flatMap(\.names))
                 lane.abortBackfills(.outdated) { !$0.hasCheckpoints }
             }
         }

@@ -21,8 +21,8 @@ package struct Activation: Sendable {
     var versions: [RelationID: RelationID]?
     /// The catalog right after the record.
     let catalog: CatalogState
-    /// For a sink: the lane that has left changes for it, and how far these reach.
-    var departed: (lane: LaneID, progress: Resumption.Progress)?
+    /// For a sink: the lane that has left changes for it, and how far these reach. Without a lane, a checkpoint has them.
+    var departed: (lane: LaneID?, progress: Resumption.Progress)?
     /// See ``Deployment/splice``.
     var slice: Splice?
     /// Whether shared operators must run again, to find their row errors.

@@ -27,11 +27,23 @@ struct BackfillPlanner {
     let fold: ControlState
 
     func decide() -> Decision {
-        switch change.change {
-        case .deploy(_, let nodes): decide(nodes, resuming: nil)
-        case .build(_, let nodes): decide(again: nodes)
-        case .drop: preconditionFailure("a drop needs no rows")
-        }
+        let decision: Decision =
+            switch change.change {
+            case .deploy(_, let nodes): decide(nodes, resuming: nil)
+            case .build(_, let nodes): decide(again: nodes)
+            case .drop: preconditionFailure("a drop needs no rows")
+            }
+        guard case .backfill(var backfill) = decision else { return decision }
+        backfill.serve(change, written: change.ids.sorted().flatMap(endsOfLastBatch))
+        return .backfill(backfill)
+    }
+
+    /// Empty unless the relation is a sink that has written something.
+    private func endsOfLastBatch(of id: RelationID) -> [Epoch] {
+        guard let sink = fold.catalog[id].flatMap({ SinkDefinition($0, fold.catalog) }),
+            case .resting(let last)? = sinks.states[sink.id], let batch: SinkRecord = sink.written(last)
+        else { return [] }
+        return [batch.from?.epoch, batch.to.epoch].compactMap { $0 }
     }
 
     /// `new` are the operators that the main lane lacks.
@@ -59,7 +71,7 @@ struct BackfillPlanner {
         // Shared operators may have rows even before the first record, such as a count of nothing.
         guard inputs.shared.isEmpty, !wereRead(inputs.tables.union(own)) else { return backfillFromLog(new, inputs) }
         var setup = LaneSetup(nodes: new, sources: [])
-        setup.inherited = change.departed.map { [change.ids[0]: $0.lane] }
+        setup.inherited = change.departed?.lane.map { [change.ids[0]: $0] }
         for topic in fold.orderedTopics where fold.isRead(topic) {
             let isNew: Bool = !lane.sources.read.contains(topic.frontierName)
             // A table that is being backfilled brings its own feed. With a second one, its records would count twice.
@@ -193,7 +205,6 @@ struct BackfillPlanner {
         do throws(Replay.Lost) {
             replay = try lane.replay(given + new, from: start, only: slice, own: change.tables, fold)
         } catch { return .fail(fold.cutReason(error.table)) }
-        replay.setup.inherited = change.departed.map { [change.ids[0]: $0.lane] }
         replay.setup.donors = donors
         if taps == nil { replay.setup.place(asIn: lane.spread.intersection(shared)) }
         return .backfill(
@@ -283,7 +294,6 @@ struct BackfillPlanner {
             payer: fold.catalog.ordered.first { ids.contains($0.id) }?.id ?? change.ids[0],
             departure: way.departure.map { .init(sink: $0.sink, remembersRows: $0.seeds == nil) })
         if change.departed?.progress.owed != nil { replay.setup.copies?.departure?.onlyTakesBack = true }
-        replay.setup.inherited = change.departed.map { [way.departure?.sink ?? change.ids[0]: $0.lane] }
         let heirs: [RelationID: Inheritance]? = way.snapshot.flatMap { fold.heirs(among: ids.union(tables), of: $0) }
         replay.setup.baseline?.cuts = way.cuts
         replay.setup.baseline?.heirs = heirs

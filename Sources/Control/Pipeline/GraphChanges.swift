@@ -112,7 +112,7 @@ struct GraphChanges: Sendable {
         _ change: Activation, _ sinks: inout SinkRoster, _ lane: inout MainLane, _ pass: inout Pass
     ) -> Pipeline.Next? {
         let fold: ControlState = pass.fold
-        switch BackfillPlanner(change: change, lane: lane, queue: queue, sinks: sinks, fold: fold).decide() {
+        switch decide(change, sinks, &lane, fold) {
         case .wait: return nil
         case .install(let setup, let views):
             if let former: SinkHandover.Path = setup.handover?.former {
@@ -127,8 +127,7 @@ struct GraphChanges: Sendable {
             underway = .add(ids, reading: views, ends: change.tables == ids ? change.version : nil)
             lane.install(setup, &pass)
             return .changing
-        case .backfill(var backfill):
-            guard lane.checkpoints.admit(&backfill, lane, fold) else { return nil }
+        case .backfill(let backfill):
             if !backfill.hasCopies { lane.spread.subtract(backfill.nodes) }
             lane.spread.formUnion(backfill.setup.spread ?? [])
             lane.begin(backfill, &pass)
@@ -152,6 +151,24 @@ struct GraphChanges: Sendable {
         case .suspend(let reason): suspend(Set(change.ids), change.version, reason, &lane, &pass)
         }
         return .look(.none)
+    }
+
+    /// A backfill goes on from its checkpoint if it can.
+    private func decide(_ given: Activation, _ sinks: SinkRoster, _ lane: inout MainLane, _ fold: ControlState)
+        -> BackfillPlanner.Decision
+    {
+        let change: Activation = lane.checkpoints.resuming(given)
+        let skipsLanes: Bool = change.departed != nil && given.departed == nil
+        switch BackfillPlanner(change: change, lane: lane, queue: queue, sinks: sinks, fold: fold).decide() {
+        case .wait: return .wait
+        case .backfill(var backfill):
+            guard lane.checkpoints.admit(&backfill, lane, fold) else { return .wait }
+            if backfill.resumed != nil || !skipsLanes { return .backfill(backfill) }
+        case let other: if !skipsLanes { return other }
+        }
+        // Only the checkpoint had what the sink's earlier lanes have left.
+        lane.checkpoints.forget(given.ids)
+        return decide(given, sinks, &lane, fold)
     }
 
     /// Removes relations. nil if one of them is backfilled together with others that stay.

@@ -3,14 +3,19 @@ package import Dataflow
 internal import Log
 
 /// Backfills a slice of running views, in a lane with copies of them. The slice then replaces theirs, which changes no
-/// relation and needs no record.
+/// relation and needs no record. If a move or a failure stops it, its session asks again, and it goes on from its checkpoint.
 package struct PartialReplays: Sendable {
     /// The one that has not begun, and the last one.
     private var waiting: (version: Int64, slice: Splice)?
     private var last: (version: Int64, report: SpliceReport?)?
-    private var isJoining: Bool = false
+    /// The one whose slice the main lane is taking.
+    private var joining: Backfill?
+
+    private static let moving = CoordinationError(.notReady, "work is moving between nodes")
 
     var waitingVersion: Int64? { waiting?.version }
+
+    func isRunning(_ changes: GraphChanges) -> Bool { last.map { changes.pending.contains($0.version) } == true }
 
     /// nil unless that replay was the last one, and has taken effect.
     package func report(of version: Int64) -> SpliceReport? { last?.version == version ? last?.report : nil }
@@ -21,7 +26,7 @@ package struct PartialReplays: Sendable {
     mutating func request(
         _ slice: Splice, version: Int64, _ changes: inout GraphChanges, _ lane: inout MainLane, _ pass: inout Pass
     ) {
-        let isBusy: Bool = last.map { changes.pending.contains($0.version) } == true
+        let isBusy: Bool = isRunning(changes)
         changes.expect(version)
         guard !isBusy else {
             let error = CoordinationError(.refused, "another partial replay is running; wait for its end")
@@ -36,7 +41,8 @@ package struct PartialReplays: Sendable {
     mutating func begin(_ changes: inout GraphChanges, _ lane: inout MainLane, _ pass: inout Pass) {
         guard let (version, slice) = waiting.take() else { return }
         do throws(CoordinationError) {
-            let backfill: Backfill = try Self.backfill(slice, version: version, lane, pass.fold)
+            var backfill: Backfill = try Self.backfill(slice, version: version, lane, pass.fold)
+            guard lane.checkpoints.admit(&backfill, lane, pass.fold) else { throw Self.moving }
             lane.begin(backfill, &pass)
         } catch { changes.finish(version, error, &lane, &pass) }
     }
@@ -78,23 +84,31 @@ package struct PartialReplays: Sendable {
         _ pass: inout Pass
     ) -> Splice? {
         let fold: ControlState = pass.fold
-        isJoining =
+        let isJoining: Bool =
             backfill.aborted == nil && lane.nodes.isSuperset(of: backfill.shared)
             && views.allSatisfy { fold.catalog[$0] != nil } && fold.idle.isDisjoint(with: views)
+        joining = isJoining ? backfill : nil
         if isJoining { return backfill.setup.splice }
         var error = CoordinationError(.refused, "the view was dropped or stopped during the replay")
-        if lane.checkpoints.held != nil {
-            error.message = "the replay was stopped, because work has to move between nodes; run it again"
+        if case .outdated? = backfill.aborted, backfill.hasCheckpoints || lane.checkpoints.held != nil { error = Self.moving }
+        if case .failed(let failure)? = backfill.aborted {
+            // The next try does without the checkpoint.
+            error = backfill.resumed == nil ? failure : CoordinationError(.notReady, failure.message)
         }
-        if case .failed(let failure)? = backfill.aborted { error = failure }
         changes.finish(backfill.version, error, &lane, &pass)
         return nil
     }
 
     /// The main lane has carried out a command.
     mutating func joined(_ reports: [StepReport]) {
-        guard exchange(&isJoining, with: false) else { return }
-        last?.report = reports.compactMap(\.spliced).reduce(into: SpliceReport()) { $0 += $1 }
+        guard let backfill: Backfill = joining.take() else { return }
+        var report: SpliceReport = reports.compactMap(\.spliced).reduce(into: SpliceReport()) { $0 += $1 }
+        // The workers have counted only from the checkpoint on.
+        if backfill.resumed != nil {
+            report.records = backfill.progress(to: backfill.position).total
+            report.recordsRead = min(report.records, backfill.reports.all.reduce(0) { $0 + $1.counters.read })
+        }
+        last?.report = report
     }
 }
 

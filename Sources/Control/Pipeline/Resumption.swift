@@ -29,12 +29,18 @@ struct Resumption: Sendable {
     }
 
     /// How far a sink's lanes have come.
-    struct Progress: Sendable {
-        /// How many ends of its last batch lie behind them.
+    struct Progress: Hashable, Sendable, Codable {
+        /// How many ends of its last batch lie behind them, and the epoch of the last one.
         var pointsPassed: Int
+        var cut: Epoch?
         /// A snapshot has a sink's changes, but not the rows that it has got. So after a lane that began with one, the next
         /// lane may have to compute the rows of this input at this stop, only to take them back.
-        var owed: (input: SinkInput, stop: SinkStop)?
+        var owed: Owed?
+    }
+
+    struct Owed: Hashable, Sendable, Codable {
+        let input: SinkInput
+        let stop: SinkStop
     }
 }
 
@@ -60,10 +66,9 @@ struct ResumePlanner {
         let first: Relation = relations[0]
         let failure: String = badSnapshots[first.id]?.last.map { " (\($0.reason))" } ?? ""
         if let last: SinkRecord = batches[first.id] {
-            if let progress, let (input, stop) = progress.owed {
-                let departure: Resumption.Departure = .init(
-                    sink: input.nodes.last?.owner ?? first.id, progress: .init(pointsPassed: progress.pointsPassed))
-                return ([first], .resume(Resumption(nodes: input.nodes, stops: [stop], departure: departure)))
+            if var progress, let owed: Resumption.Owed = progress.owed.take() {
+                let departure = Resumption.Departure(sink: owed.input.nodes.last?.owner ?? first.id, progress: progress)
+                return ([first], .resume(Resumption(nodes: owed.input.nodes, stops: [owed.stop], departure: departure)))
             }
             let choice: Choice = choice(for: first, last, passed: progress?.pointsPassed)
             guard case .impossible(let reason) = choice else { return ([first], choice) }
@@ -185,7 +190,7 @@ struct ResumePlanner {
                 way.stops.last ?? SinkStop(epoch: snapshot.epoch, frontier: frontier, clock: snapshot.clock, sinks: [])
             stop.sinks = []
             way.departure?.seeds = []
-            way.departure?.progress.owed = (input, stop)
+            way.departure?.progress.owed = Resumption.Owed(input: input, stop: stop)
             return .resume(way)
         }
         guard let input = inputs.first(where: { $0.sequence == next.input }) else {
@@ -233,7 +238,7 @@ struct ResumePlanner {
         // With seeds, departing skips whatever the views have gone through since, such as what made them too large.
         if !canCatchUp || input.seeds(fromTables: []) != nil {
             way.departure = .init(
-                sink: id, seeds: fold.seeds(of: input), progress: .init(pointsPassed: reached))
+                sink: id, seeds: fold.seeds(of: input), progress: .init(pointsPassed: reached, cut: points.prefix(reached).last?.epoch))
         }
         return way
     }

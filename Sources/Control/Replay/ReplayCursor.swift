@@ -4,7 +4,7 @@ package import Log
 
 /// How far a replay has read, and how much it reads next.
 package struct ReplayCursor: Sendable {
-    private let start: [TopicPartition: Int64]
+    private(set) var start: [TopicPartition: Int64]
     /// Where the last step that began ends.
     private(set) var position: [TopicPartition: Int64]
     /// Where the last finished step ended.
@@ -40,9 +40,12 @@ package struct ReplayCursor: Sendable {
         return bounds
     }
 
-    /// An earlier replay has read up to there.
-    mutating func skip(to frontier: Frontier) {
-        for (partition, from) in position { position[partition] = max(from, frontier[partition]) }
+    /// An earlier replay has read from `origin` up to there.
+    mutating func resume(at frontier: Frontier, from origin: Frontier) {
+        for partition in position.keys {
+            start[partition] = origin[partition]
+            position[partition] = frontier[partition]
+        }
         finished = position
     }
 

@@ -1,22 +1,7 @@
 internal import Actors
 internal import Cluster
-package import Dataflow
+internal import Dataflow
 internal import Log
-
-/// The state of a backfill after one of its steps. A backfill with the same operators can go on from it, on any workers.
-package struct Checkpoint: Hashable, Sendable, Codable {
-    /// The relations that it builds, with their places in the order of creation.
-    var relations: [RelationID: Int64]
-    /// A hash of its operators, and one of the vnodes' owners.
-    var graph: Int64
-    var owners: Int64
-    var spread: [OperatorID]
-    var progress: Progress
-    /// Its epochs are the numbers of steps.
-    package var manifest: SnapshotManifest
-
-    package func builds(_ id: RelationID) -> Bool { relations[id] != nil }
-}
 
 /// Decides when backfills write checkpoints, and which one a backfill goes on from.
 ///
@@ -51,21 +36,36 @@ struct Checkpoints: Sendable {
     }
 
     mutating func forgetDropped(_ fold: ControlState) {
-        saved.removeAll {
-            $0.relations.contains { fold.catalog[$0.key]?.sequence != $0.value || fold.suspended[$0.key] != nil }
-        }
+        saved.removeAll { $0.relations.contains { fold.number(ofBuild: $0.key) != $0.value } }
     }
 
     mutating func forgetAll() { saved = [] }
 
-    /// A backfill has ended. Its checkpoint stays if it will begin again.
+    mutating func forget(_ names: some Sequence<RelationID>) { saved.removeAll { names.contains(where: $0.builds) } }
+
+    /// A backfill has ended. Its checkpoint stays if it will begin again, or until its sink's next lane has one.
     mutating func end(_ backfill: Backfill) {
         lanes[backfill.lane] = nil
-        if case .outdated? = backfill.aborted { return }
-        saved.removeAll { backfill.ids.contains(where: $0.builds) }
+        switch (backfill.aborted, backfill.use) {
+        case (.outdated?, _), (nil, .passOn): break
+        default: forget(backfill.names)
+        }
     }
 
     // MARK: Going on
+
+    private func checkpoint(of names: Set<RelationID>) -> Checkpoint? { saved.first { Set($0.relations.keys) == names } }
+
+    /// The same change with the slice of its checkpoint, or at that one's lane of a sink.
+    func resuming(_ change: Activation) -> Activation {
+        guard case .build(let ids, _) = change.change, change.departed == nil,
+            let purpose: Checkpoint.Purpose = checkpoint(of: Set(ids))?.purpose
+        else { return change }
+        var resumed: Activation = change
+        resumed.slice = purpose.slice
+        resumed.departed = purpose.before.map { (nil, $0) }
+        return resumed
+    }
 
     /// Lets a backfill go on from its checkpoint, if it has one that fits. Returns false if it must wait for a move.
     func admit(_ backfill: inout Backfill, _ lane: MainLane, _ fold: ControlState) -> Bool {
@@ -80,11 +80,13 @@ struct Checkpoints: Sendable {
         {
             backfill.hasCheckpoints = false
         }
-        guard backfill.hasCheckpoints,
-            let found: Checkpoint = saved.first(where: { Set($0.relations.keys) == backfill.ids }),
+        // The changes that a sink's last lane has left would not move.
+        guard backfill.setup.inherited == nil else { return true }
+        guard backfill.hasCheckpoints, let found: Checkpoint = checkpoint(of: backfill.names),
+            found.purpose == backfill.purpose, let place: Checkpoint.Place = found.place,
             found.graph == Self.hash(of: backfill.setup, fold), found.manifest.clock ?? .min <= lane.time ?? .max,
             let frontier = Frontier(token: found.manifest.frontier)
-        else { return held?.isDisjoint(with: backfill.ids) != false }
+        else { return held?.isDisjoint(with: backfill.names) != false }
         guard held == nil else { return false }
         var spread: Set<OperatorID> = (backfill.setup.spread ?? []).union(found.spread)
         if found.owners != Self.hashOfOwners(lane) {
@@ -94,7 +96,7 @@ struct Checkpoints: Sendable {
         }
         // The rows of a copy must lie where the main lane has them.
         if spread.intersection(lane.nodes).isSubset(of: lane.spread) {
-            backfill.resume(from: found, at: frontier, spread: spread)
+            backfill.resume(from: found, at: frontier, place, spread: spread)
         }
         return true
     }
@@ -116,6 +118,7 @@ struct Checkpoints: Sendable {
         }
         let own: [RelationID] = setup.sources.flatMap(\.tables).filter(\.keepsDeadLetters).map(\.schema.id)
         for id in (own + (setup.copies?.views ?? [])).sorted() { hash.mix(id.rawValue) }
+        for flag in [setup.splice != nil, setup.copies?.departure?.remembersRows == true] { hash.mix(Int64(flag ? 1 : 0)) }
         return Int64(hash.value >> 12)
     }
 
@@ -140,7 +143,7 @@ struct Checkpoints: Sendable {
                     SnapshotContent(reports: backfill.reports.all, spread: (backfill.setup.spread ?? []).sorted())))
             return true
         }
-        guard backfill.hasCheckpoints, backfill.aborted == nil, let interval: Int64 = lane.settings.snapshotInterval
+        guard backfill.hasCheckpoints, backfill.aborted == nil, !backfill.hasClosed, let interval: Int64 = lane.settings.snapshotInterval
         else { return false }
         guard var schedule: Schedule = lanes[id] else {
             lanes[id] = Schedule(began: pass.now, next: pass.now + interval / 2)
@@ -172,14 +175,14 @@ struct Checkpoints: Sendable {
     private func draft(of backfill: Backfill, _ lane: MainLane, _ fold: ControlState) -> Checkpoint {
         let files: [Epoch] = lanes[backfill.lane]?.files ?? []
         var relations: [RelationID: Int64] = [:]
-        for id in backfill.ids { relations[id] = fold.catalog[id]?.sequence ?? -1 }
+        for name in backfill.names { relations[name] = fold.number(ofBuild: name) ?? -1 }
         return Checkpoint(
             relations: relations, graph: Self.hash(of: backfill.setup, fold), owners: Self.hashOfOwners(lane),
             spread: (backfill.setup.spread ?? []).sorted(),
             progress: backfill.progress(to: lane.head.frontier),
             manifest: SnapshotManifest(
                 epoch: files[0], frontier: backfill.position.token, clock: backfill.clock, controlVersion: fold.version,
-                files: files))
+                files: files), purpose: backfill.purpose, place: backfill.place)
     }
 
     /// - Parameter made: nil if the files could not be written. The backfill then goes on without further checkpoints.
@@ -189,7 +192,7 @@ struct Checkpoints: Sendable {
         guard let made, backfill.hasCheckpoints, backfill.aborted == nil else { return backfill.hasCheckpoints = false }
         let age: Int64 = now - (lanes[backfill.lane]?.began ?? now)
         lanes[backfill.lane]?.next = now + max(interval / 2, Self.workShare * took, age / Self.workShare)
-        saved.removeAll { backfill.ids.contains(where: $0.builds) }
+        forget(backfill.names)
         saved.append(made)
         if held != nil { backfill.abort(.outdated) }
     }

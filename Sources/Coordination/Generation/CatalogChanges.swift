@@ -190,7 +190,7 @@ internal import Log
         }
         if let report: SpliceReport = generation.report(ofReplay: ticket), case .success = result { return report }
         if case .failure(let error) = result, error.code != .indefinite { throw error }
-        throw CoordinationError(.notReady, "the nodes have changed during the replay; run it again")
+        throw CoordinationError(.notReady, "the nodes have changed during the replay")
     }
 
     /// Builds suspended views again.

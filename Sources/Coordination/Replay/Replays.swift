@@ -109,15 +109,13 @@ internal import Log
     /// Holds what a lane of the driver reads, until it is released. Returns what its workers must restore, if anything.
     ///
     /// - Throws: `sourceFailed`, because only the lane's relations are affected.
-    func prepare(_ setup: inout LaneSetup, in lane: LaneID, owners: [Int32], from checkpoint: SnapshotManifest?)
+    func prepare(_ setup: inout LaneSetup, in lane: LaneID, owners: [Int32], from checkpoint: Checkpoint?)
         async throws(CoordinationError) -> SnapshotSource?
     {
         do throws(CoordinationError) {
             if let checkpoint {
-                let content: SnapshotContent = try await snapshots.content(of: checkpoint, try snapshots.storeAside())
-                // The driver has said which nodes must be spread. Only it knows those behind the stand-ins.
-                var source = try setup.begin(with: checkpoint, content, in: lane, owners: content.owners)
-                source.epoch = ViewShard.replayEpoch
+                let content = try await snapshots.content(of: checkpoint.manifest, try snapshots.storeAside())
+                let source: SnapshotSource = try setup.resume(from: checkpoint, content, in: lane)
                 try await hold(setup, nil, in: lane, for: "a view that is being built", where: \.losesRecords)
                 return source
             }

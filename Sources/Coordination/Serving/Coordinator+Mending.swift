@@ -6,8 +6,21 @@ internal import Reading
 /// What amendments and partial replays need of a node.
 extension Coordinator {
     /// Builds a slice of some views again, and puts it in the place of theirs. Returns once queries see that.
+    ///
+    /// If nodes come, go or fail meanwhile, it goes on from its checkpoint.
     package func replay(_ splice: Splice, after version: Int64) async throws(CoordinationError) -> SpliceReport {
-        try await changes.replay(splice, after: version)
+        while true {
+            do throws(CoordinationError) { return try await changes.replay(splice, after: version) } catch {
+                guard [.notReady, .superseded, .indefinite, .stopped].contains(error.code), served.phase != .stopped
+                else { throw error }
+            }
+            try await context.pause(.milliseconds(200))
+        }
+    }
+
+    /// On the driver's node: whether a partial replay is running, or may be waiting for the nodes.
+    package var mayReplay: Bool {
+        generation.progress.isReplayingSlice || !generation.progress.isCaughtUp || control.state.move != nil
     }
 
     /// How far the partial replay of a view is. nil if there is none.

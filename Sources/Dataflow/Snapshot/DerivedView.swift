@@ -72,7 +72,7 @@ extension Worker {
         let places: RowPlaces = places
         return order.compactMap { id in
             guard let outlet = nodes[id], case .view(let view) = outlet.spec.kind, !outlet.stop.isSet,
-                case .columns = places.place(of: outlet.spec.inputs[0])
+                outlet.sieves.isEmpty, case .columns = places.place(of: outlet.spec.inputs[0])
             else { return nil }
             var (steps, input): ([Operator], OperatorID) = ([], outlet.spec.inputs[0])
             while let node = nodes[input], !node.stop.isSet {
@@ -82,7 +82,7 @@ extension Worker {
                         id: view.id, node: input, origin: operation, steps: steps.reversed(),
                         keepsAll: !steps.contains { $0 is FilterOperator })
                 }
-                guard operation is FilterOperator || operation is ProjectOperator else { break }
+                guard operation is FilterOperator || operation is ProjectOperator, node.sieves.isEmpty else { break }
                 steps.append(operation)
                 input = node.spec.inputs[0]
             }

@@ -2,14 +2,16 @@ internal import SQL
 internal import Coordination
 internal import Dataflow
 
-/// A partial replay lives in the driver's memory, and its client ends its record. This ends the record if both have failed.
+/// Only its session knows the slice of a partial replay, and ends its record. This ends the record if that session has failed.
 struct ReplayWorkflow: Workflow {
     /// So long a record may be without a replay, before its client has asked for that or after it is done.
     private static let patience: Duration = .seconds(5)
+    private static let interval: Duration = .seconds(1)
 
     let sessions: Sessions
     let number: Int
-    var idleSince: ContinuousClock.Instant = .now
+    /// Only the time between steps that have found no replay counts. There are no steps during a recovery.
+    var idle: Duration = .zero
 
     /// The record that is due. nil if there is none.
     static func step(of release: Release, idle: Duration) -> Release? {
@@ -21,12 +23,8 @@ struct ReplayWorkflow: Workflow {
     }
 
     mutating func advance(_ release: Release, _: Catalog, _ version: Int64) async throws(SessionError) -> Wake {
-        if let view: RelationID = release.members.first?.new?.id,
-            await sessions.coordinator.replayProgress(of: view) != nil
-        {
-            idleSince = .now
-        }
-        guard let ended: Release = Self.step(of: release, idle: .now - idleSince) else { return .after(.seconds(1)) }
+        idle = await sessions.coordinator.mayReplay ? .zero : idle + Self.interval
+        guard let ended: Release = Self.step(of: release, idle: idle) else { return .after(Self.interval) }
         do throws(CoordinationError) {
             try await sessions.coordinator.change([.release(ended)], after: version)
         } catch { throw SessionError(error) }

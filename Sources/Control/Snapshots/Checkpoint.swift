@@ -1,0 +1,67 @@
+package import Actors
+package import Dataflow
+internal import Log
+
+/// The state of a backfill after one of its steps. A backfill with the same operators can go on from it, on any workers.
+package struct Checkpoint: Hashable, Sendable, Codable {
+    /// The ``Backfill/names``, each with its ``ControlState/number(ofBuild:)``.
+    var relations: [RelationID: Int64]
+    /// A hash of its operators, and one of the vnodes' owners.
+    var graph: Int64
+    var owners: Int64
+    var spread: [OperatorID]
+    var progress: Progress
+    /// Its epochs are the numbers of steps.
+    package var manifest: SnapshotManifest
+    /// No backfill goes on from one that lacks these.
+    var purpose: Purpose?
+    var place: Place?
+
+    /// What decides a backfill's result, apart from its operators.
+    struct Purpose: Hashable, Sendable, Codable {
+        /// See ``Activation/slice``.
+        var slice: Splice?
+        /// The epochs at which the last batches of its sinks began and ended.
+        var written: [Epoch] = []
+        /// How far a sink's lanes have come before this one, and after it.
+        var before: Resumption.Progress?
+        var after: Resumption.Progress?
+    }
+
+    /// Where the backfill began, and how far its sinks are. A new plan might begin with another snapshot.
+    struct Place: Hashable, Sendable, Codable {
+        var origin: Frontier
+        var starts: [RelationID: [Int: Int64]]
+        var cuts: [RelationID: Epoch]
+        var stops: [SinkStop]
+    }
+
+    package func builds(_ id: RelationID) -> Bool { relations[id] != nil }
+}
+
+extension ControlState {
+    /// A relation's place in the order of creation, or the number of a partial replay's record. nil if it is not wanted.
+    func number(ofBuild name: RelationID) -> Int64? {
+        if let relation: Relation = catalog[name] { return suspended[name] == nil ? relation.sequence : nil }
+        let replay: Release? = catalog.releases.all.first { release in
+            release.state == .replaying
+                && release.members.contains { $0.new.map { PartialReplays.progressName(of: $0.id) } == name }
+        }
+        return replay.map { Int64($0.number) }
+    }
+}
+
+extension LaneSetup {
+    /// Lets the lane go on behind a checkpoint. Returns what its workers are to read.
+    package mutating func resume(from checkpoint: Checkpoint, _ content: SnapshotContent, in lane: LaneID)
+        throws(CoordinationError) -> SnapshotSource
+    {
+        // Only the driver knows what must be spread behind stand-ins. A departure has none, and places all its rows anew.
+        let departs: Bool = copies?.departure != nil
+        var source = try begin(with: checkpoint.manifest, content, in: lane, owners: departs ? [] : content.owners)
+        if departs { source.isSpreadFurther = true }
+        source.epoch = ViewShard.replayEpoch
+        source.cuts = (checkpoint.place?.cuts ?? [:]).mapValues { [$0] }
+        return source
+    }
+}
