@@ -37,11 +37,19 @@ function actions({name, draining, state, coordinator}) {
   ];
 }
 
+/** @type {Map<string, number>} A node keeps its colour while others come and go. */
+const colours = new Map();
+
 /** @param {Row[]} rows */
 function vnodes(rows) {
   if (!rows.length) return empty('node', 'This node is in no cluster', 'Its workers own all 256 vnodes.');
   const names = [...new Set(rows.map(row => row.node))].sort();
-  const colour = (/** @type {string} */ node) => `background: var(--series-${names.indexOf(node) % 6})`;
+  for (const name of colours.keys()) if (!names.includes(name)) colours.delete(name);
+  for (const name of names.filter(name => !colours.has(name))) {
+    const taken = new Set(colours.values());
+    colours.set(name, names.findIndex((_, number) => !taken.has(number)));
+  }
+  const colour = (/** @type {string} */ node) => `background: var(--series-${(colours.get(node) ?? 0) % 6})`;
   return h('div', 'padded stack',
     h('div', {class: 'vnodes', role: 'img', 'aria-label': 'The owner of each vnode'},
       rows.map(row => h('i', {style: colour(row.node), title: `vnode ${row.vnode}: ${row.node}, worker ${row.worker}`}))),
