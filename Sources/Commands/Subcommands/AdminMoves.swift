@@ -53,7 +53,7 @@ extension AdminCommand {
                 return
             }
             func cells(_ share: RebalancePlan.Share) -> [String] {
-                ["\(share.vnodes)", Figure.bytes(Double(share.bytes)), Figure.percent(share.busy)]
+                ["\(share.vnodes)", Figure.bytes(Double(share.bytes)), share.busy.map { Figure.percent($0) } ?? "–"]
             }
             let rows: [[String]] = found.nodes.map { node in
                 let changes: [String] = zip(cells(node.now), cells(node.planned)).map {

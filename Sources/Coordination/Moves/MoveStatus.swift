@@ -20,7 +20,8 @@ package struct RebalancePlan: Sendable, Hashable, Codable {
         package var vnodes: Int
         /// An estimate of their state, and the share of the time that the node's busiest worker is busy.
         package var bytes: Int
-        package var busy: Double
+        /// nil in the first seconds after a change of nodes.
+        package var busy: Double?
     }
 
     package struct Node: Sendable, Hashable, Codable {
@@ -90,10 +91,11 @@ extension Coordinator {
             candidates: candidates, tasks: [], previous: now, start: .beginning, load: counted)
         let before = Balance(now, load)
         let after = Balance(next, load)
+        let isMeasured: Bool = load.nodes.values.contains { $0.busy > 0 }
         func share(of node: NodeID, _ assignment: Assignment, _ balance: Balance) -> RebalancePlan.Share {
             RebalancePlan.Share(
                 vnodes: assignment.vnodes(of: node).count, bytes: balance.load(of: node).bytes,
-                busy: (counted == load ? balance : before).load(of: node).busy)
+                busy: isMeasured ? (counted == load ? balance : before).load(of: node).busy : nil)
         }
         return RebalancePlan(
             nodes: Set(now.nodes + next.nodes).sorted().map {
