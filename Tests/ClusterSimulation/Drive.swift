@@ -193,7 +193,8 @@ struct Workers {
                 switch plan.move?.action {
                 case nil: break
                 case .transfer(let next, _) where next.split == nil && next.vnodes[split.vnode] == split.taker: break
-                case .transfer(let next, _) where next.split?.moved.contains(split.end) == true && next.split?.taker == split.taker: break
+                case .transfer(let next, _)
+                where next.split?.moved.contains(split.end) == true && next.split?.taker == split.taker: break
                 default: return "vnode \(split.vnode) is left half moved"
                 }
             }

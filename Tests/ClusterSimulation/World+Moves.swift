@@ -95,11 +95,14 @@ extension World {
     }
 
     private func owners(in generation: Generation, _ workers: Workers, at epoch: Epoch) -> [Int32] {
-        workers.transfers.last { $0.epoch <= epoch }?.owners.vnodes ?? assignment(of: generation).owners.map { Int32($0) }
+        workers.transfers.last { $0.epoch <= epoch }?.owners.vnodes
+            ?? assignment(of: generation).owners.map { Int32($0) }
     }
 
     /// - Parameter told: nil for the owners that the generation began with.
-    mutating func checkOwners(_ told: [Int32]?, split: VNode.Split? = nil, in generation: Generation, at epoch: Epoch, by what: String) {
+    mutating func checkOwners(
+        _ told: [Int32]?, split: VNode.Split? = nil, in generation: Generation, at epoch: Epoch, by what: String
+    ) {
         guard let workers = progress[generation]?[assignment(of: generation).nodes[0]],
             told != nil || !workers.transfers.isEmpty
         else { return }

@@ -49,7 +49,8 @@ extension [Worker] {
     }
 
     /// Runs an epoch while a vnode is split, and then moves the rest of it.
-    func whileSplit(_ below: (Int) -> Int, views: (Int) -> [StateTable] = { _ in [] }, epoch: () throws -> Void) throws {
+    func whileSplit(_ below: (Int) -> Int, views: (Int) -> [StateTable] = { _ in [] }, epoch: () throws -> Void) throws
+    {
         var owners = splitting(below)
         try transfer(to: owners, views: views)
         try epoch()

@@ -38,7 +38,9 @@ extension Lane {
         var tables: [StateTable] = []
         for (name, shard) in shards.sinks.sorted(by: { $0.key < $1.key }) {
             tables.append(shard.changeTable("sinks/\(name.rawValue)", place: places[name] ?? .unmovable))
-            if let given = shard.assumeIsolated({ $0.givenTable("sinks/\(name.rawValue)/given") }) { tables.append(given) }
+            if let given = shard.assumeIsolated({ $0.givenTable("sinks/\(name.rawValue)/given") }) {
+                tables.append(given)
+            }
             for (shape, former) in shard.assumeIsolated({ $0.formers }).sorted(by: { $0.key < $1.key }) {
                 tables.append(former.changeTable("sinks/\(name.rawValue)/\(shape)", place: .anywhere))
             }

@@ -90,7 +90,9 @@ package struct PartialReplays: Sendable {
         joining = isJoining ? backfill : nil
         if isJoining { return backfill.setup.splice }
         var error = CoordinationError(.refused, "the view was dropped or stopped during the replay")
-        if case .outdated? = backfill.aborted, backfill.hasCheckpoints || lane.checkpoints.held != nil { error = Self.moving }
+        if case .outdated? = backfill.aborted, backfill.hasCheckpoints || lane.checkpoints.held != nil {
+            error = Self.moving
+        }
         if case .failed(let failure)? = backfill.aborted {
             // The next try does without the checkpoint.
             error = backfill.resumed == nil ? failure : CoordinationError(.notReady, failure.message)

@@ -238,7 +238,8 @@ struct ResumePlanner {
         // With seeds, departing skips whatever the views have gone through since, such as what made them too large.
         if !canCatchUp || input.seeds(fromTables: []) != nil {
             way.departure = .init(
-                sink: id, seeds: fold.seeds(of: input), progress: .init(pointsPassed: reached, cut: points.prefix(reached).last?.epoch))
+                sink: id, seeds: fold.seeds(of: input),
+                progress: .init(pointsPassed: reached, cut: points.prefix(reached).last?.epoch))
         }
         return way
     }

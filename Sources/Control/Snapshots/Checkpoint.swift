@@ -45,7 +45,7 @@ extension ControlState {
         if let relation: Relation = catalog[name] { return suspended[name] == nil ? relation.sequence : nil }
         let replay: Release? = catalog.releases.all.first { release in
             release.state == .replaying
-                && release.members.contains { $0.new.map { PartialReplays.progressName(of: $0.id) } == name }
+                && release.members.contains { $0.new?.id.map(PartialReplays.progressName) == name }
         }
         return replay.map { Int64($0.number) }
     }

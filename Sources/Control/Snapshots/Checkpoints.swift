@@ -54,7 +54,9 @@ struct Checkpoints: Sendable {
 
     // MARK: Going on
 
-    private func checkpoint(of names: Set<RelationID>) -> Checkpoint? { saved.first { Set($0.relations.keys) == names } }
+    private func checkpoint(of names: Set<RelationID>) -> Checkpoint? {
+        saved.first { Set($0.relations.keys) == names }
+    }
 
     /// The same change with the slice of its checkpoint, or at that one's lane of a sink.
     func resuming(_ change: Activation) -> Activation {
@@ -118,7 +120,9 @@ struct Checkpoints: Sendable {
         }
         let own: [RelationID] = setup.sources.flatMap(\.tables).filter(\.keepsDeadLetters).map(\.schema.id)
         for id in (own + (setup.copies?.views ?? [])).sorted() { hash.mix(id.rawValue) }
-        for flag in [setup.splice != nil, setup.copies?.departure?.remembersRows == true] { hash.mix(Int64(flag ? 1 : 0)) }
+        for flag in [setup.splice != nil, setup.copies?.departure?.remembersRows == true] {
+            hash.mix(Int64(flag ? 1 : 0))
+        }
         return Int64(hash.value >> 12)
     }
 
@@ -143,7 +147,8 @@ struct Checkpoints: Sendable {
                     SnapshotContent(reports: backfill.reports.all, spread: (backfill.setup.spread ?? []).sorted())))
             return true
         }
-        guard backfill.hasCheckpoints, backfill.aborted == nil, !backfill.hasClosed, let interval: Int64 = lane.settings.snapshotInterval
+        guard backfill.hasCheckpoints, backfill.aborted == nil, !backfill.hasClosed,
+            let interval: Int64 = lane.settings.snapshotInterval
         else { return false }
         guard var schedule: Schedule = lanes[id] else {
             lanes[id] = Schedule(began: pass.now, next: pass.now + interval / 2)

@@ -135,6 +135,7 @@ extension Generations {
         case .run(let plan):
             if let start: SnapshotSource = checkpoints.removeValue(forKey: lane) {
                 try await group.perform(RestoreLane(source: start))
+                context.logger.info("a replay goes on from its checkpoint")
             }
             let reports: [StepReport] = try await group.perform(RunStep(plan: plan)).flatMap { $0 }
             served.appendTimes.read(reports)

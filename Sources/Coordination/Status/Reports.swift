@@ -68,7 +68,8 @@ internal import Logging
     private func workers(_ loads: [WorkerLoad]) -> [NodeReport.Worker] {
         guard
             let owners = generation.part.map({
-                served.serving?.group.placement == $0.placement ? served.serving?.owners.vnodes ?? [] : $0.placement.owners
+                served.serving?.group.placement == $0.placement
+                    ? served.serving?.owners.vnodes ?? [] : $0.placement.owners
             }), let first = loads.map(\.worker).min()
         else {
             return []

@@ -32,7 +32,9 @@ package final class StateSender {
             case .portion(let count, let target): sendSome(count, of: table, to: target)
             case .keys(let targets):
                 let emptyKeyPart = VNode.of(hash: Worker.emptyKeyHash, shift: VNode.partShift)
-                if targets.ranges.isEmpty || table.place == .columns([]) && targets.ofPart[emptyKeyPart] < 0 { continue }
+                if targets.ranges.isEmpty || table.place == .columns([]) && targets.ofPart[emptyKeyPart] < 0 {
+                    continue
+                }
                 if let store: ColdStore = table.cold {
                     sendCold(store, of: table, targets)
                 } else if table.hasVNodeInKey {

@@ -63,7 +63,7 @@ extension Worker {
         for case let node? in order.map({ nodes[$0] }) {
             defer { all.append(node) }
             guard case .aggregate(let aggregate) = node.spec.kind, let key: [Int] = aggregate.apart else { continue }
-            let id: OperatorID = Self.exchange(before: node.id, 0)
+            let id: OperatorID = Self.exchangeID(before: node.id, 0)
             detours.insert(id)
             if split == nil, nodes[id] != nil {
                 node.spec.inputs = all.removeLast().spec.inputs

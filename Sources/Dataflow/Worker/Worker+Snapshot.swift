@@ -89,7 +89,7 @@ extension Worker {
                 for (port, input) in node.inputs.enumerated() where places.place(ofTable: port, node) == .unmovable {
                     let types = places.types[input] ?? []
                     let exchange = GraphNode(
-                        id: Self.exchange(before: node.id, port), kind: .exchange(key: Array(types.indices)),
+                        id: Self.exchangeID(before: node.id, port), kind: .exchange(key: Array(types.indices)),
                         inputs: [input], types: types, owner: node.owner)
                     places.add(exchange)
                     nodes.append(exchange)
@@ -103,7 +103,7 @@ extension Worker {
     }
 
     /// The number of the exchange that spreads the rows of a node's input: negative, so that no deployed node has it.
-    static func exchange(before node: OperatorID, _ port: Int) -> OperatorID {
+    static func exchangeID(before node: OperatorID, _ port: Int) -> OperatorID {
         OperatorID(-2 * node.rawValue - port)
     }
 
@@ -114,7 +114,7 @@ extension Worker {
 
     /// These nodes, and the exchanges that spread their rows.
     package func withExchanges(_ nodes: Set<OperatorID>) -> Set<OperatorID> {
-        let exchanges: [OperatorID] = nodes.flatMap { id in [0, 1].map { Self.exchange(before: id, $0) } }
+        let exchanges: [OperatorID] = nodes.flatMap { id in [0, 1].map { Self.exchangeID(before: id, $0) } }
         return nodes.union(exchanges.filter { $0.rawValue < 0 && self.nodes[$0] != nil })
     }
 

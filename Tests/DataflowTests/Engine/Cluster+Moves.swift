@@ -41,7 +41,8 @@ extension Cluster {
             moves?.undos = []
             if let clock { moves?.clock = clock }
             do {
-                return try workers.whileSplit({ rng.below($0) }, epoch: { runEpoch(input, watermarks: watermarks, clock: clock) })
+                return try workers.whileSplit(
+                    { rng.below($0) }, epoch: { runEpoch(input, watermarks: watermarks, clock: clock) })
             } catch { preconditionFailure("a vnode cannot move in parts: \(error)") }
         }
         let files = workers.map { _ in File() }
