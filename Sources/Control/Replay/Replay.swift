@@ -120,6 +120,9 @@ package struct Replay: Sendable {
             throw CoordinationError(.sourceFailed, failure.message)
         }
         reports.take(stepReports)
+        for report in setup.splice == nil ? [] : stepReports.flatMap(\.sources) {
+            cursor.pass(to: report.position, in: report.partition)
+        }
         cursor.finishStep()
     }
 

@@ -49,6 +49,13 @@ package struct ReplayCursor: Sendable {
         finished = position
     }
 
+    /// A reader has passed over the records below this offset. If that is beyond the step, its speed says nothing.
+    mutating func pass(to offset: Int64, in partition: TopicPartition) {
+        guard offset > position[partition] ?? .max else { return }
+        position[partition] = offset
+        stepRecords = 0
+    }
+
     mutating func finishStep() { finished = position }
 
     mutating func stopReading(_ topic: String) { position = position.filter { $0.key.topic != topic } }
