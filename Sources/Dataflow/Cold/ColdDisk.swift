@@ -35,8 +35,8 @@ package final class ColdDisk: Sendable {
     private let whenFull: @Sendable (String) -> Void
     private let state: Mutex<Counters> = Mutex(Counters())
     private let opened: Mutex<[String: Opened]> = Mutex([:])
-    /// The first is in work.
-    private let rewrites = Mutex<[@Sendable () -> Void]>([])
+    /// It writes stores anew.
+    let rewrites = BackgroundQueue()
 
     /// So many compactions run beside the workers.
     static let compactionsMax: Int = 2
@@ -90,25 +90,6 @@ package final class ColdDisk: Sendable {
             Double(space.f_bavail) * Double(space.f_frsize), Double(space.f_blocks) * Double(space.f_frsize)
         )
         if free - Double(bytes) < min(0x1p30, all / 20) { throw StateError(number: ENOSPC) }
-    }
-
-    /// One thread writes stores anew, one after the other.
-    func rewrite(_ work: @escaping @Sendable () -> Void) {
-        let isFirst: Bool = rewrites.withLock { all in
-            all.append(work)
-            return all.count == 1
-        }
-        guard isFirst else { return }
-        SecondThread.detach { [self] in
-            var hasMore: Bool = true
-            while hasMore {
-                rewrites.withLock { $0[0] }()
-                hasMore = rewrites.withLock { all in
-                    _ = all.removeFirst()
-                    return !all.isEmpty
-                }
-            }
-        }
     }
 
     private struct Opened { weak var run: ColdRun? }

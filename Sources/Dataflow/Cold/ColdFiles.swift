@@ -94,7 +94,7 @@ final class ColdFiles: Sendable {
             Self.cancel(&state)
             return begin(job, state.parts.indices, &state)
         }
-        disk.rewrite(work)
+        disk.rewrites.add(work)
         return job
     }
 

@@ -4,6 +4,7 @@ internal import Synchronization
 /// The descriptors that files of state may keep: a quarter of the process's. Further files are mapped and closed.
 enum StateFiles {
     private static let count = Atomic<Int>(0)
+    private static let closes = BackgroundQueue()
 
     /// Whether one more file may stay open. If so, ``close(_:)`` must end it.
     static func admit() -> Bool {
@@ -12,9 +13,12 @@ enum StateFiles {
         return false
     }
 
+    /// The last close of a file without a name frees its blocks. No epoch should wait for that.
     static func close(_ descriptor: Int32) {
-        Glibc.close(descriptor)
-        count.subtract(1, ordering: .relaxed)
+        closes.add {
+            Glibc.close(descriptor)
+            count.subtract(1, ordering: .relaxed)
+        }
     }
 
     /// A file that never changes again, and is read without a descriptor.

@@ -1,0 +1,25 @@
+internal import Synchronization
+
+/// Runs jobs one after the other, on a thread that lives while there are any.
+final class BackgroundQueue: Sendable {
+    /// The first is in work.
+    private let jobs = Mutex<[@Sendable () -> Void]>([])
+
+    func add(_ job: @escaping @Sendable () -> Void) {
+        let isFirst: Bool = jobs.withLock { all in
+            all.append(job)
+            return all.count == 1
+        }
+        guard isFirst else { return }
+        SecondThread.detach { [self] in
+            var hasMore = true
+            while hasMore {
+                jobs.withLock { $0[0] }()
+                hasMore = jobs.withLock { all in
+                    _ = all.removeFirst()
+                    return !all.isEmpty
+                }
+            }
+        }
+    }
+}
