@@ -86,9 +86,9 @@ final class JoinOperator: Operator {
         if mine.isTallied, rows.count < delta.count { show(mine.withNullKeys(delta), hasPartner: false, port, emit) }
         guard rows.count > 0 else { return }
         defer { if other.isTallied, spec.kind.isWide { settleIfGrowing(rows, port, emit) } }
-        // Equal rows are about to be merged, so they must show the same first.
-        if mine.isTallied, rows.weights != nil, !mine.isIndexed, !isPassing { settle(mine, port, emit) }
         mine.encode(rows)
+        // Equal rows are about to be merged, so they must show the same first.
+        if !isPassing, mine.mustSettle(before: rows) { settle(mine, port, emit) }
         guard mine.isTallied else {
             meet(rows, mine, other, port, nil, emit)
             return isPassing ? () : mine.add(rows)

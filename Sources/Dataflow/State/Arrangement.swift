@@ -16,8 +16,12 @@ final class Arrangement {
     /// For each row, the next and previous row of its chain (−1 for none), its key's slot and its weight.
     private(set) var links: UnsafeMutablePointer<Link>
     private var linkCapacity = 64
-    /// Rows by their full contents. Insertions do not need this, so it is built when the first retraction comes.
+    /// Rows by their full contents. Insertions do not need this, so it gets a key's rows when its first retraction comes.
     private var index: ContentIndex?
+    /// For each key slot, whether the index has its rows.
+    private var indexedKeys = StateArray<Bool>()
+    /// The rows that it is about to get. The array keeps its room.
+    private var unindexed: [Int32] = []
     private var pace = ExpiryPace()
     /// For a join that compares by order. It has the rows of the keys that are ``isRanged(_:)``.
     private let ranges: SpanIndex?
@@ -129,13 +133,21 @@ final class Arrangement {
         }
     }
 
-    /// Equal rows have been merged, and are from now on.
-    var isIndexed: Bool { index != nil }
+    /// Whether adding the batch that was just encoded may merge stored rows which have not been settled.
+    func mustSettle(before delta: Delta) -> Bool {
+        guard !touched.isEmpty, delta.weights != nil || index != nil, rows.count > index?.count ?? 0 else {
+            return false
+        }
+        return withUnsafeTemporaryAllocation(of: Int32.self, capacity: delta.count) { slots in
+            keys.find(encoded, slots.baseAddress.unsafelyUnwrapped)
+            return slots.prefix(delta.count).contains { $0 >= 0 && !isIndexed($0) && count(of: $0, upTo: 1) > 1 }
+        }
+    }
 
     var byteCount: Int {
         let stride: Int = MemoryLayout<Link>.stride + (isTallied ? MemoryLayout<Tally>.stride : 0)
         let lists: Int = headCapacity * 4 + StateMemory.bytes(used: Int(rows.rowEnd), of: linkCapacity, stride: stride)
-        return rows.byteCount + keys.byteCount + lists + (index?.byteCount ?? 0)
+        return rows.byteCount + keys.byteCount + lists + (index?.byteCount ?? 0) + indexedKeys.byteCount
             + (ranges?.byteCount ?? 0) + longWalks.capacity + notes.ownByteCount
     }
 
@@ -270,7 +282,7 @@ final class Arrangement {
     /// Stores a batch whose keys ``encode(_:)`` has just encoded.
     ///
     /// If partners are counted, `partners` has the number of each row's partners, and `shown` gets 1 for each row that
-    /// counts as having one. If the batch has weights, all stored rows must have been settled.
+    /// counts as having one. See also ``mustSettle(before:)``.
     func add(
         _ delta: Delta, partners: UnsafeMutablePointer<Int64>? = nil, shown: UnsafeMutablePointer<UInt8>? = nil
     ) {
@@ -283,7 +295,9 @@ final class Arrangement {
             keys.findOrInsert(encoded, slots)
             grow()
             for row in 0..<delta.count { indices[row] = Int32(row) }
-            if delta.weights == nil, index == nil {
+            if delta.weights == nil,
+                index == nil || !delta.isSmall && !(0..<delta.count).contains(where: { isIndexed(slots[$0]) })
+            {
                 rows.insert(
                     delta.columns, rows: UnsafeBufferPointer(start: indices, count: delta.count), numbers: numbers)
                 grow()
@@ -319,7 +333,7 @@ final class Arrangement {
         _ shown: UnsafeMutablePointer<UInt8>?
     ) {
         endGrowth()
-        let index: ContentIndex = index ?? buildIndex()
+        let index: ContentIndex = index(keys: UnsafeBufferPointer(start: slots, count: delta.count))
         var found: ContentIndex.Found = index.find(delta.columns, count: delta.count)
         defer { index.reuse(found) }
         // Rows that are probably new are stored together. A number that no row takes is given back.
@@ -378,10 +392,22 @@ final class Arrangement {
         }
     }
 
-    /// Indexes all rows by their contents, and merges equal ones.
-    private func buildIndex() -> ContentIndex {
-        let made = ContentIndex(rows)
-        TableRows.forEachBatch(of: liveRows()) { numbers in
+    private func isIndexed(_ slot: Int32) -> Bool { Int(slot) < indexedKeys.count && indexedKeys[Int(slot)] }
+
+    /// Indexes the rows of these keys by their contents, and merges equal ones.
+    private func index(keys slots: UnsafeBufferPointer<Int32>) -> ContentIndex {
+        let made: ContentIndex = index ?? ContentIndex(rows)
+        index = made
+        indexedKeys.grow(to: Int(keys.slotEnd), with: false)
+        for slot in slots where !exchange(&indexedKeys[Int(slot)], with: true) {
+            var current: Int32 = heads[Int(slot)]
+            while current >= 0 {
+                unindexed.append(current)
+                current = links[Int(current)].next
+            }
+        }
+        guard !unindexed.isEmpty else { return made }
+        TableRows.forEachBatch(of: unindexed) { numbers in
             var found: ContentIndex.Found = made.find(rows.gather(numbers), count: numbers.count)
             for (number, group) in zip(numbers, found.groups) {
                 if found.stored[Int(group)] >= 0 {
@@ -393,22 +419,10 @@ final class Arrangement {
                     found.stored[Int(group)] = number
                 }
             }
+            made.reuse(found)
         }
-        index = made
+        unindexed.removeAll(keepingCapacity: unindexed.count <= Delta.rowsMax)
         return made
-    }
-
-    private func liveRows() -> [Int32] {
-        var numbers: [Int32] = []
-        numbers.reserveCapacity(rows.count)
-        for slot in keys.liveSlots() {
-            var current = heads[Int(slot)]
-            while current >= 0 {
-                numbers.append(current)
-                current = links[Int(current)].next
-            }
-        }
-        return numbers
     }
 
     /// Ends a change: removes the keys that have lost their last row.
@@ -420,6 +434,7 @@ final class Arrangement {
             if index + 8 < emptied.count { keys.prepareRemoval(of: emptied[index + 8]) }
             guard keys.isLive(slot), heads[Int(slot)] < 0 else { continue }
             keys.remove(slot)
+            if isIndexed(slot) { indexedKeys[Int(slot)] = false }
             if Int(slot) < longWalks.count { longWalks[Int(slot)] = 0 }
         }
         emptied.removeAll(keepingCapacity: true)
@@ -589,6 +604,6 @@ final class Arrangement {
     private func remove(_ number: Int32) {
         unlink(number)
         drop(number)
-        index?.remove(number)
+        if isIndexed(links[Int(number)].slot) { index?.remove(number) }
     }
 }

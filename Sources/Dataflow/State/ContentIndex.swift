@@ -28,7 +28,7 @@ final class ContentIndex {
     /// Open addressing with linear probing.
     private var places: UnsafeMutablePointer<Place>
     private var mask: Int = 15
-    private var count: Int = 0
+    private(set) var count: Int = 0
     /// By row number.
     private var hashes: StateArray<UInt32> = StateArray()
 
@@ -132,7 +132,9 @@ final class ContentIndex {
     }
 
     /// Prefetches what ``remove(_:hash:)`` of this row will read.
-    func prepareRemoval(of row: Int32) { cache_prefetch(places + Int(hashes[Int(row)]) & mask) }
+    func prepareRemoval(of row: Int32) {
+        if Int(row) < hashes.count { cache_prefetch(places + Int(hashes[Int(row)]) & mask) }
+    }
 
     /// A caller that has the hash spares a wait for memory.
     func remove(_ row: Int32, hash: UInt32? = nil) {
