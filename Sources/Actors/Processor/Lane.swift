@@ -425,7 +425,10 @@ final class Lane {
     /// Does one slice of the running step: at most one batch of one feed.
     func advance() -> Progress {
         release()
-        guard let current = running else { return .idle }
+        guard let current = running else {
+            if shardClock.isBehind { shardClock.catchUp() }
+            return shardClock.isBehind ? .busy : .idle
+        }
         var isBusy = false
         if running?.hasFinishedSources == false {
             if let last: Epoch = current.plan.tappedUpTo,

@@ -8,6 +8,8 @@ final class ShardClock: @unchecked Sendable {
     private(set) var epoch: Epoch = ViewShard.replayEpoch
     /// Versions below this will never be read again.
     private(set) var forgetBefore: Epoch = .min
+    /// Set by a shard that has too many old rows to free them in one go.
+    var isBehind: Bool = false
     /// The shards that keep changes.
     private var changed: [ObjectIdentifier: Weak] = [:]
 
@@ -17,7 +19,11 @@ final class ShardClock: @unchecked Sendable {
 
     func begin(epoch: Epoch, forgetBefore: Epoch) {
         self.epoch = epoch
-        guard exchange(&self.forgetBefore, with: forgetBefore) != forgetBefore else { return }
+        if exchange(&self.forgetBefore, with: forgetBefore) != forgetBefore || isBehind { catchUp() }
+    }
+
+    func catchUp() {
+        isBehind = false
         let done: [ObjectIdentifier] = changed.compactMap { id, entry in
             entry.shard?.onOwnThread(with: ()) { shard, _ in shard.catchUp() } == true ? nil : id
         }

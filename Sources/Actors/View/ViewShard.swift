@@ -80,7 +80,7 @@ package actor ViewShard {
         forgotten = max(forgotten, forget)
         elders.removeAll { $0.rows == nil }
         table.forget(before: elders.reduce(forget.rawValue) { min($0, $1.rows?.forgotten ?? .max) })
-        upserted?.forget(before: forget.rawValue)
+        if upserted?.forget(before: forget.rawValue, rowsMax: Delta.rowsMax) == true { clock.isBehind = true }
         if !formers.isEmpty { forEachFormer { _ = $0.catchUp() } }
         return hasHistory
     }

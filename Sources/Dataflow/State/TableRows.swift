@@ -109,11 +109,20 @@ package final class TableRows: ShardRows {
         return hold
     }
 
-    /// No epoch before this one will be read again.
-    package func forget(before epoch: Int64) {
+    /// No epoch before this one will be read again. It stops between two epochs once it has freed `rowsMax` rows, and
+    /// returns whether it has left any.
+    @discardableResult
+    package func forget(before epoch: Int64, rowsMax: Int = .max) -> Bool {
         cold?.forget(before: epoch)
-        guard held == nil else { return }
-        let count: Int = history.prefix { $0.epoch <= epoch }.count
+        guard held == nil else { return false }
+        var count = 0
+        var freed = 0
+        while count < history.count, history[count].epoch <= epoch,
+            freed < rowsMax || history[count].epoch == history[count - 1].epoch
+        {
+            freed += history[count].removed.count
+            count += 1
+        }
         let store: RowStore = upsert.rows
         for change in history[..<count] {
             for row in change.removed { lives[Int(row)] = Life() }
@@ -122,6 +131,7 @@ package final class TableRows: ShardRows {
         }
         if count > 0, history[0].added.capacity + history[0].removed.capacity <= 512 { upsert.spentChange = history[0] }
         history.removeFirst(count)
+        return history.first.map { $0.epoch <= epoch } == true
     }
 
     /// The worker has stopped for good, and the next one may take over its operators. If the rows `stay` readable here,
