@@ -100,6 +100,7 @@ extension Lane {
     /// Returns the operators that were made anew.
     private func send(_ order: MoveOrder, in epoch: Epoch) -> [OperatorID] {
         let all = movingTables(in: epoch)
+        for table in all.flatMap(\.tables) { table.prepareMove(isLeaving: order.leaving.contains(index)) }
         let sender = StateSender { [self] rows, table, list, target in
             post(.rows(edge: OperatorID(LaneMove.code(of: table) + list), rows), to: target)
             flush(isWhole: false)

@@ -22,6 +22,8 @@ package struct MoveOrder: Hashable, Sendable, Codable {
     package var action: Action
     /// About how many rows a worker handles, if the action leaves that open.
     package var rows: Int
+    /// The workers that will have nothing left at the end of the move.
+    package var leaving: Set<Int> = []
 
     package init(_ action: Action, rows: Int = 0) {
         self.action = action

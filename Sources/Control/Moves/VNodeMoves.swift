@@ -65,6 +65,12 @@ struct VNodeMoves: Sendable {
         fold.cluster.generation == assignment?.generation ? fold.move : nil
     }
 
+    private func leavers(_ fold: ControlState) -> Set<Int> {
+        guard let workers: [WorkerID] = assignment?.workers, let staying = move(fold).map({ Set($0.target.workers) })
+        else { return [] }
+        return Set(workers.indices.filter { !staying.contains(workers[$0]) })
+    }
+
     /// nil if nothing is left to do.
     private func action(_ lane: MainLane, _ fold: ControlState) -> MoveOrder.Action? {
         guard let assignment else { return nil }
@@ -87,8 +93,7 @@ struct VNodeMoves: Sendable {
         }
         let due: [Int] = wanted.indices.filter { wanted[$0] != assignment.owners[$0] }
         guard !due.isEmpty else {
-            let staying = Set(target.workers)
-            let leaving = Set(assignment.workers.indices.filter { !staying.contains(assignment.workers[$0]) })
+            let leaving: Set<Int> = leavers(fold)
             return leaving.isSubset(of: emptied) ? .pause(leaving: leaving) : .empty(leaving)
         }
         let givers = Set(due.map { assignment.owners[$0] })
@@ -179,7 +184,8 @@ struct VNodeMoves: Sendable {
     mutating func order(records: Int64, _ lane: inout MainLane, _ pass: Pass) -> MoveOrder? {
         guard lane.backfills.isEmpty, pass.now >= restsUntil, let action = action(lane, pass.fold) else { return nil }
         // Workers that leave still read their partitions, so their portions must outgrow that.
-        let order = MoveOrder(action, rows: Self.stepRows + Int(records) + 64 * emptyingSteps)
+        var order = MoveOrder(action, rows: Self.stepRows + Int(records) + 64 * emptyingSteps)
+        order.leaving = leavers(pass.fold)
         running = (order, pass.now)
         lane.movedAt = lane.clock.epoch
         return order

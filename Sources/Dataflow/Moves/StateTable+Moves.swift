@@ -41,6 +41,12 @@ extension StateTable {
         return range.count
     }
 
+    /// A worker that is leaving does not pack its texts. That would hold up an epoch, and all of them go soon.
+    package func prepareMove(isLeaving: Bool) {
+        keys?.isLeaving = isLeaving
+        store?.isLeaving = isLeaving
+    }
+
     /// The move is over.
     package func forgetParts() { keys?.parts = KeyParts() }
 
@@ -52,6 +58,7 @@ extension StateTable {
     /// Takes rows that another worker has sent.
     package func receive(_ rows: Delta, list: Int) throws(StateError) {
         willChangeCold?(rows)
+        keys?.growAhead(of: rows.count)
         try take([(list, rows)]) { $0 }
     }
 

@@ -16,13 +16,15 @@ package final class KeyTable {
 
     /// An entry of the table: the slot + 1 (0 is empty, −1 a removed entry) and the upper half of the key's hash, so
     /// that keys are compared only if they are very likely equal.
-    private struct Place: BitwiseCopyable {
+    struct Place: BitwiseCopyable {
         var slot: Int32
         var tag: UInt32
     }
     private var table: UnsafeMutablePointer<Place>
     private var mask: Int
     private var occupied = 0
+    /// See ``growAhead(of:)``.
+    private var next: NextPlaces?
     /// The least number of entries, and the share: if fewer than one in so many entries is in use, the table shrinks
     /// when it is rebuilt.
     private static let (placesMin, sparseShare) = (128, 8)
@@ -80,6 +82,8 @@ package final class KeyTable {
     /// The vnodes that have gone to other workers since the last snapshot.
     var leftVNodes: [Int] = []
     var parts = KeyParts()
+    /// See ``StateTable/prepareMove(isLeaving:)``.
+    var isLeaving: Bool = false
     /// Snapshots that add to each other have the same number.
     private var chain: UInt16 = 1
     /// No snapshot has anything of the table.
@@ -156,7 +160,7 @@ package final class KeyTable {
 
     private var ownByteCount: Int {
         blockSizes.reduce(0) { $0 + StateMemory.bytes(used: $1.used, of: $1.bytes) }
-            + (wides.isEmpty ? 0 : wides.values.reduce(0) { $0 + $1.capacity + 64 })
+            + (next?.capacity ?? 0) * MemoryLayout<Place>.stride + (wides.isEmpty ? 0 : wides.values.reduce(0) { $0 + $1.capacity + 64 })
     }
 
     /// The part of ``byteCount`` that keys have taken so far. Large blocks take no memory before they are used.
@@ -347,6 +351,7 @@ package final class KeyTable {
         if reusable < 0 { occupied += 1 }
         table[reusable < 0 ? position : reusable] = Place(slot: slot + 1, tag: UInt32(truncatingIfNeeded: hash >> 32))
         count += 1
+        if let next, slot < next.end { next.add(slot, hash: hash) }
         return slot
     }
 
@@ -363,6 +368,9 @@ package final class KeyTable {
         } else {
             table[position].slot = -1
         }
+        if let coming: NextPlaces = next, slot < coming.end {
+            if coming.removed > coming.capacity / 8 { next = nil } else { coming.remove(slot, hash: entry.hash) }
+        }
         entries[Int(slot)].isLive = false
         count -= 1
         guard entry.savedIn == chain else { return free(slot) }
@@ -376,7 +384,7 @@ package final class KeyTable {
         freeSlots.append(slot)
         if stride == nil {
             arenaDead += spans[Int(slot)].length
-            if arenaDead > 4096, arenaDead * 2 > arenaUsed { packArena() }
+            if arenaDead > 4096, arenaDead * 2 > arenaUsed, !isLeaving { packArena() }
         }
     }
 
@@ -638,13 +646,25 @@ package final class KeyTable {
     }
 
     /// So many keys fit before the table is rebuilt.
-    var room: Int { (mask + 1) * 5 / 8 }
+    var room: Int { (mask + 1) * (next == nil ? 5 : 6) / 8 }
 
     /// Makes room for so many keys in one step.
     func reserve(_ keys: Int) {
         var places = mask + 1
         while places * 5 / 8 < keys { places *= 2 }
         if places > mask + 1 { rebuild(places: places) }
+    }
+
+    /// So many keys of a move are about to come. A full table takes some more, and does their share of growing meanwhile.
+    func growAhead(of coming: Int) {
+        guard home == .state, next != nil || occupied + coming >= room else { return }
+        let new: NextPlaces = next ?? NextPlaces(capacity: (count + coming) * 3 > mask ? 2 * (mask + 1) : mask + 1)
+        next = new
+        guard new.advance(by: min(1, Double(coming) / Double(max(room - occupied - coming, 1))), self) else { return }
+        new.replace(&table, count: mask + 1)
+        mask = new.capacity - 1
+        occupied = count + new.removed
+        next = nil
     }
 
     /// Twice as many if the table is full of keys, as many if it is full of removed entries, fewer if few are in use.
@@ -655,6 +675,7 @@ package final class KeyTable {
     }
 
     private func rebuild(places capacity: Int) {
+        next = nil
         if capacity != mask + 1 {
             StateMemory.free(table, count: mask + 1, in: home)
             table = StateMemory.allocate(capacity, isHot: home == .state, in: home)

@@ -16,6 +16,8 @@ package final class RowStore {
     /// What a removal must look at: the columns with a heap, and whether any column ever had a wide number.
     private let heapColumns: [Int]
     private var hasWides = false
+    /// See ``StateTable/prepareMove(isLeaving:)``.
+    var isLeaving: Bool = false
 
     /// One column: the values by row number, a byte per row that says whether it is a value, and a heap for types of no
     /// fixed size.
@@ -353,7 +355,7 @@ package final class RowStore {
             if columns[index].heapUsed >= Self.gapsHeapMin { keepGap(places[Int(number)], index) }
             places[Int(number)] = TextPlace(offset: 0, length: 0)
             if columns[index].heapDead > max(1 << 16, Int(rowEnd)),
-                columns[index].heapDead * 2 > columns[index].heapUsed
+                columns[index].heapDead * 2 > columns[index].heapUsed, !isLeaving
             {
                 packHeap(index)
             }

@@ -35,6 +35,24 @@ import Testing
         }
     }
 
+    /// Its next hash table is built over several steps of a move, and must follow the changes between them.
+    @Test func keysAreFoundWhileAMoveMakesTheTableGrow() throws {
+        let table = ViewTable(types: [.bigint], key: [0])
+        let moving = table.stateTable(name: "view", place: .columns([0]))
+        var rng = EngineRandom(seed: 1)
+        var keys: [Int64] = []
+        func rows(_ keys: [Int64]) -> Delta { Delta(columns: [.bigints(keys)], count: keys.count) }
+        for step in Int64(0)..<1_000 {
+            let new = Array(10 * step..<10 * step + 10)
+            try moving.receive(rows(new), list: 0)
+            keys += new
+            table.adopt(rows((0..<3).map { _ in keys.remove(at: rng.below(keys.count)) }).negated())
+            #expect(table.distinctCount == keys.count)
+        }
+        rows(keys).negated().forEachBatch(table.adopt)
+        #expect(table.distinctCount == 0)
+    }
+
     @Test func smallChangesAreReadRightAfterOthersWereForgottenUnread() {
         let types: [DataType] = [.bigint, .text, .double]
         let table = ViewTable(types: types, key: [1, 0])
