@@ -103,6 +103,41 @@ def test_readers_notice_no_move_and_wait_for_a_recovery(cluster, options):
     assert b.command("admin", "moves").strip() == "nothing is moving"
 
 
+def test_a_large_vnode_takes_several_epochs(cluster):
+    a, b = cluster.start(2, "--snapshot-interval", "3600")
+    a.sql("""CREATE TABLE pages (id int PRIMARY KEY, n int, body text);
+             CREATE MATERIALIZED VIEW copies AS SELECT id, n, repeat(body, 5000) AS body FROM pages;
+             CREATE MATERIALIZED VIEW total AS SELECT sum(n), max(n) FROM pages""")
+    ids, rounds = range(10_000), iter(range(1, 1_000_000))
+    a.sql("SELECT 1", after=a.append("pages", [{"id": id, "n": 0, "body": f"{id:016}"} for id in ids])["token"])
+
+    def update():
+        n = next(rounds)
+        token = a.append("pages", [{"id": -id, "n": n} for id in ids[1:2001]])["token"]
+        assert a.sql("TABLE total", after=token) == [{"sum": 2000 * n, "max": n}]
+        for id in random.Random(n).sample(ids[1:2001], 20):
+            assert a.sql(f"SELECT n FROM copies WHERE id = {-id}") == [{"n": n}]
+
+    first, vnodes = order(a, "snapshots/create")["epoch"], shares(a)["b"]
+    order(a, "nodes/b/drain")
+    until("the drain", lambda: moves.shared([a]))
+    # Each vnode has about 3 MB.
+    assert order(a, "snapshots/create")["epoch"] - first > 2 * vnodes
+    with repeating(update):
+        order(a, "nodes/b/undrain")
+        until("the move back", lambda: moves.shared([a, b]) and not a.cluster().get("moves"))
+    assert b.sql("SELECT count(*) FROM copies WHERE id >= 0") == [{"count": len(ids)}]
+
+
+def test_the_first_update_behind_a_join_reads_only_its_key(cluster):
+    [a] = cluster.start(1, "--snapshot-interval", "3600")
+    fill(a)
+    order(a, "snapshots/create")
+    before = moves.metric(a, "work_rows_total")
+    a.sql("TABLE paid", after=a.append("payments", [{"account": 7, "amount": 1}])["token"])
+    assert moves.metric(a, "work_rows_total") - before < ACCOUNTS / 2
+
+
 def test_snapshots_write_only_what_has_moved(cluster, folder):
     a, *_ = cluster.start(3, "--snapshot-interval", "3600", "--snapshots-kept", "20")
     fill(a)
