@@ -17,7 +17,7 @@ package enum RareState: Int, Sendable, CaseIterable {
     case stateHandedOver, snapshotAddedAcrossHandover
     case killedInTakeover, killedInPreparation, killedInSplit, killedInTransfer, killedInEmptying, killedInPause
     case sinkDeparted, rowsRemembered, differenceWritten, rowLeftToNextBatch, batchMadeAgain, sinkFenced
-    case sinkResumedAtCheckpoint
+    case killedAfterCheckpoint, sinkResumedAtCheckpoint
     case sinkHandedOver, releaseSwitched, releaseRolledBack, secondReleaseRefused, killedInRelease
 }
 

@@ -78,6 +78,8 @@ extension World {
         if case .run(let plan) = command {
             // A replay takes longer.
             time += machines[index].random.below(plan.epoch <= 0 ? 400_000 : 20_000)
+            // Every other backfill lasts long enough for checkpoints.
+            if sinks.isOn, !isLiveness, plan.lane.rawValue % 2 == 1, plan.snapshot == nil { time += 2_200_000 }
             sendFrames(index, call.generation)
         }
         queue.push(.processed(index, boot: machines[index].boot, call), at: now + time)

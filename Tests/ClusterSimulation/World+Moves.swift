@@ -29,11 +29,15 @@ extension World {
             case .empty: .killedInEmptying
             case .pause: .killedInPause
             }
-        guard !plan.isCalm, plan.workers == nil, now < plan.safety - 5_000_000, changeRandom.chance(40),
+        mayCrash(state, drive, chance: 40, after: 0)
+    }
+
+    private mutating func mayCrash(_ state: RareState, _ drive: Drive, chance: Int, after delay: Int64) {
+        guard !plan.isCalm, plan.workers == nil, now < plan.safety - 5_000_000, changeRandom.chance(chance),
             let victim = machine(named: drive.nodes[changeRandom.below(drive.nodes.count)].name),
             let driver = machine(named: drive.own.name)
         else { return }
-        step(driver, .crashInMove(victim, state), in: changeRandom.below(30_000 as Int64))
+        step(driver, .crashInMove(victim, state), in: delay + changeRandom.below(30_000 as Int64))
     }
 
     mutating func crashInMove(_ victim: Int, _ state: RareState) {
@@ -142,6 +146,7 @@ extension World {
         contents[made.manifest.allFiles[0]] = content
         disk[made.manifest.stateFiles[0][0]] = progress[drive.generation]?[drive.own]?.state(of: lane)
         sinks.saved[made.manifest.stateFiles[0][0]] = drive.shards.saved
+        mayCrash(.killedAfterCheckpoint, drive, chance: 300, after: 2_000_000)
         step(index, .event(.checkpointed(lane, made)), in: 1_000 + logRandom.below(300_000 as Int64))
     }
 }

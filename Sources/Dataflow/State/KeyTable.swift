@@ -160,7 +160,8 @@ package final class KeyTable {
 
     private var ownByteCount: Int {
         blockSizes.reduce(0) { $0 + StateMemory.bytes(used: $1.used, of: $1.bytes) }
-            + (next?.capacity ?? 0) * MemoryLayout<Place>.stride + (wides.isEmpty ? 0 : wides.values.reduce(0) { $0 + $1.capacity + 64 })
+            + (next?.capacity ?? 0) * MemoryLayout<Place>.stride
+            + (wides.isEmpty ? 0 : wides.values.reduce(0) { $0 + $1.capacity + 64 })
     }
 
     /// The part of ``byteCount`` that keys have taken so far. Large blocks take no memory before they are used.

@@ -15,7 +15,7 @@ import Testing
         let item = try #require(StateCases.all.last { $0.description.contains(kind) })
         let cluster = Cluster(workers: 2, seed: 1, moves: true)
         try cluster.install(item.nodes, orderedBy: item.orderedBy)
-        for _ in 1...8 { cluster.run([:]) }
+        for _ in 1...24 { cluster.run([:]) }
         #expect(cluster.moves?.inherited != 0)
     }
 

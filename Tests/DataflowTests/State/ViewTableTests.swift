@@ -49,7 +49,7 @@ import Testing
             table.adopt(rows((0..<3).map { _ in keys.remove(at: rng.below(keys.count)) }).negated())
             #expect(table.distinctCount == keys.count)
         }
-        rows(keys).negated().forEachBatch(table.adopt)
+        for key in keys { table.adopt(rows([key]).negated()) }
         #expect(table.distinctCount == 0)
     }
 

@@ -106,10 +106,10 @@ def test_readers_notice_no_move_and_wait_for_a_recovery(cluster, options):
 def test_a_large_vnode_takes_several_epochs(cluster):
     a, b = cluster.start(2, "--snapshot-interval", "3600")
     a.sql("""CREATE TABLE pages (id int PRIMARY KEY, n int, body text);
-             CREATE MATERIALIZED VIEW copies AS SELECT id, n, repeat(body, 5000) AS body FROM pages;
              CREATE MATERIALIZED VIEW total AS SELECT sum(n), max(n) FROM pages""")
     ids, rounds = range(10_000), iter(range(1, 1_000_000))
     a.sql("SELECT 1", after=a.append("pages", [{"id": id, "n": 0, "body": f"{id:016}"} for id in ids])["token"])
+    a.sql("CREATE MATERIALIZED VIEW copies AS SELECT id, n, repeat(body, 5000) AS body FROM pages", timeout=600)
 
     def update():
         n = next(rounds)
