@@ -83,7 +83,8 @@ def test_a_sink_with_a_new_input_writes_only_the_difference(cluster, folder):
         survives(cluster, lambda: cluster.start(1, *OPTIONS))
         survives(cluster, cluster.members[1].kill)
         # The next lane computes the new input.
-        until("a checkpoint of the resumed lane", lambda known=checkpoints(cluster): checkpoints(cluster) - known)
+        known = checkpoints(cluster)
+        until("a checkpoint of the resumed lane", lambda: checkpoints(cluster) - known)
         lanes = {name.rsplit("-", 2)[0] for name in checkpoints(cluster)}
         until("the next lane", lambda: {name.rsplit("-", 2)[0] for name in checkpoints(cluster)} - lanes)
         survives(cluster, lambda: cluster.start(1, *OPTIONS))

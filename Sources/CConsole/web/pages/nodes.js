@@ -45,7 +45,7 @@ function vnodes(rows) {
   if (!rows.length) return empty('node', 'This node is in no cluster', 'Its workers own all 256 vnodes.');
   const names = [...new Set(rows.map(row => row.node))].sort();
   for (const name of colours.keys()) if (!names.includes(name)) colours.delete(name);
-  for (const name of names.filter(name => !colours.has(name))) {
+  for (const name of names.filter(other => !colours.has(other))) {
     const taken = new Set(colours.values());
     colours.set(name, names.findIndex((_, number) => !taken.has(number)));
   }
