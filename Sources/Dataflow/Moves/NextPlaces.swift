@@ -25,7 +25,7 @@ final class NextPlaces {
     /// Does this share of the work that is left. Returns whether it has all keys.
     func advance(by share: Double, _ keys: KeyTable) -> Bool {
         let left: Int = (capacity - cleared) / Self.clearsPerKey + Int(keys.slotEnd - end)
-        var work: Int = Int(Double(left) * share) + 1
+        var work = Int(Double(left) * share) + 1
         let clears: Int = min(work * Self.clearsPerKey, capacity - cleared)
         (places + cleared).initialize(repeating: KeyTable.Place(slot: 0, tag: 0), count: clears)
         cleared += clears
@@ -47,7 +47,7 @@ final class NextPlaces {
     }
 
     private func position(of content: Int32, _ hash: UInt64) -> Int {
-        var position: Int = Int(truncatingIfNeeded: hash) & (capacity - 1)
+        var position = Int(truncatingIfNeeded: hash) & (capacity - 1)
         while places[position].slot != content { position = (position + 1) & (capacity - 1) }
         return position
     }

@@ -29,7 +29,7 @@ package final class KeyTable {
     /// when it is rebuilt.
     private static let (placesMin, sparseShare) = (128, 8)
 
-    private struct Entry: BitwiseCopyable {
+    struct Entry: BitwiseCopyable {
         var hash: UInt64
         /// The number of ``changeMark`` at the last change; 0 if the snapshots of ``savedIn`` have the key as it is.
         var changed: UInt32
@@ -39,7 +39,7 @@ package final class KeyTable {
         /// The ``chain`` of snapshots that have the key, if only as it was.
         var savedIn: UInt16 = 0
     }
-    private var entries: UnsafeMutablePointer<Entry>
+    private(set) var entries: UnsafeMutablePointer<Entry>
     private var entryCapacity: Int
     private var freeSlots: [Int32] = []
 
@@ -68,10 +68,10 @@ package final class KeyTable {
     private var snapshotMark: UInt32 = 0
     /// For each page of ``entries``, the mark of its last change. So a snapshot does not read the other pages, which may
     /// be on disk.
-    private var pageMarks = StateArray<UInt32>()
+    private(set) var pageMarks = StateArray<UInt32>()
     /// The last mark that the newest snapshot covers, and the first one that those before it do not.
     private var (savedMark, firstUnsavedMark): (UInt32, UInt32) = (0, 0)
-    private static var pageShift: Int { 8 }
+    static var pageShift: Int { 8 }
     /// Slots of removed keys that a snapshot has. Their bytes stay until the next one has said that they are gone.
     private var gone: [Int32] = []
     private var goneBytes = 0
@@ -91,14 +91,12 @@ package final class KeyTable {
     /// Called with keys that the snapshot being written does not have yet and that are about to change.
     private var writeNow: ((UnsafeBufferPointer<Int32>) -> Void)?
     /// The ways back to earlier barriers, the oldest first, and all their bits.
-    private var undos: [KeyUndo] = []
-    private var undoBits: UInt8 = 0
+    var undos: [KeyUndo] = []
+    var undoBits: UInt8 = 0
     /// Keys that the present batch has added. The undos learn of them at its end.
-    private var newSlots: [Int32] = []
+    var newSlots: [Int32] = []
     /// The first mark after the newest undo's barrier.
-    private var undoMark: UInt32 = 0
-    /// So many keys are looked at to guess how many have changed.
-    private static let samples = 64
+    var undoMark: UInt32 = 0
 
     let home: StateHome
 
@@ -554,54 +552,6 @@ package final class KeyTable {
 
     /// The number at the last change of a slot.
     func mark(of slot: Int32) -> UInt32 { entries[Int(slot)].changed }
-
-    // MARK: undoing
-
-    /// From now on, `undo` learns how each key was before its first change.
-    func begin(_ undo: KeyUndo) {
-        undoMark = advanceMark()
-        undo.bit = ~undoBits & (undoBits + 1)
-        undoBits |= undo.bit
-        undos.append(undo)
-    }
-
-    /// Whether more than a third of the keys seem to have changed since the newest undo began.
-    var changesMuch: Bool {
-        let slots = Swift.stride(from: 0, to: Int(slotEnd), by: Int(slotEnd) / Self.samples + 1)
-        let changed = slots.count { pageMarks[$0 >> Self.pageShift] >= undoMark && entries[$0].changed >= undoMark }
-        return changed > Self.samples / 3
-    }
-
-    /// It learns of no more changes.
-    func end(_ undo: KeyUndo) {
-        guard let index = undos.firstIndex(where: { $0 === undo }) else { return }
-        undos.remove(at: index)
-        undoBits &= ~undo.bit
-        for slot in undo.slots { entries[Int(slot)].undoBits &= undoBits }
-    }
-
-    private func remember(_ slots: UnsafeBufferPointer<Int32>) {
-        if newSlots.isEmpty, slots.allSatisfy({ $0 < 0 || entries[Int($0)].undoBits == undoBits }) { return }
-        let undos = undos
-        for undo in undos { undo.slots += newSlots }
-        newSlots.removeAll(keepingCapacity: true)
-        // A key that is as it was at an older barrier was so at the later ones, too.
-        for (index, undo) in undos.enumerated() {
-            let (entries, bit, all) = (entries, undo.bit, undoBits)
-            let first = Self.select(slots) { slot in
-                guard slot >= 0, entries[Int(slot)].undoBits & bit == 0 else { return false }
-                entries[Int(slot)].undoBits = all
-                return true
-            }
-            guard !first.isEmpty else { continue }
-            let rows = undo.rows(of: first, keys: count)
-            for later in undos[index...] { later.add(first, rows) }
-        }
-        for undo in undos where undo.isTooLarge(keys: count) {
-            end(undo)
-            undo.giveUp()
-        }
-    }
 
     // MARK: memory
 
