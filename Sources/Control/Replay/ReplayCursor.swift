@@ -13,8 +13,8 @@ package struct ReplayCursor: Sendable {
     private(set) var began: Instant = Instant(microseconds: 0)
     private var stepRecords: Int64 = 0
 
-    /// Fewer records of a partition are not worth a step.
-    private static let stepRecordsMin: Double = 16_384
+    /// Fewer records of a partition are not worth a step. With more, dear rows would hold up checkpoints and moves.
+    private static let stepRecordsMin: Double = 2_048
 
     init(from start: [TopicPartition: Int64]) {
         self.start = start
