@@ -81,7 +81,7 @@ class History:
             CREATE SOURCE events (parcel int, step int, part int) WITH ({bus("events")}, key_column = 'parcel', partition_column = 'part', {tasks});
             CREATE MATERIALIZED VIEW real_events AS SELECT * FROM events WHERE step > 0;
             CREATE SINK events_out FROM real_events WITH ({bus("events-out")}, key_columns = 'parcel', {tasks});
-            CREATE SOURCE accounts (id bigint PRIMARY KEY, version int) WITH ({bus("accounts")}, key_format = 'java');
+            CREATE SOURCE accounts (id bigint PRIMARY KEY, version int) WITH ({bus("accounts")}, key_format = 'java', {tasks});
             CREATE SINK accounts_out FROM accounts WITH ({bus("accounts-out")}, key_format = 'java', {tasks});
             CREATE SOURCE clicks (page int) WITH ({bus("clicks")}, storage = 'virtual');
             CREATE MATERIALIZED VIEW pages AS SELECT page::bigint, count(*) AS version FROM clicks GROUP BY 1;

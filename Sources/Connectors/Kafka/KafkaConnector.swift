@@ -35,7 +35,7 @@ struct KafkaConnector: ConnectorKind {
             .tasks(),
         ] + KafkaPart.allCases.map(\.option) + KafkaAccess.properties,
         storages: [.stored, .virtual], columnOptions: KafkaPart.allCases.map(\.name), rules: ReadingRules.messages,
-        complete: complete, check: check)
+        complete: complete, check: check, notice: notice)
 
     let description = ConnectorDescription(
         name: "kafka", source: Self.tables,
@@ -93,6 +93,15 @@ struct KafkaConnector: ConnectorKind {
                 option: "storage")
         }
     }
+
+    @Sendable private static func notice(_ table: TableSchema) -> String? {
+        guard !table.primaryKey.isEmpty, table.options["tasks"] ?? "1" != "1" else { return nil }
+        return
+            "\"\(table.name)\" has a primary key, so one task reads all partitions, to keep each key's records in order"
+    }
+
+    /// Any key may move to another partition, and only one reader of both can order its records.
+    func spreadsTasks(of table: TableSchema) -> Bool { table.primaryKey.isEmpty }
 
     func source(_ table: TableSchema, _ context: SourceContext) throws(OptionError) -> any ConnectorSource {
         try KafkaSource(table, context.format, reach)

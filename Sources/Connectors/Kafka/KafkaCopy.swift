@@ -213,7 +213,7 @@ final class KafkaCopy {
         }
         let count: Int = state.partitions.count
         guard count > firstEnds.count else { return gaps }
-        try await noteChanges(of: state, isWhole: losses.isEmpty)
+        noteChanges(of: state, isWhole: losses.isEmpty)
         // What was added while the table was read is read from its beginning.
         let start: KafkaStart = position.places.isEmpty ? KafkaStart(of: schema) : .position(.earliest)
         let starts: [Int64] = try await start.find(in: topic, partitions: count, asker)
@@ -237,19 +237,15 @@ final class KafkaCopy {
         return gaps
     }
 
-    private func noteChanges(of state: KafkaTopicState, isWhole: Bool) async throws(LogError) {
+    private func noteChanges(of state: KafkaTopicState, isWhole: Bool) {
         let count: Int = state.partitions.count
         if isWhole, state.isOther(than: position.id) {
             writer.note("it goes on in a mirror of its topic, which has the same records at the same offsets")
         }
-        if placement == nil || writer.share.count > 1, (1..<count).contains(position.places.count) {
+        if placement == nil, (1..<count).contains(position.places.count) {
             writer.note(
                 "the topic has grown to \(count) partitions. The records of a key that has moved are in order only within each partition"
             )
         }
-        guard placement != nil, writer.share.count > 1, writer.share.index == 0,
-            let found: String = try await asker.partitionsWithOneKey(of: topic, partitions: count)
-        else { return }
-        writer.note(found + ". One task would order them by time: set tasks = 1, and RESET the source")
     }
 }

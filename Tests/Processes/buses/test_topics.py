@@ -163,12 +163,13 @@ def test_keys_in_avro_are_written_and_read(bare, topics):
     shows(bare, "SELECT a || b || n FROM back", ["2y6"])
 
 
-def test_the_later_record_of_a_key_wins_across_partitions(bare, topics):
+@pytest.mark.parametrize("tasks", [1, 2])
+def test_the_later_record_of_a_key_wins_across_partitions(bare, topics, tasks):
     topics.create("in", 2)
-    topics.send("in", [(str(key % 10), {"id": key % 10, "plan": "old" * 30}) for key in range(5000)], partition=1, timestamp=ago(HOUR))
+    topics.send("in", [(str(key % 10), {"id": key % 10, "plan": "old" * 30}) for key in range(30_000)], partition=1, timestamp=ago(HOUR))
     topics.send("in", [(str(key), {"id": key, "plan": "new"} if key < 5 else None) for key in range(10)], partition=0)
-    bare.start().sql(f"CREATE SOURCE accounts (id int PRIMARY KEY, plan text) WITH ({topics.options('in')})")
-    shows(bare, "SELECT applied FROM dataprism.sources", [5010])
+    bare.start().sql(f"CREATE SOURCE accounts (id int PRIMARY KEY, plan text) WITH ({topics.options('in')}, tasks = {tasks})")
+    shows(bare, "SELECT applied FROM dataprism.sources", [30_010])
     assert bare.sql("SELECT plan FROM accounts") == [{"plan": "new"}] * 5
     bare.sql("DROP SOURCE accounts")
     with pytest.raises(Refused, match="lies in the partitions 0 and 1"):
