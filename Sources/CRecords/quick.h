@@ -276,8 +276,8 @@ private:
         }
         Number number;
         if (!(at = scan_number(at, scanner.last, number))) return nullptr;
-        // A zero in an array has no sign.
-        auto add_real = [&](auto value) { return read_real(number, value) ? (out.add(value == 0 ? decltype(value)(0) : value), at) : nullptr; };
+        // The table's reading rules say whether a zero keeps its sign.
+        auto add_real = [&](auto value) { return read_real(number, value) && (value != 0 || !__builtin_signbit(value)) ? (out.add(value), at) : nullptr; };
         if (kind == DP_DOUBLE_ARRAY) return add_real(double());
         if (kind == DP_REAL_ARRAY) return add_real(float());
         if (!number.is_short_integer()) return nullptr;

@@ -18,6 +18,9 @@ extension [CatalogOperation] {
             ["key_format", "key_columns", "value_columns", "group_id"].contains { options[$0] != nil }
         }
         for case .setOptions(_, let options, _) in self where isNew(options) { return true }
+        for table in deployments.compactMap(\.relation.schema) where table.rules >= ReadingRules.signedZeros {
+            if table.columns.contains(where: { $0.type.element == .real || $0.type.element == .double }) { return true }
+        }
         for case .sink(let sink) in deployments.flatMap(\.graph.nodes).map(\.kind) {
             let hasEnvelope: Bool = sink.connector == "kafka" && sink.options.keys.contains { $0.hasSuffix("_column") }
             if sink.isOrdered == true || hasEnvelope || isNew(sink.options) { return true }

@@ -12,6 +12,8 @@ package enum ReadingRules {
     package static let origins = 4
     /// Also reads the values of folders, files with a hole, rows of NULLs in CSV, and the branches of Avro and Protobuf.
     package static let exact: Int = 5
+    /// Also keeps the sign of a zero in a JSON array of floats.
+    package static let signedZeros: Int = 6
     /// What a new table gets. While nodes of an older build run, it gets the first rules that its source needs.
-    package static let newest = exact
+    package static let newest = signedZeros
 }

@@ -105,7 +105,8 @@ final class JSONValueReader {
                 throw RowFailure(error.code, error.message)
             }
         }
-        let bytes = try JSONBParser.parse(text)
+        let isFloat = element == .real || element == .double
+        let bytes = try JSONBParser.parse(text, keepsNegativeZero: isFloat && lenient?.keepsNegativeZero == true)
         return try bytes.withUnsafeBufferPointer { bytes throws(RowFailure) -> Datum in
             let json = JSONB(bytes)
             guard json.kind == .array else { throw RowFailure(.invalidTextRepresentation, "not an array") }

@@ -5,10 +5,12 @@ internal import CRecords
 struct InputText {
     private let options: ReadingOptions
     private let takesHourForYear: Bool
+    let keepsNegativeZero: Bool
 
     init(_ options: ReadingOptions, rules: Int = ReadingRules.newest) {
         self.options = options
         takesHourForYear = rules < ReadingRules.origins
+        keepsNegativeZero = rules >= ReadingRules.signedZeros
     }
 
     func datum(

@@ -20,6 +20,14 @@ import Dataflow
         (#""[-9223372036854775808:9223372036854775807]={1}""#, nil, nil),
     ]
 
+    @Test(arguments: [DataType.real, .double]) func aZeroKeepsItsSignByTheNewRules(_ type: DataType) throws {
+        var table = TextTable([ColumnSchema(name: "a", type: .array(of: type))], .json)
+        for (rules, value) in [(ReadingRules.newest, "{-0,-0,0,-1}"), (ReadingRules.exact, "{0,0,0,-1}")] {
+            table.schema.rules = rules
+            #expect(try table.read("{\"a\": [-0, -0.0e3, 0, -1]}\n").rows.first == value)
+        }
+    }
+
     @Test func shapesAreReadByTheTablesRules() throws {
         var table = TextTable([ColumnSchema(name: "a", type: .array(of: .integer))], .json)
         for (field, newest, first) in Self.cases {

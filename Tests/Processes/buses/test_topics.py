@@ -133,6 +133,13 @@ def test_a_source_and_a_sink_go_on_with_other_brokers(bare, topics, folder):
     mirror.brokers.stop()
 
 
+def test_an_array_of_floats_keeps_negative_zeros(bare, topics):
+    topics.create("out")
+    bare.start().sql("CREATE TABLE t (a float8[], b real[]); INSERT INTO t VALUES ('{-0,0,-1}', '{{-0},{0}}')")
+    bare.sql(f"CREATE SINK onward FROM t WITH ({topics.options('out')}); CREATE SOURCE back (a float8[], b real[]) WITH ({topics.options('out')})")
+    shows(bare, "SELECT a::text || b::text FROM back", ["{-0,0,-1}{{-0},{0}}"])
+
+
 def test_usual_keys_name_rows_and_deletions(bare, topics):
     bare.start()
     for name, kind, key, options in (("long", "bigint", lambda n: struct.pack(">q", n), ""), ("record", "int", lambda n: {"id": n}, ""),

@@ -4,6 +4,7 @@ package struct JSONBParser {
     private var position = 0
     private var writer: JSONBWriter
     private var scratch: [UInt8] = []
+    private var keepsNegativeZero: Bool = false
 
     /// How deeply containers may be nested. PostgreSQL's limit depends on its stack and is some thousands.
     package static let depthMax = 512
@@ -15,7 +16,14 @@ package struct JSONBParser {
 
     /// The value in its binary form. The text must be UTF-8.
     package static func parse(_ text: UnsafeBufferPointer<UInt8>) throws(RowFailure) -> [UInt8] {
+        try parse(text, keepsNegativeZero: false)
+    }
+
+    /// - Parameter keepsNegativeZero: for numbers that become floats. A value of type jsonb has no such zero.
+    package static func parse(_ text: UnsafeBufferPointer<UInt8>, keepsNegativeZero: Bool) throws(RowFailure) -> [UInt8]
+    {
         var parser = JSONBParser(text)
+        parser.keepsNegativeZero = keepsNegativeZero
         parser.skipBlanks()
         try parser.value(0)
         parser.skipBlanks()
@@ -129,6 +137,9 @@ package struct JSONBParser {
         }
         scratch.removeAll(keepingCapacity: true)
         try JSONBNumber.append(UnsafeBufferPointer(rebasing: text[start..<position]), to: &scratch)
+        if keepsNegativeZero, text[start] == UInt8(ascii: "-"), scratch[0] != text[start] {
+            scratch.insert(text[start], at: 0)
+        }
         writer.number(scratch)
     }
 
