@@ -184,6 +184,7 @@ extension NodeFlags {
             configuration: config)
         flags.plugins = plugins.plugins
         flags.hosts = plugins.given
+        flags.serves = serve != nil
         serve?.add(to: &flags)
         if let cluster { flags.cluster = try cluster.given() }
         var settings: NodeSettings = try await NodeSettings.load(flags)

@@ -75,6 +75,8 @@ struct NodeSettings: Sendable {
     struct Flags {
         var data: String?
         var log: String?
+        /// Whether the command starts a node that serves.
+        var serves: Bool = false
         var http: String?
         var postgres: String?
         var workers: Int?
@@ -178,8 +180,11 @@ struct NodeSettings: Sendable {
         guard (1...86_400).contains(interval) else {
             throw ConfigurationFailure("snapshot-interval: \(interval); it must be 1 to 86400 seconds")
         }
+        let location: LogLocation = try log.map(places.log) ?? .embedded(directory: data + "/log")
+        // Other commands may get the file of a cluster, for a test restore or to fence its log.
+        if log == nil || flags.serves { try places.checkKafkaSettings(for: location) }
         var settings = NodeSettings(
-            data: data, log: try log.map(places.log) ?? places.defaultLog(in: data),
+            data: data, log: location,
             host: host, port: port, workers: workers,
             memory: try memory.map { try MemoryLimit.bytes($0) } ?? MemoryLimit.standard,
             isInsecure: insecure, allowedOrigins: Set(origins), files: files,
@@ -333,13 +338,13 @@ struct NodeSettings: Sendable {
 }
 
 extension SettingPlaces {
-    /// Whoever gives a log-in for Kafka and names no log has probably forgotten its address.
-    fileprivate func defaultLog(in data: String) throws -> LogLocation {
-        guard let path, let key: String = try ConfigurationFile.kafka(path).keys.min() else {
-            return .embedded(directory: data + "/log")
-        }
+    /// Whoever gives a log-in for Kafka without a log there has forgotten its address, or means a connector.
+    fileprivate func checkKafkaSettings(for log: LogLocation) throws {
+        guard let directory: String = log.directory, let path,
+            let key: String = try ConfigurationFile.kafka(path).keys.min()
+        else { return }
         throw ConfigurationFailure(
-            "\(path): kafka.\(key) has no effect, because no log is named; set log to \(LogLocation.forms), or remove it"
+            "\(path): kafka.\(key) has no effect, because the log is embedded:\(directory); remove it, or set log to an address in Kafka. Sources and sinks have options of their own"
         )
     }
 

@@ -344,7 +344,8 @@ def test_options_without_effect_are_refused(bare, topics):
         bare.command("log", "topics", "--log", f"kafka://{topics.brokers.address}/x?acks=1")
 
 
-def test_a_log_in_without_a_log_is_refused(bare, folder):
-    (folder / "node.json").write_text('{"kafka.sasl.username": "app"}')
+@pytest.mark.parametrize("names_log", [False, True])
+def test_a_log_in_without_a_log_in_kafka_is_refused(bare, folder, names_log):
+    (folder / "node.json").write_text(json.dumps({"kafka.sasl.username": "app"} | ({"log": f"embedded:{folder}/log"} if names_log else {})))
     with pytest.raises(Refused, match="kafka.sasl.username has no effect"):
-        bare.command("node", "--config", str(folder / "node.json"), "--data", str(folder / "unused"), "--http", "127.0.0.1:0", "--postgres", "off")
+        bare.command("node", "--config", str(folder / "node.json"), "--data", str(folder / "unused"), "--http", "127.0.0.1:0", "--postgres", "off", "--check")
