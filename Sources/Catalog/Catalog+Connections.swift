@@ -11,6 +11,10 @@ extension CatalogState {
         return table
     }
 
+    package func externalTables(ofConnection name: String) -> [Relation] {
+        users(ofConnection: name).filter { $0.schema?.options["storage"] == "virtual" }
+    }
+
     /// The tables, sinks and recorded functions that name a connection, in order of creation.
     package func users(ofConnection name: String) -> [Relation] {
         var sinks: Set<RelationID> = []

@@ -350,6 +350,7 @@ package struct ControlState: Sendable {
                 case .connection(let name, let new):
                     unfit(owner: new?.owner) ?? next.catalog.obstacle(toSetting: name, new)
                         ?? next.changeSchemas(operation)
+                        ?? (change.wire < WireVersions.topics ? nil : next.reconnect(from: catalog.connections[name]))
                 case .deleteTopics, .topicsDeleted: next.changeTopics(operation)
                 case .commit, .committed: next.changeSchemas(operation)
                 case .dropSchema(let name): next.catalog.obstacle(toDropping: name) ?? next.changeSchemas(operation)
@@ -515,6 +516,26 @@ package struct ControlState: Sendable {
             let place: Int = topics[schema.topic]?.tables.firstIndex(where: { $0.schema.id == id })
         else { return "\"\(catalog.name(of: id))\" is no table" }
         topics[schema.topic]?.tables[place].schema = schema
+        return nil
+    }
+
+    /// External tables have a copy of their connection's options, because workers have no catalog.
+    private mutating func reconnect(from old: Connection?) -> String? {
+        guard let old else { return nil }
+        for table in catalog.externalTables(ofConnection: old.name) {
+            guard var schema: TableSchema = table.schema, let files: [String] = topics[schema.topic]?.files else {
+                continue
+            }
+            schema.options = catalog.connected(schema.options.filter { old.options[$0.key] == nil })
+            do throws(OptionError) {
+                let plan: TopicPlan = try connectors.plan(of: schema, found: files)
+                topics[schema.topic]?.plan = plan
+            } catch {
+                return error.description
+            }
+            catalog.apply(.setOptions(table.id, schema.options, statement: table.statement))
+            if let reason: String = followOptions(of: table.id) { return reason }
+        }
         return nil
     }
 

@@ -222,6 +222,12 @@ internal import Log
         where state.catalog.obstacle(to: release) != nil {
             change.wire = max(change.wire, WireVersions.workflows)
         }
+        for case .connection(let name, let new?) in request.operations
+        where new.options != state.catalog.connections[name]?.options
+            && !state.catalog.externalTables(ofConnection: name).isEmpty
+        {
+            change.wire = max(change.wire, WireVersions.topics)
+        }
         return change
     }
 

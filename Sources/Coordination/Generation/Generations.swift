@@ -192,6 +192,7 @@ internal import Synchronization
                     return .background
                 }
                 group.addTask { await self.untilSourceIsBack() }
+                group.addTask { await self.untilConnectionChanges() }
             }
             if !part.leads { group.addTask { await self.passOnDemand(part) } }
             if seat.pluginPause != nil { group.addTask { await self.untilNoPluginIsLacked() } }
@@ -257,6 +258,13 @@ internal import Synchronization
         context.logger.info("a stopped source can be read again", metadata: ["topic": "\(topic)"])
         mayBeginAgain = true
         return .broken(CoordinationError(.superseded, "the topic \"\(topic)\" can be read again"))
+    }
+
+    /// The readers of an external table keep their connection. New ones first check that the topic is still the same.
+    private func untilConnectionChanges() async -> Outcome {
+        guard await News(.catalog, context).wait(until: { sources.outside.isOutdated }) else { return .background }
+        mayBeginAgain = true
+        return .broken(CoordinationError(.superseded, "the connection of an external table has changed"))
     }
 
     /// The views that have paused the pipeline are gone or suspended. A new generation runs the others.

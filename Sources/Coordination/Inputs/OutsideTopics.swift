@@ -13,6 +13,8 @@ internal import Logging
     private let generation: CurrentGeneration
     /// By frontier name.
     private var watched: [String: Watched] = [:]
+    /// How each topic was opened, also in vain. By frontier name.
+    private var origins: [String: TopicPlan.Origin] = [:]
     /// Whether an epoch was committed since memos were last recorded.
     private var isMemoDue = false
     /// Those that this generation has written.
@@ -40,8 +42,14 @@ internal import Logging
     /// A generation begins, and has nothing open.
     func reset() {
         watched = [:]
+        origins = [:]
         isMemoDue = false
         memoTopics = []
+    }
+
+    /// Whether a topic has other options than when it was opened.
+    var isOutdated: Bool {
+        origins.contains { name, origin in control.state.topic(inFrontiers: name)?.plan.origin ?? origin != origin }
     }
 
     /// nil if the topic is not open.
@@ -60,6 +68,8 @@ internal import Logging
             guard let topic = control.state.topics[source.topic.name], let outside = topic.plan.origin.outside else {
                 continue
             }
+            origins[source.name] = source.topic.origin
+            if isOutdated { context.news.announce(.catalog) }
             do throws(CoordinationError) {
                 try await open(topic, outside.watcher(name: source.name, created: topic.createdTime), group)
             } catch {
@@ -94,6 +104,7 @@ internal import Logging
     /// Closes topics that no table reads any more.
     func close(_ names: Set<String>, _ group: WorkerGroup) async throws(CoordinationError) {
         for name in names.sorted() {
+            origins[name] = nil
             guard let topic = watched.removeValue(forKey: name) else { continue }
             memoTopics.remove(topic.memos.topic)
             await topic.watcher.close()

@@ -169,16 +169,6 @@ extension StatementBinder {
                 .invalidParameterValue, "connection \"\(connection.name)\" needs option \"\(missing.name)\"",
                 at: location, hint: missing.example)
         }
-        if connection.options != catalog.connections[connection.name]?.options,
-            let table: Relation = catalog.state.users(ofConnection: connection.name).first(where: {
-                $0.schema?.options["storage"] == "virtual"
-            })
-        {
-            throw Failure(
-                .dependentObjectsStillExist,
-                "\"\(catalog.name(of: table.id))\" is an external table with connection \"\(connection.name)\", so that cannot change",
-                at: location, hint: "Create another connection, and the table anew with it.")
-        }
         guard connection != catalog.connections[connection.name] else {
             return .nothing(notice: "connection \"\(connection.name)\" is so already, skipping")
         }

@@ -116,13 +116,14 @@ def test_a_time_that_the_brokers_refuse_is_a_refused_row(bare, topics):
     assert [row["id"] for row in values(arrived(topics, "out", 2))] == [1, 3]
 
 
-def test_a_source_and_a_sink_go_on_with_other_brokers(bare, topics, folder):
+@pytest.mark.parametrize("storage", ["stored", "virtual"])
+def test_a_source_and_a_sink_go_on_with_other_brokers(bare, topics, folder, storage):
     mirror, then = Topics(kafka.Broker(str(folder / "mirror")).start(), topics.prefix), ago(HOUR)
     for side in (topics, mirror):
         side.create("in")
         side.create("out")
     bare.start().sql(f"""CREATE CONNECTION bus WITH (connector = 'kafka', brokers = '{topics.brokers.address}');
-        CREATE SOURCE t (id int) WITH (connection = 'bus', topic = '{topics.prefix}in');
+        CREATE SOURCE t (id int) WITH (connection = 'bus', topic = '{topics.prefix}in', storage = '{storage}');
         CREATE SINK onward FROM t WITH (connection = 'bus', topic = '{topics.prefix}out')""")
     for number in range(3):
         topics.send("in", numbers(number, number + 1), timestamp=then)
@@ -131,6 +132,29 @@ def test_a_source_and_a_sink_go_on_with_other_brokers(bare, topics, folder):
     bare.sql(f"ALTER CONNECTION bus SET (brokers = '{mirror.brokers.address}')")
     until("the new record", lambda: [row["id"] for row in values(mirror.read("out"))] in ([3], [2, 3]))
     mirror.brokers.stop()
+
+
+def test_an_external_table_keeps_its_snapshot_through_a_wrong_mirror_and_a_right_one(bare, topics, folder):
+    wrong, right = (Topics(kafka.Broker(str(folder / name)).start(), topics.prefix) for name in ("wrong", "right"))
+    then = ago(HOUR)
+    for side, records in ((topics, numbers(10)), (wrong, numbers(100, 120)), (right, numbers(12))):
+        side.create("in")
+        side.send("in", records, timestamp=then + (side is wrong))
+    bare.start().sql(f"""CREATE CONNECTION bus WITH (connector = 'kafka', brokers = '{topics.brokers.address}');
+        CREATE SOURCE t (id int) WITH (connection = 'bus', topic = '{topics.prefix}in', storage = 'virtual');
+        CREATE MATERIALIZED VIEW total AS SELECT sum(id)::int FROM t""")
+    shows(bare, "TABLE total", [45])
+    bare.command("snapshot", "create", "--url", bare.url)
+    right.expire("in", {0: 5})
+    bare.sql(f"ALTER CONNECTION bus SET (brokers = '{wrong.brokers.address}')")
+    says(bare, "made anew")
+    bare.sql(f"ALTER CONNECTION bus SET (brokers = '{right.brokers.address}')")
+    shows(bare, "TABLE total", [66])
+    bare.kill()
+    right.send("in", numbers(12, 13))
+    shows(bare.start(), "TABLE total", [78])
+    for side in (wrong, right):
+        side.brokers.stop()
 
 
 def test_an_array_of_floats_keeps_negative_zeros(bare, topics):
