@@ -40,6 +40,8 @@ package indirect enum ControlRecord: Hashable, Sendable {
         package var files: [String: [String]]
         /// By new relation, what `operations` leave out. nil for nothing.
         package var inherited: [RelationID: InheritedHistory]?
+        /// By topic, an addition to its ``ControlState/Topic/keyChanges``. nil for none.
+        package var keyChanges: [String: [Int64]]?
         /// Rights that change in the same moment, after the relations. nil for none.
         package var access: [AccessOperation]?
         /// The version of the record. Nodes with a lower version skip it. So it counts only while none of them is a
@@ -50,7 +52,7 @@ package indirect enum ControlRecord: Hashable, Sendable {
         package static let operationsMax: Int = 1 << 16
 
         private enum CodingKeys: String, CodingKey {
-            case after, author, askedOf, operations, start, partitions, files, inherited, access
+            case after, author, askedOf, operations, start, partitions, files, inherited, access, keyChanges
         }
 
         package init(

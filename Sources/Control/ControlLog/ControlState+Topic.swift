@@ -19,6 +19,9 @@ extension ControlState {
         package var tables: [Table]
         /// For each partition, the offset below which records may be deleted. Missing for those that are whole.
         package var trimmed: [Int: Int64] = [:]
+        /// Where the partitions ended whenever another primary key may have begun to place the records, oldest first. A row
+        /// before such a place and its deletion behind it may lie in different partitions, so no step of a replay crosses it.
+        package var keyChanges: [[Int64]] = []
 
         package struct Table: Sendable, Hashable {
             package var schema: TableSchema

@@ -364,6 +364,9 @@ package struct ControlState: Sendable {
                 try next.access.apply(steps, next.catalog, time: appendTime)
             }
         } catch { return .rejected(error.message) }
+        for (topic, ends) in change.keyChanges ?? [:] where topics[topic]?.keyChanges.last != ends {
+            next.topics[topic]?.keyChanges.append(ends)
+        }
         if let made: NameSwitch = NameSwitch(change.operations, version: offset, before: catalog, after: next.catalog) {
             next.switches = switches.suffix(NameSwitch.keptMax - 1) + [made]
         }

@@ -39,6 +39,8 @@ package struct FoldedState: Hashable, Sendable, Codable {
         package var tables: [Table]
         /// See ``ControlState/Topic/trimmed``; nil for none.
         package var trimmed: [Int: Int64]?
+        /// See ``ControlState/Topic/keyChanges``; nil for none.
+        package var keyChanges: [[Int64]]?
 
         package struct Table: Hashable, Sendable, Codable {
             package var schema: TableSchema
@@ -61,6 +63,7 @@ package struct FoldedState: Hashable, Sendable, Codable {
                 Table(schema: $0.schema, node: $0.node, start: $0.start, highest: $0.highest, origins: $0.origins)
             }
             trimmed = topic.trimmed.isEmpty ? nil : topic.trimmed
+            keyChanges = topic.keyChanges.isEmpty ? nil : topic.keyChanges
         }
 
         /// nil if a table's options are not valid.
@@ -77,6 +80,7 @@ package struct FoldedState: Hashable, Sendable, Codable {
                     }
                 )
                 topic.trimmed = trimmed ?? [:]
+                topic.keyChanges = keyChanges ?? []
                 return topic
             } catch {
                 return nil

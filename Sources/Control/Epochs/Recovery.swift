@@ -31,7 +31,8 @@ struct Recovery: Sendable {
     mutating func begin(_ lane: MainLane, needsStep: Bool, _ fold: ControlState) -> Bool {
         guard let last, snapshot?.manifest.epoch != last.epoch || needsStep else { return false }
         let partitions = lane.sources.bounds(last.frontier, fold).keys
-        cursor = ReplayCursor(from: Dictionary(partitions.map { ($0, lane.catchUp.restored[$0]) }) { $1 })
+        cursor = ReplayCursor(
+            from: Dictionary(partitions.map { ($0, lane.catchUp.restored[$0]) }) { $1 }, in: fold.orderedTopics)
         // At least a hundred steps, so that progress is visible, but none too small to be worth a step.
         recordsMax = min(lane.settings.limits.recordsMax, max(cursor.lag(to: last.frontier) / 100, 65_536))
         return true

@@ -90,7 +90,7 @@ package struct Replay: Sendable {
         self.setup = setup
         self.lane = lane
         self.start = start
-        cursor = ReplayCursor(from: position)
+        cursor = ReplayCursor(from: position, in: fold.topics(readBy: nodes))
     }
 
     /// Begins the next step towards an end. Its rows get a number below all epochs.

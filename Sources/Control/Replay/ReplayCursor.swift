@@ -12,11 +12,16 @@ package struct ReplayCursor: Sendable {
     /// When the last step began, and the most records that it took from one partition.
     private(set) var began: Instant = Instant(microseconds: 0)
     private var stepRecords: Int64 = 0
+    /// See ``ControlState/Topic/keyChanges``.
+    private let keyChanges: [[TopicPartition: Int64]]
 
     /// Fewer records of a partition are not worth a step. With more, dear rows would hold up checkpoints and moves.
     private static let stepRecordsMin: Double = 2_048
 
-    init(from start: [TopicPartition: Int64]) {
+    init(from start: [TopicPartition: Int64], in topics: [ControlState.Topic] = []) {
+        keyChanges = topics.flatMap { topic in
+            topic.keyChanges.map { Dictionary(uniqueKeysWithValues: zip(topic.partitions, $0)) }
+        }
         self.start = start
         position = start
         finished = start
@@ -27,6 +32,11 @@ package struct ReplayCursor: Sendable {
     mutating func advance(until end: Frontier, readAhead: Frontier, most: Int64, now: Instant)
         -> [TopicPartition: SourceBound]
     {
+        var end: Frontier = end
+        for change in keyChanges where change.contains(where: { position[$0.key] ?? .max < min($0.value, end[$0.key]) })
+        {
+            for (partition, offset) in change { end[partition] = min(end[partition], offset) }
+        }
         let perSecond: Double = Double(stepRecords) * 1e6 / Double(max(now - began, 1))
         let records = Int64(min(Double(most), max(perSecond, Self.stepRecordsMin)))
         began = now

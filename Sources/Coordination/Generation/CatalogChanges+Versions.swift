@@ -55,6 +55,26 @@ extension CatalogChanges {
         if change.operations.needWorkflows { change.wire = max(change.wire, WireVersions.workflows) }
     }
 
+    /// Notes the ends of a topic whose tables have different keys, when one of them comes, serves or goes.
+    func noteKeyChanges(in change: inout ControlRecord.Change) async throws(CoordinationError) {
+        guard state.member(below: WireVersions.topics) == nil else { return }
+        var ids: [RelationID] = change.operations.dropped
+        for case .standBy(let id, nil) in change.operations { ids.append(id) }
+        let relations: [Relation] = ids.compactMap { state.catalog[$0] } + change.operations.deployments.map(\.relation)
+        func key(_ table: TableSchema) -> [String] { table.primaryKey.map { table.columns[$0].name } }
+        var found: [String: [Int64]] = [:]
+        for table in relations.compactMap(\.schema) where generation.progress.stoppedSources[table.topic] == nil {
+            guard let topic = state.topics[table.topic], topic.plan.origin.isStored, topic.partitionCount > 1,
+                topic.tables.contains(where: { key($0.schema) != key(table) })
+            else { continue }
+            let bounds = try await context.bounds(topic.partitions)
+            found[table.topic] = topic.partitions.map { bounds[$0]?.end ?? 0 }
+        }
+        guard !found.isEmpty else { return }
+        change.keyChanges = found
+        change.wire = max(change.wire, WireVersions.topics)
+    }
+
     func endEras(of change: inout ControlRecord.Change) async throws(CoordinationError) {
         var bounds: [String: [Int: Range<Int64>]] = [:]
         for table in change.operations.deployments.compactMap(\.relation.schema) {

@@ -109,6 +109,7 @@ internal import Log
         try checkVersion(request.after)
         try await keepHistory(through: request.operations)
         var change: ControlRecord.Change = record(of: request)
+        try await noteKeyChanges(in: &change)
         if !deployments.isEmpty {
             try checkCount(deployments.count - request.operations.dropped.count)
             try await resolveTopics(of: &change)

@@ -160,3 +160,18 @@ def test_a_replay_keeps_the_newest_row_after_a_change_of_the_key(bare):
     assert rows(db, "r") == expected
     db.execute("CREATE MATERIALIZED VIEW copied AS TABLE r")
     assert [row["result"] for row in bare.sql("VERIFY copied")] == ["equal"]
+
+
+@pytest.mark.parametrize("before", ["k int PRIMARY KEY", "k int"])
+def test_a_replay_brings_no_deleted_row_back_after_a_change_of_the_key(bare, before):
+    bare.extra = ["--snapshots", "none"]
+    db = connect(bare.start())
+    db.execute(f"CREATE TABLE r ({before}, j int) WITH (partitions = '4')")
+    db.execute("INSERT INTO r SELECT n, n + 1 FROM generate_series(1, 70000) n")
+    db.execute("SET accept_loss = on")
+    db.execute("APPLY RELEASE $$CREATE TABLE r (k int, j int PRIMARY KEY) WITH (partitions = '4')$$")
+    db.execute("DELETE FROM r WHERE k > 69000")
+    db.execute("CREATE MATERIALIZED VIEW total AS SELECT count(*) FROM r")
+    assert [row["result"] for row in bare.sql("VERIFY total")] == ["equal"]
+    bare.kill()
+    assert rows(connect(bare.start()), "total") == [(69000,)]
