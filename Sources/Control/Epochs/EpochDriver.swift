@@ -47,6 +47,8 @@ package struct EpochDriver: Sendable {
     private var recovery = Recovery()
     private var pipeline: Pipeline
     private var timeline = RecoveryTimeline()
+    /// An epoch whose commit lacks only its record, and will hold no sink back. Sinks may begin to write it.
+    package private(set) var finished: Committed?
 
     /// - Parameter pending: changes that an earlier generation left unfinished.
     package init(generation: Generation, settings: Settings, pending: Set<Int64> = []) {
@@ -257,7 +259,14 @@ package struct EpochDriver: Sendable {
     private mutating func commit(_ record: EpochRecord, isRecorded: Bool, _ reports: [StepReport]?, _ pass: inout Pass)
     {
         phase = .running(record, isRecorded: isRecorded, reports: reports)
-        guard isRecorded, let reports else { return }
+        guard let reports else { return }
+        guard isRecorded else {
+            if pipeline.isSettled, record.holds == nil, pass.fold.move == nil, reports.allSatisfy(\.failures.isEmpty) {
+                finished = Committed(epoch: record.epoch, frontier: record.frontier, clock: lane.time)
+            }
+            return
+        }
+        finished = nil
         let before: Committed = lane.committed
         lane.commit(record, reports, &pass)
         pipeline.committed(reports, after: before, &lane, &pass)

@@ -49,6 +49,8 @@ internal import Synchronization
     /// That part of it which appends need.
     var sourceReports: SourceReports { driver.lane.sources.reports }
     var committed: EpochDriver.Committed { driver.committed }
+    /// See ``EpochDriver/finished``.
+    var finishedEpoch: EpochDriver.Committed? { driver.finished }
     /// See ``EpochDriver/record(after:_:)``. It is not due before that time.
     var nextRecord: (record: EpochRecord, due: Int64)? {
         epochLog.last.flatMap { driver.record(after: $0, control.state) }.map { ($0, driver.lane.clock.restsUntil) }

@@ -213,7 +213,9 @@ internal import Synchronization
                 case .background: break
                 case .over: isOver = true
                 case .broken(let error): failure = error
-                case .driver(let event): effects = current.handle(event)
+                case .driver(let event):
+                    effects = current.handle(event)
+                    if current.finishedEpoch != nil { sinks.finished() }
                 }
             }
             await end(part)

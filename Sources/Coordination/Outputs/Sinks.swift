@@ -28,6 +28,8 @@ internal import Logging
         /// Rung when it has to end, and when its orders may have changed.
         let told = Doorbell()
         var isStopping = false
+        /// See ``CommittedChanges/isEarly``.
+        var isEarly: Bool = false
         /// nil until it has begun.
         var task: SinkTask?
         /// The frontier names of the topics that its input reads.
@@ -151,7 +153,8 @@ internal import Logging
             sink: sink.relation, input: sink.input, topics: run.topics, since: since, control: control,
             generation: generation,
             served: served,
-            group: part.group, bell: run.committed)
+            group: part.group, bell: run.committed, isEarly: target.awaitsRecord)
+        runs[sink.id]?.isEarly = feed.isEarly
         let task = SinkTask(
             sink, target: target, log: log, feed: feed, interval: context.connectors.interval(of: sink),
             netsBefore: since, arrivedUpTo: arrived[sink.id] ?? .min)
@@ -233,6 +236,11 @@ internal import Logging
     /// An epoch was committed.
     func committed() {
         for run in runs.values { run.committed.ring() }
+    }
+
+    /// The workers have finished an epoch before its record is durable.
+    func finished() {
+        for run in runs.values where run.isEarly { run.committed.ring() }
     }
 
     private func noteFailure(of sink: SinkDefinition, _ reason: String) {
@@ -356,6 +364,8 @@ private struct CommittedChanges: SinkFeed {
     let group: WorkerGroup
     /// Rings at each commit.
     let bell: Doorbell
+    /// Whether it also has the ``EpochDriver/finished`` epoch. The target must show nothing before the log has the batch.
+    let isEarly: Bool
 
     @NodeActor private func checkInput() throws(ConnectorError) {
         let epochs = generation.progress
@@ -379,7 +389,9 @@ private struct CommittedChanges: SinkFeed {
     @NodeActor private var due: EpochDriver.Committed? {
         let epochs = generation.progress
         guard !control.state.catalog.awaitsCommit(sink) else { return nil }
-        guard let hold: ViewHold = epochs.holds.oldest(over: [sink]) else { return epochs.committed }
+        guard let hold: ViewHold = epochs.holds.oldest(over: [sink]) else {
+            return (isEarly ? generation.finishedEpoch : nil) ?? epochs.committed
+        }
         guard hold.isKept, hold.since.epoch >= since else { return nil }
         return EpochDriver.Committed(epoch: hold.since.epoch, frontier: hold.moment.frontier, clock: hold.since.clock)
     }
@@ -402,6 +414,14 @@ private struct CommittedChanges: SinkFeed {
 
     func wait(after epoch: Epoch) async {
         while !Task.isCancelled, await due?.epoch ?? .min <= epoch { await bell.wait() }
+    }
+
+    @NodeActor func waitForCommit(of epoch: Epoch) async -> Bool {
+        while generation.finishedEpoch?.epoch == epoch {
+            guard !Task.isCancelled else { return false }
+            await bell.wait()
+        }
+        return true
     }
 
     @NodeActor func changes(

@@ -2,13 +2,16 @@ package import Dataflow
 package import Log
 internal import Reading
 
-/// The committed changes of a sink's input.
+/// The committed changes of a sink's input. For a target that ``SinkTarget/awaitsRecord``, the newest epoch may still lack its record.
 package protocol SinkFeed: Sendable {
     /// The newest committed epoch.
     func newest() async throws(ConnectorError) -> SinkPoint
 
     /// Waits until there is a committed epoch after this one, or until the task is cancelled.
     func wait(after epoch: Epoch) async
+
+    /// Waits until an epoch that it has given has its record. Returns false if the task is cancelled first.
+    func waitForCommit(of epoch: Epoch) async -> Bool
 
     /// The net change after one epoch, up to another epoch or the newest one, and the end epoch.
     ///
@@ -29,6 +32,8 @@ package protocol SinkFeed: Sendable {
 }
 
 extension SinkFeed {
+    package func waitForCommit(of epoch: Epoch) async -> Bool { true }
+
     package func hasMoved(since epoch: Epoch) async -> Bool { false }
 
     package func holdingNewest(_ take: @Sendable (SinkPoint) async throws(ConnectorError) -> Int64)
@@ -159,14 +164,11 @@ package actor SinkTask {
             // Netting would move the events of slices that have arrived.
             if record.part != nil, !isNetted, shaped.isOrdered != true { (changes, isNetted) = (netted(changes), true) }
             return .prepared(note: try await target.prepare(SinkBatch(record: record, changes: changes)))
-        case .record(let record) where !undone.isEmpty || !resent.isEmpty:
-            try await logging { () async throws(LogError) in
-                try await log.append(record, withholding: undone, sending: resent)
-            }
-            (undone, resent) = ([], [])
-        case .record(let record) where target.awaitsRecord && record.note != SinkRecord.arrived && published == nil:
+        case .record(let record)
+        where target.awaitsRecord && record.note != SinkRecord.arrived && published == nil && undone.isEmpty
+            && resent.isEmpty:
             try await recordAndPublish(record)
-        case .record(let record): try await logging { () async throws(LogError) in try await log.append(record) }
+        case .record(let record): try await append(record)
         case .publish(let record):
             if let outcome = published.take() {
                 try outcome.get()
@@ -190,10 +192,20 @@ package actor SinkTask {
         return .done
     }
 
+    /// The log must not name an epoch before its commit, because after a crash its number could stand for other records.
+    private func append(_ record: SinkRecord) async throws(ConnectorError) {
+        guard await feed.waitForCommit(of: record.to.epoch) else { throw ConnectorError("the sink has stopped") }
+        try await logging { () async throws(LogError) in
+            guard !undone.isEmpty || !resent.isEmpty else { return try await log.append(record) }
+            try await log.append(record, withholding: undone, sending: resent)
+        }
+        (undone, resent) = ([], [])
+    }
+
     private func recordAndPublish(_ record: SinkRecord) async throws(ConnectorError) {
         let recording = Task<ConnectorError?, Never> {
             do throws(ConnectorError) {
-                try await logging { () async throws(LogError) in try await log.append(record) }
+                try await append(record)
                 return nil
             } catch {
                 return error
@@ -201,10 +213,15 @@ package actor SinkTask {
         }
         var batch = SinkBatch(record: record, changes: changes)
         batch.isRecorded = Task { await recording.value == nil }
-        do throws(ConnectorError) { published = .success(try await target.publish(batch)) } catch {
-            published = .failure(error)
+        let failure: ConnectorError? = await withTaskCancellationHandler {
+            do throws(ConnectorError) { published = .success(try await target.publish(batch)) } catch {
+                published = .failure(error)
+            }
+            return await recording.value
+        } onCancel: {
+            recording.cancel()
         }
-        if let failure: ConnectorError = await recording.value { throw failure }
+        if let failure { throw failure }
     }
 
     private func take(after epoch: Epoch, upTo end: SinkPoint?, nets: Bool) async throws(ConnectorError)
