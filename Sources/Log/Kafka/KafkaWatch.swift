@@ -20,6 +20,7 @@ final class KafkaWatch: @unchecked Sendable {
     private var awaitedSince: ContinuousClock.Instant = .now
     private var nextLook = ContinuousClock.now
     private var nextLookAround = ContinuousClock.now
+    private var quietSince = ContinuousClock.now
 
     private static let shortest = Duration.milliseconds(1)
     private static let longest = Duration.milliseconds(50)
@@ -27,6 +28,8 @@ final class KafkaWatch: @unchecked Sendable {
     private static let failuresMax = 20
     /// How long to listen while it waits for nothing.
     private static let idle = Duration.milliseconds(250)
+    /// The longer no end has moved, the less often it looks around, down to once in this time.
+    private static let quiet = Duration.seconds(1)
 
     init(_ log: KafkaLog) {
         self.log = log
@@ -36,6 +39,7 @@ final class KafkaWatch: @unchecked Sendable {
     /// - Returns: how long to listen for more.
     func look(_ appended: [TopicPartition: Int64]) -> Duration {
         if !appended.isEmpty {
+            quietSince = .now
             if awaited.isEmpty { awaitedSince = .now }
             awaited.merge(appended) { max($0, $1) }
             // The commit has still to come.
@@ -44,9 +48,9 @@ final class KafkaWatch: @unchecked Sendable {
         }
         if .now >= nextLookAround {
             lookAround()
-            nextLookAround = .now + Self.idle
+            nextLookAround = .now + min(max((.now - quietSince) / 10, Self.idle), Self.quiet)
         }
-        guard !awaited.isEmpty else { return max(.zero, nextLookAround - .now) + Self.shortest }
+        guard !awaited.isEmpty else { return min(max(.zero, nextLookAround - .now), Self.idle) + Self.shortest }
         guard .now >= nextLook else { return Self.shortest }
         do throws(LogError) {
             let ends = try asker.findOffsets(Array(awaited.keys), at: .end)
@@ -75,6 +79,7 @@ final class KafkaWatch: @unchecked Sendable {
     private func lookAround() {
         do throws(LogError) {
             let ends: [TopicPartition: Int64] = try asker.findOffsets(log?.knownPartitions ?? [], at: .end)
+            if ends != lastEnds { quietSince = .now }
             log?.noteFound(ends, last: &lastEnds)
             if lastEnds.count > ends.count { lastEnds = lastEnds.filter { ends[$0.key] != nil } }
         } catch {
