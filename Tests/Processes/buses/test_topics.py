@@ -10,9 +10,10 @@ import fastavro
 import kafka
 import pytest
 from confluent_kafka import TopicPartition
+from kafka_relay import Relay
 from node import Refused, binary
 from schema_registry import Registry
-from support import PATIENCE_SECONDS, run, succeed, until
+from support import PATIENCE_SECONDS, Bare, run, succeed, until
 from topic_client import Topics
 
 pytestmark = pytest.mark.seconds(15)
@@ -70,6 +71,43 @@ def test_events_keep_their_order_through_a_kill_and_a_release(bare, topics, fold
     topics.send("in", [(None, step) for step in steps])
     assert values(arrived(topics, "out", 2 * len(wanted))) == 2 * wanted
     until("the files", lambda: [json.loads(line) for path in sorted(folder.glob("out/**/[!.]*.ndjson")) for line in path.read_text().splitlines()] == 2 * wanted)
+
+
+@pytest.mark.parametrize("end", ["recorded", "killed", "fenced"])
+def test_rows_go_out_beside_the_record_of_their_epoch_and_count_only_with_it(bare, topics, folder, end):
+    log = kafka.Broker(str(folder / "log")).start()
+    relay = Relay(log.port)
+    topics.create("out")
+    bare.extra = ["--log", f"kafka://127.0.0.1:{relay.port}/early"]
+    bare.start().sql(f"CREATE TABLE t (id int) WITH (partitions = 1); CREATE SINK onward FROM t WITH ({topics.options('out')})")
+    bare.append("t", [{"id": 1}])
+    arrived(topics, "out", 1)
+    own = Topics(log)
+    batches = min(name for name in own.admin.list_topics().topics if ".sink.onward" in name)
+    intents = len(own.read(batches))
+    relay.lost = b"_dataprism.epochs"
+    bare.append("t", [{"id": 2}])
+    undecided = Topics(topics.brokers)
+    undecided.settings["isolation.level"] = "read_uncommitted"
+    arrived(undecided, "out", 2)
+    assert values(topics.read("out")) == [{"id": 1}]
+    assert len(own.read(batches)) == intents
+    bare.append("t", [{"id": 3}])
+    node = bare
+    if end == "killed":
+        bare.kill()
+    elif end == "fenced":
+        (folder / "next").mkdir()
+        node = Bare(folder / "next")
+        node.extra = ["--log", log.log("early")]
+        node.start()
+    relay.lost = None
+    if end == "killed":
+        bare.start()
+    node.append("t", [{"id": 4}])
+    assert [row["id"] for row in values(arrived(topics, "out", 4))] == [1, 2, 3, 4]
+    node.kill()
+    log.stop()
 
 
 def test_a_sink_goes_between_events_and_other_rows_with_only_the_difference(bare, topics):
