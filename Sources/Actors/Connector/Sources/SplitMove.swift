@@ -54,7 +54,8 @@ package enum SplitMove {
         if let plan, plan.revokedAt == nil, group.goesOn(from: plan.group, at: plan.version) {
             return .read(after: task == 0 && plan.group != group && plan.version < version ? [.writePlan] : [])
         }
-        if let plan, plan.version >= version { return .giveUp }
+        // For the same catalog, an earlier release may have run more tasks.
+        if let plan, (plan.version, group.taskCount) >= (version, plan.group.taskCount) { return .giveUp }
         guard task == 0 else { return .wait }
         guard plan?.revokedAt ?? .min <= version else { return .giveUp }
         var steps: [Step] = []
