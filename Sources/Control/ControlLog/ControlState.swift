@@ -1,7 +1,7 @@
 package import Actors
 internal import Cluster
 package import Dataflow
-package import Log
+internal import Log
 internal import Reading
 
 /// The cluster's state according to the control log. It is a pure fold of the log's records, so it is the same on every
@@ -59,25 +59,6 @@ package struct ControlState: Sendable {
     package private(set) var gap: String?
     /// Records that were skipped or rejected, newest last, at most ``rejectionsMax``.
     package private(set) var rejections: [Rejection] = []
-
-    /// Why a view is no longer kept up to date.
-    package struct Suspension: Hashable, Sendable, Codable {
-        /// The last epoch with correct rows. nil if there is none.
-        package var epoch: Epoch?
-        package var reason: String
-    }
-
-    package struct Rejection: Sendable, Hashable, Codable {
-        package var offset: Int64
-        package var reason: String
-    }
-
-    package enum Verdict: Sendable, Equatable {
-        case accepted
-        /// What the record expects is out of date.
-        case stale(expected: Int64)
-        case rejected(String)
-    }
 
     /// Enough to see what went wrong recently.
     package static let rejectionsMax = 100
@@ -206,16 +187,6 @@ package struct ControlState: Sendable {
     }
 
     // MARK: Folded states
-
-    /// The present state as a record. Other nodes can start from it.
-    package var folded: FoldedState {
-        FoldedState(
-            version: version, catalogVersion: catalogVersion, hash: hash, catalog: catalog, nodes: nodes,
-            topics: orderedTopics.map(FoldedState.Topic.init), cluster: cluster,
-            suspended: suspended.isEmpty ? nil : suspended, wire: wire == 1 ? nil : wire,
-            snapshots: snapshots.isEmpty ? nil : snapshots, traps: traps.isEmpty ? nil : traps,
-            access: access == Access() ? nil : access)
-    }
 
     /// Starts from a folded state if nothing was folded yet. Otherwise, checks that it equals this state.
     private mutating func adopt(_ state: FoldedState, offset: Int64) -> Verdict {

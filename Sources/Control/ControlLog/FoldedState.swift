@@ -88,3 +88,15 @@ package struct FoldedState: Hashable, Sendable, Codable {
         }
     }
 }
+
+extension ControlState {
+    /// The present state as a record. Other nodes can start from it.
+    package var folded: FoldedState {
+        FoldedState(
+            version: version, catalogVersion: catalogVersion, hash: hash, catalog: catalog, nodes: nodes,
+            topics: orderedTopics.map(FoldedState.Topic.init), cluster: cluster,
+            suspended: suspended.isEmpty ? nil : suspended, wire: wire == 1 ? nil : wire,
+            snapshots: snapshots.isEmpty ? nil : snapshots, traps: traps.isEmpty ? nil : traps,
+            access: access == Access() ? nil : access)
+    }
+}
