@@ -14,9 +14,8 @@ import tempfile
 from collections.abc import Callable
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "chaos"))
-from costs import Line, cost, cpu, show
-from node import Node, watched
+from testbed.costs import Line, cost, cpu, show
+from testbed.node import Node, watched
 
 PIPELINE = """
 CREATE TABLE orders (id bigint, shop bigint, amount bigint);

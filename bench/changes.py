@@ -10,15 +10,13 @@ import argparse
 import contextlib
 import re
 import statistics
-import sys
 import tempfile
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "chaos"))
-from costs import Line, cost, show
-from node import Node, watched
+from testbed.costs import Line, cost, show
+from testbed.node import Node, watched
 
 AT = "timestamp '2026-01-01' + i * interval '1 second'"
 READINGS = "CREATE TABLE readings (id int PRIMARY KEY, sensor int, at timestamp, value int)"

@@ -19,8 +19,6 @@ import tempfile
 import time
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-sys.path.insert(0, os.path.join(ROOT, "bench"))
-sys.path.insert(0, os.path.join(ROOT, "chaos"))
 
 import importlib.machinery
 import importlib.util
@@ -29,7 +27,7 @@ loader = importlib.machinery.SourceFileLoader("bench_run", os.path.join(ROOT, "b
 run = importlib.util.module_from_spec(importlib.util.spec_from_loader("bench_run", loader))
 loader.exec_module(run)
 
-from node import Node, free_port
+from testbed.node import Node, free_port
 
 # Records of both partitions numbered through; each is an event, nine in ten of which are bids.
 NUMBER = "(_offset * 2 + _partition)"

@@ -17,14 +17,12 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from itertools import islice
-from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "chaos"))
-from cage import Cage
-from cluster import Member, until
-from moves import members, metric, shared
 from nodes import cpu_seconds
-from snapshots import order
+
+from testbed.admin import members, metric, order, shared
+from testbed.cage import Cage
+from testbed.cluster import Member, until
 
 PATIENCE = 900
 

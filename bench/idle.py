@@ -6,8 +6,6 @@ import sys
 import tempfile
 import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "chaos"))
-
 
 def cpu_seconds(pid):
     with open(f"/proc/{pid}/stat", encoding="ascii") as handle:
@@ -18,7 +16,7 @@ def cpu_seconds(pid):
 def main():
     os.environ["DATAPRISM"] = sys.argv[1]
     seconds = float(sys.argv[2]) if len(sys.argv) > 2 else 10
-    from node import Node
+    from testbed.node import Node
     with tempfile.TemporaryDirectory(prefix="dataprism-idle-") as folder:
         pipeline = os.path.join(folder, "pipeline.sql")
         with open(pipeline, "w", encoding="utf-8") as handle:

@@ -27,9 +27,8 @@ import time
 from collections.abc import Callable
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-sys.path.insert(0, os.path.join(ROOT, "chaos"))
-import kafka
-from node import Node
+from testbed import kafka
+from testbed.node import Node
 
 PIPELINE = """
 CREATE TABLE events (id bigint, k integer, name text, price double precision) WITH ({options});

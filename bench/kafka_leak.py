@@ -13,18 +13,18 @@ import threading
 import time
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-sys.path.insert(0, os.path.join(ROOT, "chaos"))
-import kafka
+from testbed import kafka
 
 PYTHON = os.path.join(kafka.VENV, "bin", "python")
 if sys.prefix != kafka.VENV:
     kafka.install()
     os.execve(PYTHON, [PYTHON, os.path.abspath(__file__), *sys.argv[1:]], kafka.environment(DATAPRISM=os.path.abspath(sys.argv[1])))
 
-from cluster import Member, until
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
-from node import Refused, free_port
+
+from testbed.cluster import Member, until
+from testbed.node import Refused, free_port
 
 PIPELINE = """
 CREATE TABLE events (id bigint NOT NULL, grp integer, amount bigint) WITH (connector = 'http', partitions = 4);

@@ -16,11 +16,10 @@ import tempfile
 import time
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "chaos"))
-import kafka
-from kafka_relay import Relay
-from node import Node, watched
-from pace import polls
+from testbed import kafka
+from testbed.kafka_relay import Relay
+from testbed.node import Node, watched
+from testbed.pace import polls
 
 TRIP_SECONDS, PUSHES = 0.1, 7
 PIPELINE = "CREATE TABLE events (id bigint) WITH (partitions = 1); CREATE MATERIALIZED VIEW total AS SELECT count(*) AS n FROM events"

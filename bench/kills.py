@@ -8,11 +8,9 @@ import os
 import random
 import statistics
 import sys
-from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "chaos"))
-from figures import kills
-from live import Live
+from testbed.live import Live
+from testbed.restarts import kills
 
 for binary in sys.argv[2:] or sys.exit(__doc__):
     os.environ["DATAPRISM"] = binary

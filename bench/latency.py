@@ -15,8 +15,6 @@ import tempfile
 import threading
 import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "chaos"))
-
 PIPELINE = """
 CREATE TABLE events (id bigint, k integer, sent bigint) WITH (connector = 'http', partitions = 2);
 CREATE MATERIALIZED VIEW counts AS SELECT k, count(*) AS events, max(id) AS newest FROM events GROUP BY k;
@@ -27,7 +25,7 @@ RATE, BATCH = int(os.environ.get("LATENCY_RATE", "10000")), 100
 def main():
     os.environ["DATAPRISM"] = sys.argv[1]
     seconds = float(sys.argv[2]) if len(sys.argv) > 2 else 10
-    from node import Node
+    from testbed.node import Node
     with tempfile.TemporaryDirectory(prefix="dataprism-latency-") as folder:
         pipeline = os.path.join(folder, "pipeline.sql")
         with open(pipeline, "w", encoding="utf-8") as handle:

@@ -15,11 +15,10 @@ import sys
 import tempfile
 import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "chaos"))
 from bids import NUMBER, events_with
-from cluster import until
-from moves import members, shared
-from snapshots import order
+
+from testbed.admin import members, order, shared
+from testbed.cluster import until
 
 PIPELINE = """
 CREATE SOURCE bid WITH (connector = 'generator', kind = 'bid', count = '{rows}', rate = '0', partitions = '1');

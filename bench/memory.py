@@ -20,8 +20,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "chaos"))
-from cage import Caged
+from testbed.cage import Caged
 
 
 @contextlib.contextmanager

@@ -12,10 +12,9 @@ import tempfile
 import time
 from pathlib import Path
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "chaos"))
-from cluster import Member, until
-from moves import shared
-from node import free_port, watched
+from testbed.admin import shared
+from testbed.cluster import Member, until
+from testbed.node import free_port, watched
 
 PIPELINE = """
 CREATE TABLE IF NOT EXISTS orders (id bigint, customer integer);

@@ -15,12 +15,11 @@ from collections.abc import Iterable
 from itertools import islice
 from pathlib import Path
 
+import psycopg
 from memory import Caged, running
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "Tests/Processes/library"))
-import psycopg
-from postgres_client import connect
-from real_postgres import real_postgres
+from testbed.postgres_client import connect
+from testbed.real_postgres import real_postgres
 
 SIZES = {"regions": 25, "customers": 20_000, "sellers": 1000, "products": 10_000, "orders": 100_000, "items": 300_000}
 # What the columns a and b of a table refer to.

@@ -20,8 +20,7 @@ import sys
 import tempfile
 import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "chaos"))
-from postgres_programs import PROGRAMS, VERSION
+from testbed.postgres_programs import PROGRAMS, VERSION
 
 KINDS = 1000
 PIPELINE = """
@@ -112,7 +111,7 @@ def main():
     parser.add_argument("--runs", type=int, default=9, help="rounds; the median counts")
     arguments = parser.parse_args()
     os.environ["DATAPRISM"] = arguments.binary
-    from node import Node
+    from testbed.node import Node
     random.seed(1)
     with tempfile.TemporaryDirectory(prefix="dataprism-queries-") as folder:
         os.chmod(folder, 0o755)

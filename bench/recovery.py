@@ -11,7 +11,6 @@ and one record for each.
 import argparse
 import contextlib
 import json
-import os
 import random
 import statistics
 import sys
@@ -19,10 +18,8 @@ import tempfile
 import threading
 import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "chaos"))
-from cluster import Pusher, until
-from moves import members, shared
-from snapshots import order
+from testbed.admin import members, order, shared
+from testbed.cluster import Pusher, until
 
 PIPELINE = """
 CREATE TABLE events (k bigint, price bigint) WITH (connector = 'http');

@@ -15,7 +15,8 @@ import numpy as np
 import psycopg
 from pgvector.psycopg import register_vector
 from planner import connect, real_postgres, running
-from real_postgres import pgvector_programs
+
+from testbed.real_postgres import pgvector_programs
 
 DICE = np.random.default_rng(1)
 

@@ -16,10 +16,9 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "chaos"))
-from costs import Cost, Line, cost, cpu, show
-from node import Node, Refused, watched
-from snapshots import order
+from testbed.admin import order
+from testbed.costs import Cost, Line, cost, cpu, show
+from testbed.node import Node, Refused, watched
 
 # The first one has every row.
 VIEWS = ["SELECT id, amount + {n} AS amount FROM {table}",

@@ -23,14 +23,13 @@ from collections.abc import Iterator
 from pathlib import Path
 from unittest import mock
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "chaos"))
-from cage import Cage
-from cluster import until
 from jobs import flink
 from jobs.common import PEERS, compiled, cpu_seconds, dataset, peak_mb, table
-from moves import metric
-from node import Node, watched
-from snapshots import order
+
+from testbed.admin import metric, order
+from testbed.cage import Cage
+from testbed.cluster import until
+from testbed.node import Node, watched
 
 COLUMNS = "k VARCHAR, amount BIGINT, ts TIMESTAMP(3), note VARCHAR"
 RANKED = "SELECT k, amount, note FROM (SELECT *, row_number() OVER (PARTITION BY k ORDER BY {}) AS r FROM events) t WHERE r = 1"

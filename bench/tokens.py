@@ -14,8 +14,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "chaos"))
-from node import Node, watched
+from testbed.node import Node, watched
 
 PIPELINE = """
 CREATE TABLE orders (id bigint, amount numeric(12,2));

@@ -14,9 +14,8 @@ import tempfile
 from functools import partial
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "chaos"))
-from costs import Line, cost, show
-from node import Node, watched
+from testbed.costs import Line, cost, show
+from testbed.node import Node, watched
 
 PIPELINE = """
 CREATE TABLE orders (id bigint, customer bigint, amount numeric(10,2), status text, at timestamp) WITH (event_time = 'at');

@@ -13,9 +13,9 @@ import pathlib
 import sys
 import tempfile
 
-from cluster import Member, until
-from node import free_port, watched
-from snapshots import order
+from testbed.admin import order
+from testbed.cluster import Member, until
+from testbed.node import free_port, watched
 
 PIPELINE = """CREATE TABLE t (id bigint, note text);
 CREATE MATERIALIZED VIEW v AS SELECT id, max(note) AS note, count(*) AS n FROM t GROUP BY id"""

@@ -16,8 +16,8 @@ import sys
 import tempfile
 import time
 
-from cluster import Member, until
-from node import Refused, free_port
+from testbed.cluster import Member, until
+from testbed.node import Refused, free_port
 
 SHOPS = 4
 TABLE = """

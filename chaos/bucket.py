@@ -19,11 +19,12 @@ import tempfile
 import threading
 import time
 
-import venvs
-from cluster import Member, until
-from moves import shared
-from node import ROOT, free_port, log_of, watched
-from snapshots import PIPELINE, Load, count, order, snapshots
+from snapshots import PIPELINE, Load
+
+from testbed import venvs
+from testbed.admin import count, order, shared, snapshots
+from testbed.cluster import Member, until
+from testbed.node import ROOT, free_port, log_of, watched
 
 VENV = os.path.join(ROOT, ".build", "bucket-venv")
 KEY, SECRET, TOKEN, REGION = "test-key", "test/secret+", "test-token", "us-east-1"

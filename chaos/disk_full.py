@@ -16,12 +16,12 @@ import sys
 import tempfile
 import time
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from cluster import until
 from harness.disk import use_own_mounts
-from live import Live
-from node import Node, Refused
-from pace import polls
+
+from testbed.cluster import until
+from testbed.live import Live
+from testbed.node import Node, Refused
+from testbed.pace import polls
 
 PIPELINE = """
 CREATE TABLE events (id bigint NOT NULL, payload text) WITH (connector = 'http', partitions = 1);

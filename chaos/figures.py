@@ -21,9 +21,10 @@ import sys
 import threading
 import time
 
-from cluster import until
-from live import Live
-from node import Refused
+from testbed.cluster import until
+from testbed.live import Live
+from testbed.node import Refused
+from testbed.restarts import kills, start_again
 
 failures = []
 
@@ -43,36 +44,6 @@ def cpu_seconds(pid):
 
 def lives(live):
     return sorted((m["name"], m["incarnation"]) for m in live.alive[0].cluster()["members"])
-
-
-def restart(live, victim):
-    live.start(victim)
-    live.ready([victim])
-    live.alive.append(victim)
-
-
-def kills(live, count, rng):
-    """Seconds to the record of the next generation without the victim, by the log's clock; and to a new event in a view."""
-    reassigned, healed = [], []
-    for number in range(count):
-        victim = live.coordinator() if number % 2 == 0 else rng.choice(live.alive)
-        old = f"{victim.name}#{live.incarnation(victim.name)}"
-        live.alive.remove(victim)
-        before = max(e["offset"] for e in live.history())
-        killed, wall = time.monotonic(), time.time()
-        victim.kill()
-
-        def new_generation():
-            return next((e for e in live.history() if e["offset"] > before and e["kind"] == "assign" and not e.get("refusal")
-                         and f"{old.split('#')[0]} " not in e["what"].split(";")[0]), None)
-        record = until(f"a generation without {old}", 120, new_generation)
-        reassigned.append(record["time"] / 1e6 - wall)
-        live.mark(f"mark-{number}")
-        healed.append(time.monotonic() - killed)
-        if number % 5 == 4:
-            live.check(f"kill {number + 1}")
-        restart(live, victim)
-    return sorted(reassigned), sorted(healed)
 
 
 class LargeReader(threading.Thread):
@@ -143,7 +114,7 @@ def sizes(nodes, seed):
             live.alive.remove(victim)
             victim.kill()
             live.mark("mark")
-            restart(live, victim)
+            start_again(live, victim)
         else:
             victim = live.alive[0]
             victim.kill()

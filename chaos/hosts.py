@@ -24,11 +24,9 @@ import sys
 import tempfile
 import time
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-import cluster
-import kafka
-from node import Refused, binary
-from pace import PATIENCE_SECONDS
+from testbed import cluster, kafka
+from testbed.node import Refused, binary
+from testbed.pace import PATIENCE_SECONDS
 
 NETWORK = "10.77.0."
 INSIDE = "DATAPRISM_TEST_HOSTS"

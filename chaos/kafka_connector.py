@@ -6,7 +6,7 @@
 The node is killed between batches, and the broker is held up while the sink writes. Every record must be in the table once; a record without
 a value removes its row; and the newest record of each key of the sink's topic must be the view. A virtual table reads transactions in place,
 and has them all after each restart. Then the topic gets more partitions, and records are deleted while the node is away: it goes on behind
-them, and says which are missing. KAFKA_BROKERS names brokers of yours (see chaos/kafka.py).
+them, and says which are missing. KAFKA_BROKERS names brokers of yours (see testbed/kafka.py).
 """
 
 import json
@@ -16,8 +16,7 @@ import sys
 import tempfile
 import time
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-import kafka
+from testbed import kafka
 
 PYTHON = os.path.join(kafka.VENV, "bin", "python")
 if sys.prefix != kafka.VENV:
@@ -26,8 +25,9 @@ if sys.prefix != kafka.VENV:
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewPartitions, NewTopic
-from node import Node, Refused
-from pace import PATIENCE_SECONDS, polls
+
+from testbed.node import Node, Refused
+from testbed.pace import PATIENCE_SECONDS, polls
 
 PIPELINE = """
 CREATE SOURCE payments (id bigint, grp text, amount bigint, place integer, number bigint, trace jsonb)

@@ -18,9 +18,9 @@ import tempfile
 import threading
 from pathlib import Path
 
-import kafka
-from cluster import until
-from node import Node
+from testbed import kafka
+from testbed.cluster import until
+from testbed.node import Node
 
 PASSWORD = "correct-horse-7"
 # Numbers of requests in Kafka's protocol.

@@ -3,17 +3,14 @@
 rows of a replay, which `dataprism snapshot verify --recompute` checks."""
 
 import argparse
-import os
 import random
 import sys
 import tempfile
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-import pace
-from cluster import until
-from moves import members, shared
-from node import Refused
-from snapshots import count, order
+from testbed import pace
+from testbed.admin import count, members, order, shared
+from testbed.cluster import until
+from testbed.node import Refused
 
 TABLES = """
 CREATE TABLE u (id bigint PRIMARY KEY, g integer, x integer, s text) WITH (partitions = 3);

@@ -6,38 +6,12 @@ import glob
 import itertools
 import json
 import os
-import re
 import sys
 import tempfile
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from cluster import PIPELINE, Member, Pusher, check, until
-from node import Refused, free_port, watched
-from snapshots import count, order, snapshots
-
-
-@contextlib.contextmanager
-def members(folder, names):
-    """Nodes that are not started yet. None of them runs afterwards."""
-    nodes = [Member(folder, name, free_port(), f"127.0.0.1:{free_port()}") for name in names]
-    with watched(*nodes):
-        yield nodes
-
-
-def shared(nodes):
-    """Whether exactly these nodes share the work, and have caught up."""
-    seen = [node.cluster() for node in nodes]
-    owners = {member["name"]: member["vnodes"] for member in seen[0]["members"] if member["vnodes"] > 0}
-    return (set(owners) == {node.name for node in nodes} and sum(owners.values()) == 256
-            and all(cluster["isReady"] and cluster["generation"] == seen[0]["generation"] for cluster in seen))
-
-
-def metric(node, name):
-    return float(re.search(rf"^dataprism_{name} (\S+)$", node.request("GET", "/metrics")[2].decode(), re.MULTILINE)[1])
-
-
-def warnings(node):
-    return "\n".join(json.loads(node.request("GET", "/status")[2]).get("warnings", []))
+from testbed.admin import count, members, metric, order, shared, snapshots, warnings
+from testbed.cluster import PIPELINE, Pusher, check, until
+from testbed.node import Refused
 
 
 def begin(a):

@@ -15,7 +15,8 @@ from collections import namedtuple
 from pathlib import Path
 
 from harness import checkers, history
-from node import ROOT
+
+from testbed.node import ROOT
 
 SWITCH = """internal import Glibc
 internal import Synchronization

@@ -13,10 +13,11 @@ import tempfile
 from datetime import UTC, datetime
 from pathlib import Path
 
-from cluster import check, log_of, until
-from harness.system import RULE_BYTES, build_failpoints
-from moves import begin, members, shared
-from snapshots import count, order, snapshots
+from moves import begin
+
+from testbed.admin import count, members, order, shared, snapshots
+from testbed.cluster import check, log_of, until
+from testbed.failpoints import RULE_BYTES, build_failpoints
 
 
 def deleted_while_read(folder, a, b):

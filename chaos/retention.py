@@ -15,9 +15,9 @@ import tempfile
 import threading
 import time
 
-from cluster import until
-from moves import members, shared
-from node import Node, Refused, binary, watched
+from testbed.admin import members, shared
+from testbed.cluster import until
+from testbed.node import Node, Refused, binary, watched
 
 TOTAL = "SELECT count(*) AS n, sum(amount) AS amount FROM"
 PIPELINE = f"""

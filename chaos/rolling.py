@@ -15,34 +15,14 @@ import argparse
 import os
 import time
 
-from cluster import until
-from live import Live
-from node import Refused, binary, free_port
+from testbed.cluster import until
+from testbed.live import Live
+from testbed.node import Refused, binary, free_port
+from testbed.restarts import restart
 
 NEXT = ("--next-wire-version",)
 # No earlier release can read it.
 NEWEST = "CREATE SINK newest FROM {table} WITH (connector = 'kafka', brokers = '127.0.0.1:{port}', topic = 'none', key_columns = 'id')"
-
-
-def restart(live, member, arguments, label):
-    old = live.incarnation(member.name)
-    live.alive.remove(member)
-    began = time.monotonic()
-    code = member.stop(60)
-    stopped = time.monotonic() - began
-    if code != 0:
-        live.fail(f"SIGTERM ended {member.name} with {code}:\n{member.tail()}")
-    author = f"{member.name}#{old}"
-    ends = [e for e in live.history() if not e.get("refusal") and e["kind"] in ("leave", "remove") and author in (e["who"], e["what"])]
-    if not any(e["kind"] == "leave" and e["who"] == author for e in ends):
-        live.fail(f"{author} did not leave: {ends}")
-    for other in live.alive:
-        until(f"{other.name} to process on", 120, lambda: other.cluster()["isReady"])
-    member.extra = list(arguments)
-    live.start(member)
-    live.ready([member])
-    live.alive.append(member)
-    live.check(f"{label}{member.name} restarted: stopped in {stopped:.1f} s, back after {time.monotonic() - began:.1f} s")
 
 
 def check_placement(live):

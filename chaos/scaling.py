@@ -17,9 +17,10 @@ import statistics
 import tempfile
 import time
 
-from cluster import until
 from figures import cpu_seconds
-from live import Live
+
+from testbed.cluster import until
+from testbed.live import Live
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 

@@ -17,9 +17,8 @@ import sys
 import tempfile
 import time
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-import pace
-from stress import Stress
+from testbed import pace
+from testbed.stress import Stress
 
 PROCESSES = 3
 # Then a new log: reading all of it after each schedule must stay quick.

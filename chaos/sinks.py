@@ -10,7 +10,7 @@ larger than the one before. A request that comes again has the same bytes as bef
 
 With --kafka, the log is in Kafka, and two sinks write there, too. A reader of committed records must find every event once, and the counts in
 their order. In some rounds the broker stands still for a while, and in some it is stopped and started again. 25 rounds have about 50 faults.
-KAFKA_BROKERS names brokers of yours (see chaos/kafka.py). One of these only stands still, until others lead its partitions.
+KAFKA_BROKERS names brokers of yours (see testbed/kafka.py). One of these only stands still, until others lead its partitions.
 """
 
 import argparse
@@ -27,9 +27,8 @@ import tempfile
 import threading
 import time
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 if "--kafka" in sys.argv:
-    import kafka
+    from testbed import kafka
 
     PYTHON = os.path.join(kafka.VENV, "bin", "python")
     if sys.prefix != kafka.VENV:
@@ -37,10 +36,10 @@ if "--kafka" in sys.argv:
         os.execve(PYTHON, [PYTHON, os.path.abspath(__file__), *sys.argv[1:]], kafka.environment())
     from confluent_kafka import Consumer, TopicPartition
     from confluent_kafka.admin import AdminClient, NewTopic
-import pace
-from cluster import Member
-from node import Node, Refused, binary, free_port, log_of
-from pace import PATIENCE_SECONDS, polls
+from testbed import pace
+from testbed.cluster import Member
+from testbed.node import Node, Refused, binary, free_port, log_of
+from testbed.pace import PATIENCE_SECONDS, polls
 
 PIPELINE = """
 CREATE TABLE events (id bigint NOT NULL, grp integer, amount bigint) WITH (connector = 'http', partitions = 3);

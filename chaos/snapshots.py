@@ -17,11 +17,10 @@ import sys
 import tempfile
 import time
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-import pace
-from cluster import Member, until
-from node import Node, Refused, free_port, spelled, watched
-from pace import polls
+from testbed import pace
+from testbed.admin import count, order, snapshots
+from testbed.cluster import Member, until
+from testbed.node import Node, Refused, free_port, spelled, watched
 
 PIPELINE = """
 CREATE TABLE events (id bigint NOT NULL, grp integer, amount bigint) WITH (connector = 'http', partitions = 3);
@@ -85,24 +84,6 @@ class Load:
                 sys.exit(f"snapshots: {label}: {name} has {got[:5]} … ({len(got)} rows), not {rows[:5]} … ({len(rows)} rows)")
 
 
-def snapshots(node):
-    status, _, body = node.request("GET", "/admin/v1/snapshots")
-    if status != 200:
-        raise Refused(status, body)
-    return json.loads(body)["snapshots"]
-
-
-def order(node, path):
-    """A generation may end at any time, as when a node has just joined. Then the node says to ask again."""
-    for _ in polls():
-        status, _, body = node.request("POST", f"/admin/v1/{path}", timeout=120)
-        if status == 200:
-            return json.loads(body)
-        if not (status == 503 and b'"not_ready"' in body and path == "snapshots/create"):
-            break
-    raise Refused(status, body)
-
-
 def damage(folder, epoch, rng):
     """Flips a byte of a worker's file, cuts it, or deletes it."""
     files = sorted(name for name in os.listdir(folder) if f"-{epoch}-" in name)
@@ -137,11 +118,6 @@ def heal(node, folder, rng):
     order(node, f"snapshots/{epoch}/verify")
     if any(line["epoch"] == epoch and "damage" in line for line in snapshots(node)):
         sys.exit(f"snapshots: the list calls the snapshot of epoch {epoch} damaged")
-
-
-def count(path, text):
-    with open(path, encoding="utf-8", errors="replace") as log:
-        return log.read().count(text)
 
 
 def commands(folder, rng):

@@ -5,11 +5,9 @@ import os
 import sys
 import tempfile
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from cluster import until
-from moves import metric
-from node import Node
-from snapshots import order
+from testbed.admin import metric, order
+from testbed.cluster import until
+from testbed.node import Node
 
 # Of 50 generated events, 46 are bids.
 KEYS = 2_300_000

@@ -19,10 +19,10 @@ import sys
 import tempfile
 import time
 
-from cluster import Member, until
-from live import Live
-from node import free_port
-from pace import PATIENCE_SECONDS
+from testbed.cluster import Member, until
+from testbed.live import Live
+from testbed.node import free_port
+from testbed.pace import PATIENCE_SECONDS
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + b"\0\0\0\4\0\0\0\0\0"
 

@@ -16,17 +16,17 @@ import tempfile
 import time
 from collections import Counter, defaultdict
 
-import kafka
+from testbed import kafka
 
 PYTHON = os.path.join(kafka.VENV, "bin", "python")
 if sys.prefix != kafka.VENV:
     kafka.install()
     os.execve(PYTHON, [PYTHON, os.path.abspath(__file__), *sys.argv[1:]], kafka.environment())
 
-import pace
-from cluster import Member, until
-from node import free_port
-from topic_client import Topics
+from testbed import pace
+from testbed.cluster import Member, until
+from testbed.node import free_port
+from testbed.topic_client import Topics
 
 PATIENCE = pace.PATIENCE_SECONDS
 

@@ -15,19 +15,11 @@ import subprocess
 import sys
 import tempfile
 
-from cluster import Member, until
-from node import free_port, watched
-from snapshots import order
+from testbed.admin import order
+from testbed.cluster import Member, until
+from testbed.failpoints import FAULT
+from testbed.node import free_port, watched
 
-FAULT = """
-#define _GNU_SOURCE
-#include <dlfcn.h>
-#include <string.h>
-int EVP_Digest(const void *bytes, size_t size, void *hash, void *length, void *kind, void *engine) {
-    if (size == 6 && !memcmp(bytes, "poison", 6)) __builtin_trap();
-    return ((typeof(&EVP_Digest))dlsym(RTLD_NEXT, "EVP_Digest"))(bytes, size, hash, length, kind, engine);
-}
-"""
 PIPELINE = """
 CREATE TABLE IF NOT EXISTS words (word text) WITH (partitions = 1);
 CREATE MATERIALIZED VIEW IF NOT EXISTS hashes AS SELECT md5(word) AS hash FROM words;

@@ -16,9 +16,8 @@ import sys
 import tempfile
 import time
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from node import Node, binary, free_port, log_of
-from pace import PATIENCE_SECONDS, polls
+from testbed.node import Node, binary, free_port, log_of
+from testbed.pace import PATIENCE_SECONDS, polls
 
 SOURCE = """
 CREATE SOURCE first WITH (connector = 'generator', kind = 'bid', storage = 'stored', rate = '2000', count = '1000');

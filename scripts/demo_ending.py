@@ -2,12 +2,9 @@
 
 import contextlib
 import signal
-import sys
 from collections.abc import Iterator
-from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parent.parent / "Tests" / "Processes" / "library"))
-import processes
+from testbed import processes
 
 # Under nohup, SIGHUP stays ignored.
 SIGNALS = [signal.SIGINT, signal.SIGTERM, signal.SIGQUIT] + ([] if signal.getsignal(signal.SIGHUP) == signal.SIG_IGN else [signal.SIGHUP])

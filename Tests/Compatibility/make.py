@@ -17,9 +17,8 @@ import tempfile
 import time
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(HERE)), "chaos"))
-from node import Node
-from snapshots import order, snapshots
+from testbed.admin import order, snapshots
+from testbed.node import Node
 
 TABLES = ["everything", "accounts", "orders", "readings"]
 

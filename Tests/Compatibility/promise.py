@@ -14,8 +14,7 @@ import sys
 import tempfile
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(HERE)), "chaos"))
-from node import Node, binary, watched
+from testbed.node import Node, binary, watched
 
 
 def read(release, path):

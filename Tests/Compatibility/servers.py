@@ -10,11 +10,11 @@ from sides import COLUMNS, STORED_HOST, Side, lines
 from steps import wait_for
 
 # isort: split
-import brokers
-import kafka
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
-from databases import Database, database
+
+from testbed import brokers, kafka
+from testbed.databases import Database, database
 
 
 class Kafka(Side):

@@ -4,13 +4,11 @@ import contextlib
 import importlib
 import json
 import pathlib
-import sys
 import urllib.parse
 from collections.abc import Iterator
 
-sys.path += [str(pathlib.Path(__file__).resolve().parents[2] / folder) for folder in ("chaos", "Tests/Processes/library")]
-import stand_ins
-from stand_ins import Answer, Request, Server
+from testbed import stand_ins
+from testbed.stand_ins import Answer, Request, Server
 
 # Where the stored sources lead. `DETOUR` in steps.py takes them to the ports of the sides.
 STORED_HOST = "127.59.29.4"

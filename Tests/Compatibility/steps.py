@@ -15,18 +15,17 @@ import os
 import pathlib
 import shutil
 import subprocess
-import sys
 import tempfile
 import threading
 import time
 from collections.abc import Iterator
 
 HERE = pathlib.Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parent.parent / "chaos"))
-from clock import Clock
-from node import Node, binary, watched
 from sides import Side, side
-from snapshots import order
+
+from testbed.admin import order
+from testbed.clock import Clock
+from testbed.node import Node, binary, watched
 
 WAIT_SECONDS = 120
 # The address of a sink is stored, but a test needs a free port. So a preloaded library leads this address to the test's own server.

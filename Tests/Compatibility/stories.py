@@ -27,8 +27,8 @@ from steps import DETOUR, HERE, STORED_SERVER, Mismatch, Player, Server, library
 from story import Story
 
 # isort: split
-from node import watched
-from traps import FAULT
+from testbed.failpoints import FAULT
+from testbed.node import watched
 
 # While the file hold/SINK exists, a sink stands still: `recorded…` before its file gets its name, `prepared…` before the log hears of the file.
 HOLD = r"""

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from steps import Mismatch, Player, detour
 
 # isort: split
-from snapshots import order, snapshots
+from testbed.admin import order, snapshots
 
 
 class Story:

@@ -5,12 +5,13 @@ import signal
 from collections.abc import Iterator
 from pathlib import Path
 
-import kafka
 import psycopg
 import pytest
-from postgres_client import connect
-from real_postgres import real_postgres
-from support import Bare, Cluster, Single
+
+from testbed import kafka
+from testbed.postgres_client import connect
+from testbed.real_postgres import real_postgres
+from testbed.support import Bare, Cluster, Single
 
 # Nodes of different tests must not race for the default port.
 os.environ.setdefault("DATAPRISM_POSTGRES", "127.0.0.1:0")

@@ -3,7 +3,8 @@
 from pathlib import Path
 
 import pytest
-from support import succeed
+
+from testbed.support import succeed
 
 FOLDER = Path(__file__).resolve().parents[1] / "Compatibility"
 ARCHIVES = ["early/" * (path.parent == FOLDER) + str(path.relative_to(FOLDER)).removesuffix(".tar.xz") for path in sorted(FOLDER.rglob("*.tar.xz"))]

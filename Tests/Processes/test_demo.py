@@ -5,9 +5,10 @@ import signal
 import subprocess
 from pathlib import Path
 
-import processes
 import pytest
-from support import PATIENCE_SECONDS, ROOT, until
+
+from testbed import processes
+from testbed.support import PATIENCE_SECONDS, ROOT, until
 
 
 @pytest.mark.seconds(30)

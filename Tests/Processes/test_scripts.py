@@ -1,7 +1,8 @@
 """Scripts that test one thing each, and can also be run by hand. Each says what it does in its first lines. chaos/all runs the long searches."""
 
 import pytest
-from support import succeed
+
+from testbed.support import succeed
 
 BUILT = pytest.mark.built
 # `cluster up` looks for free ports from 7701 on. Two that look at once find the same.
@@ -27,7 +28,7 @@ SCRIPTS = [
     script("demo", 45, "scripts/demo --once --data {folder}/demo --http 0", UP),
     script("package-in-a-fresh-system", 120, "Tests/Package/run", BUILT, PACKAGING, UP),
     # Views and their state
-    script("nexmark", 15, "bench/oracle/check.py --events 5000"),
+    script("nexmark", 15, "bench/oracle.py --events 5000"),
     script("cost", 60, "chaos/cost --views 2"),
     script("squeeze", 60, "chaos/squeeze --histories 1"),
     script("bad-views", 40, "chaos/bad_views.py large wide slow"),
@@ -61,7 +62,7 @@ SCRIPTS = [
     script("log-of-three-processes", 25, "chaos/schedules.py --schedules 15", BUILT),
     script("log-after-power-cuts", 10, "chaos/power-cut/run 3", BUILT),
     # Kafka
-    script("kafka-nexmark", 15, "chaos/kafka.py bench/oracle/check.py --events 5000 q0 q3 q5"),
+    script("kafka-nexmark", 15, "chaos/kafka.py bench/oracle.py --events 5000 q0 q3 q5"),
     script("kafka-up-and-down", 60, "chaos/kafka.py chaos/updown.py", UP),
     script("kafka-sinks", 60, "chaos/sinks.py --kafka --rounds 3"),
     script("kafka-connector", 60, "chaos/kafka_connector.py"),

@@ -5,8 +5,9 @@ import re
 import subprocess
 
 import pytest
-from node import product
-from support import succeed
+
+from testbed.node import product
+from testbed.support import succeed
 
 # Modules by group. All that are not named here are the group "others".
 GROUPS = {

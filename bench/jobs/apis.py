@@ -4,12 +4,11 @@ import contextlib
 import http.server
 import json
 import os
-import sys
 import tempfile
 import threading
 import time
 
-from .common import ROOT, Goal, Session, free_port
+from .common import Goal, Session, free_port
 
 SPLITS, SECONDS = 6, 6
 
@@ -27,10 +26,8 @@ class Pages(http.server.BaseHTTPRequestHandler):
 
 
 def bench(session: Session) -> None:
-    sys.path.insert(0, str(ROOT / "chaos"))
     os.environ["DATAPRISM"] = session.program
-    import cluster
-    import moves
+    from testbed import admin, cluster
 
     api = http.server.ThreadingHTTPServer(("127.0.0.1", free_port()), Pages)
     api.answered, api.handle_error = [], lambda *_: None
@@ -38,7 +35,7 @@ def bench(session: Session) -> None:
     with tempfile.TemporaryDirectory(prefix="dataprism-bench-") as folder:
         nodes, rates = [cluster.Member(folder, name, free_port(), f"127.0.0.1:{free_port()}").start() for name in "abc"], []
         try:
-            cluster.until("the cluster", 120, lambda: moves.shared(nodes))
+            cluster.until("the cluster", 120, lambda: admin.shared(nodes))
             for tasks in (1, SPLITS):
                 nodes[0].sql("DROP SOURCE IF EXISTS pages_1")
                 nodes[0].sql(f"CREATE SOURCE pages_{tasks} (id bigint) WITH (connector = 'api', tasks = {tasks}, cursor_field = 'id', "

@@ -12,10 +12,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Self
 
-from .common import ROOT, free_port, measured
+from testbed.postgres_programs import PROGRAMS, VERSION
 
-sys.path.append(str(ROOT / "chaos"))
-from postgres_programs import PROGRAMS, VERSION
+from .common import free_port, measured
 
 NAME = f"PostgreSQL {VERSION}"
 

@@ -67,7 +67,7 @@ def write(folder: Path, records: int) -> None:
 def functions(session: Session, folder: Path) -> list[Goal]:
     """The CPU time of the node and its Python processes for a new view, less that of the view without the call."""
     python = ROOT / ".build-peers/python/bin/python"
-    subprocess.run([ROOT / "chaos/venvs.py", python.parents[1], "pyarrow==27.0.0"], check=True)
+    subprocess.run([ROOT / "testbed/venvs.py", python.parents[1], "pyarrow==27.0.0"], check=True)
     (folder / "own.py").write_text(PLUGIN)
     records = session.scaled(RECORDS)
     data = dataset(f"notes-{records}", lambda place: write(place, records))

@@ -12,10 +12,10 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from cluster import Member
-from costs import Line, cost
-from node import Refused
-from snapshots import order
+from testbed.admin import order
+from testbed.cluster import Member
+from testbed.costs import Line, cost
+from testbed.node import Refused
 
 from .site import PATIENCE_SECONDS
 from .team import Team

@@ -7,10 +7,10 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NoReturn, TypeVar
 
-from clock import Clock
-from cluster import Member
-from node import Refused, free_port
-from pace import polls
+from testbed.clock import Clock
+from testbed.cluster import Member
+from testbed.node import Refused, free_port
+from testbed.pace import polls
 
 PATIENCE_SECONDS = 300
 Found = TypeVar("Found")

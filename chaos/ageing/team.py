@@ -7,9 +7,9 @@ import subprocess
 import time
 from collections.abc import Callable
 
-from cluster import Member
-from node import Refused, binary, log_of
-from snapshots import order
+from testbed.admin import order
+from testbed.cluster import Member
+from testbed.node import Refused, binary, log_of
 
 from .account import ITEMS, PIPELINE, REPORTS, RETENTION, SENSORS, SHOPS, Account, Rows, summed
 from .site import PATIENCE_SECONDS, Site

@@ -4,8 +4,8 @@ import re
 from collections import Counter
 from pathlib import Path
 
-from costs import cpu
-from node import Node, Refused
+from testbed.costs import cpu
+from testbed.node import Node, Refused
 
 from . import data
 from .grammar import View

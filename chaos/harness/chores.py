@@ -13,7 +13,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from node import SPELLED, Node, Refused, binary
+from testbed.node import SPELLED, Node, Refused, binary
 
 from . import model
 from .clients import Clients

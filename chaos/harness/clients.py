@@ -8,7 +8,7 @@ import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 
-from node import SPELLED, Refused, spelled
+from testbed.node import SPELLED, Refused, spelled
 
 from . import model
 

@@ -6,7 +6,7 @@ import os
 import subprocess
 import sys
 
-from pace import polls
+from testbed.pace import polls
 
 OWN_MOUNTS = "DATAPRISM_TEST_OWN_MOUNTS"
 

@@ -11,7 +11,7 @@ import shutil
 import signal
 import time
 
-from node import Refused
+from testbed.node import Refused
 
 from . import model
 from .clients import trouble

@@ -5,7 +5,7 @@ import random
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-from node import free_port
+from testbed.node import free_port
 
 from .history import History
 

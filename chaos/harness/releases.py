@@ -7,7 +7,7 @@ import random
 from collections.abc import Iterator
 from typing import Any
 
-from node import Refused
+from testbed.node import Refused
 
 from . import model
 from .clients import Clients

@@ -4,7 +4,7 @@ import itertools
 import json
 import time
 
-import kafka
+from testbed import kafka
 
 from . import checkers, model, mutants, schedule
 from .chores import Chores

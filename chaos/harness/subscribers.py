@@ -4,8 +4,8 @@ import json
 import random
 import time
 
-from events import Ended, Events, frontier_of
-from node import SPELLED, Refused
+from testbed.events import Ended, Events, frontier_of
+from testbed.node import SPELLED, Refused
 
 from . import model
 from .clients import Clients, trouble

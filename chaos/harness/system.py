@@ -7,21 +7,15 @@ import signal
 import subprocess
 from pathlib import Path
 
-import kafka
-from node import Node, Refused, binary, free_port
-from pace import polls
+from testbed import kafka
+from testbed.failpoints import RULE_BYTES, build_failpoints
+from testbed.node import Node, Refused, binary, free_port
+from testbed.pace import polls
 
 from .disk import Disk
 from .history import Violation
 from .network import ROUTER, Loopback, Network
 from .receiver import Receiver
-
-RULE_BYTES = 128
-
-
-def build_failpoints(library):
-    subprocess.run(["cc", "-O1", "-Wall", "-Wextra", "-Werror", "-shared", "-fPIC", "-o", library,
-                    Path(__file__).with_name("failpoints.c")], check=True)
 
 
 class Member(Node):

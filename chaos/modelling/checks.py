@@ -4,8 +4,8 @@ import collections
 import re
 from collections.abc import Callable, Iterable
 
-from node import Refused
-from pace import PATIENCE_SECONDS, polls
+from testbed.node import Refused
+from testbed.pace import PATIENCE_SECONDS, polls
 
 from .site import Difference, Site, Subscriber
 from .world import LOG_RETENTION, OVER, SINK, STAGED, SWITCHED, TABLE, TEAM, USERS, Relation, Row, World

@@ -8,8 +8,8 @@ import threading
 from dataclasses import dataclass
 from typing import Self
 
-from node import binary, log_of
-from snapshots import order
+from testbed.admin import order
+from testbed.node import binary, log_of
 
 from . import checks
 from .site import PATIENCE_SECONDS, Difference, Site

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from node import Refused
+from testbed.node import Refused
 
 from . import checks, rights  # noqa: F401 - a module adds its steps when it is imported
 from .faults import Crash

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Self
 
-from node import Refused
+from testbed.node import Refused
 
 from .site import Site, Subscriber
 from .step import Dice, Step

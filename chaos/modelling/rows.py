@@ -5,9 +5,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
-from node import Refused
-from snapshots import order
-from zstd_frames import unpacked
+from testbed.admin import order
+from testbed.node import Refused
+from testbed.zstd_frames import unpacked
 
 from .site import PATIENCE_SECONDS, Difference, Site
 from .step import Dice, Step

@@ -11,10 +11,10 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TypeVar
 
-from cluster import Member
-from events import Ended, Events
-from node import Refused, free_port
-from pace import PATIENCE_SECONDS, polls
+from testbed.cluster import Member
+from testbed.events import Ended, Events
+from testbed.node import Refused, free_port
+from testbed.pace import PATIENCE_SECONDS, polls
 
 from .wire import Answer, Connection
 from .world import ADMIN, TEAM, USERS, Row, World

@@ -12,9 +12,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-from cage import Caged
-from node import Refused
-from pace import polls
+from testbed.cage import Caged
+from testbed.node import Refused
+from testbed.pace import polls
 
 from .shapes import SHAPES, TABLES, Data
 

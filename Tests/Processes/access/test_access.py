@@ -15,9 +15,10 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from node import ROOT, Refused, binary, log_of
-from support import until
 from users import User
+
+from testbed.node import ROOT, Refused, binary, log_of
+from testbed.support import until
 
 pytestmark = pytest.mark.seconds(10)
 SHOP = """

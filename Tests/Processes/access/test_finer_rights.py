@@ -4,10 +4,11 @@ import json
 
 import psycopg
 import pytest
-from events import Ended, Events
-from node import Refused
-from postgres_client import address
 from users import User
+
+from testbed.events import Ended, Events
+from testbed.node import Refused
+from testbed.postgres_client import address
 
 pytestmark = pytest.mark.seconds(10)
 SHOP = """

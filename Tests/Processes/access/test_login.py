@@ -13,9 +13,10 @@ from pathlib import Path
 
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
-from node import binary, free_port
 from secure import Certificate, Person, Provider, Site, access, patient
-from support import until
+
+from testbed.node import binary, free_port
+from testbed.support import until
 
 pytestmark = pytest.mark.seconds(10)
 PASSWORD = "horse: battery ü"

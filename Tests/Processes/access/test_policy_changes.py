@@ -1,9 +1,10 @@
 """No change of a table gives a policy another meaning."""
 
 import pytest
-from node import Refused
-from support import Bare
 from users import User
+
+from testbed.node import Refused
+from testbed.support import Bare
 
 BY_MEMBERS = "tenant IN (SELECT tenant FROM members WHERE who = current_user)"
 

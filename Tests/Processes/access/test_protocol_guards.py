@@ -10,9 +10,7 @@ from pathlib import Path
 
 import psycopg
 import pytest
-from postgres_client import address, connect
 from secure import Certificate, patient, write_private
-from support import until
 from users import User
 from wire import (
     COPY_DONE,
@@ -32,6 +30,9 @@ from wire import (
     shorts,
     start_up,
 )
+
+from testbed.postgres_client import address, connect
+from testbed.support import until
 
 pytestmark = pytest.mark.seconds(20)
 END = ("", None)

@@ -5,12 +5,13 @@ import re
 from pathlib import Path
 
 import pytest
-from events import Events
-from node import ROOT, Refused
 from outputs import in_files
-from stand_ins import Server
-from support import until
 from users import User
+
+from testbed.events import Events
+from testbed.node import ROOT, Refused
+from testbed.stand_ins import Server
+from testbed.support import until
 
 pytestmark = pytest.mark.seconds(10)
 SCHEMA = json.dumps({"type": "record", "name": "r", "fields": [{"name": "id", "type": "long"}]})

@@ -7,8 +7,9 @@ import threading
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 from secure import Certificate, Person, Provider, Site, access
-from support import until
 from users import User
+
+from testbed.support import until
 
 pytestmark = pytest.mark.seconds(10)
 MISMATCH = "its certificate is not for the host localhost"

@@ -11,9 +11,10 @@ import threading
 from pathlib import Path
 
 import pytest
-from node import Node, binary, free_port
 from secure import Certificate, Person, Site, access, patient, write_private
-from support import PATIENCE_SECONDS, until
+
+from testbed.node import Node, binary, free_port
+from testbed.support import PATIENCE_SECONDS, until
 
 pytestmark = pytest.mark.seconds(10)
 

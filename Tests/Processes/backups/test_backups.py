@@ -11,9 +11,10 @@ import threading
 from pathlib import Path
 
 import pytest
-from node import Refused, binary, log_of
-from stand_ins import Bucket, Server
-from support import Cluster, Single, until
+
+from testbed.node import Refused, binary, log_of
+from testbed.stand_ins import Bucket, Server
+from testbed.support import Cluster, Single, until
 
 pytestmark = pytest.mark.seconds(10)
 

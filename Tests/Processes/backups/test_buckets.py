@@ -9,9 +9,10 @@ import urllib.parse
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from node import binary
-from stand_ins import Bucket, Server
-from support import run, succeed
+
+from testbed.node import binary
+from testbed.stand_ins import Bucket, Server
+from testbed.support import run, succeed
 
 pytestmark = pytest.mark.seconds(3)
 

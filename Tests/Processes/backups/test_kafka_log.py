@@ -5,10 +5,11 @@ import os
 import shutil
 import subprocess
 
-import kafka
 import pytest
-from node import Refused
-from support import Bare, until
+
+from testbed import kafka
+from testbed.node import Refused
+from testbed.support import Bare, until
 
 pytestmark = pytest.mark.seconds(20)
 ADMIN = """

@@ -1,8 +1,9 @@
 """Two logs on the same brokers never share a table's topic."""
 
 import pytest
-from node import Refused
 from test_kafka_log import site  # noqa: F401
+
+from testbed.node import Refused
 
 
 @pytest.mark.parametrize(("first", "second"), [("a", "a.eu"), ("a.eu", "a")])

@@ -6,13 +6,14 @@ import re
 import shutil
 import zlib
 
-import conformance
 import pika
 import pytest
-from brokers import Mosquitto, Nats, Rabbit, Redis
-from node import Refused, free_port
 from secure import Certificate
-from support import until
+
+from testbed import conformance
+from testbed.brokers import Mosquitto, Nats, Rabbit, Redis
+from testbed.node import Refused, free_port
+from testbed.support import until
 
 pytestmark = pytest.mark.seconds(20)
 

@@ -6,10 +6,11 @@ import os
 import sqlite3
 import subprocess
 
-import kafka
 import pytest
 from mock_kafka import MockCluster
-from support import PATIENCE_SECONDS, succeed, until
+
+from testbed import kafka
+from testbed.support import PATIENCE_SECONDS, succeed, until
 
 pytestmark = pytest.mark.seconds(15)
 REFILL = """

@@ -15,8 +15,9 @@ import pytest
 from botocore.auth import SigV4QueryAuth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
-from node import binary, free_port
-from support import until
+
+from testbed.node import binary, free_port
+from testbed.support import until
 
 SECRET = "made/up+secret"
 HANDSHAKE, VERSIONS, AUTHENTICATE = 17, 18, 36

@@ -7,14 +7,15 @@ import struct
 import time
 
 import fastavro
-import kafka
 import pytest
 from confluent_kafka import TopicPartition
-from kafka_relay import Relay
-from node import Refused, binary
-from schema_registry import Registry
-from support import PATIENCE_SECONDS, Bare, run, succeed, until
-from topic_client import Topics
+
+from testbed import kafka
+from testbed.kafka_relay import Relay
+from testbed.node import Refused, binary
+from testbed.schema_registry import Registry
+from testbed.support import PATIENCE_SECONDS, Bare, run, succeed, until
+from testbed.topic_client import Topics
 
 pytestmark = pytest.mark.seconds(15)
 HOUR = 3_600_000

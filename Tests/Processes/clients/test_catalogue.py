@@ -5,10 +5,11 @@ import subprocess
 
 import psycopg
 import pytest
-from postgres_client import address, connect
-from postgres_programs import PROGRAMS, VERSION
-from support import PATIENCE_SECONDS, until
 from users import User
+
+from testbed.postgres_client import address, connect
+from testbed.postgres_programs import PROGRAMS, VERSION
+from testbed.support import PATIENCE_SECONDS, until
 
 needs_version_15 = pytest.mark.skipif(VERSION != 15, reason=f"the catalogue is that of PostgreSQL 15, and this system has {VERSION}")
 

@@ -19,9 +19,10 @@ from urllib.parse import urlsplit
 import psycopg
 import pytest
 import tools
-from postgres_client import address
-from real_postgres import PROGRAMS, real_postgres
-from support import PATIENCE_SECONDS, succeed, until
+
+from testbed.postgres_client import address
+from testbed.real_postgres import PROGRAMS, real_postgres
+from testbed.support import PATIENCE_SECONDS, succeed, until
 
 PLACED = datetime.datetime(2026, 3, 29, 1, 30, 0, 123456, datetime.UTC)
 ORDERS = "CREATE TABLE orders (id bigint PRIMARY KEY, customer varchar(20) NOT NULL, amount numeric(10,2), placed timestamptz)"

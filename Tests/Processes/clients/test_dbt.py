@@ -6,8 +6,9 @@ from pathlib import Path
 
 import pytest
 import tools
-from postgres_client import address, connect
-from support import ROOT, Bare
+
+from testbed.postgres_client import address, connect
+from testbed.support import ROOT, Bare
 
 TESTS = Path(ROOT, "adapters/dbt/tests")
 

@@ -6,8 +6,9 @@ from concurrent.futures import ThreadPoolExecutor
 import psycopg
 import pytest
 from beside_postgres import beside, outcome
-from postgres_client import address, connect
 from users import User
+
+from testbed.postgres_client import address, connect
 
 SHOP = """
     CREATE TABLE orders (id int PRIMARY KEY, customer varchar(20) NOT NULL, amount numeric(10,2), placed timestamptz, tags text[], body jsonb)

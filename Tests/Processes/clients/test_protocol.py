@@ -6,10 +6,11 @@ import struct
 
 import psycopg
 import pytest
-from node import binary, free_port
-from postgres_client import address, connect
-from support import PATIENCE_SECONDS, run, until
 from wire import COPY_DONE, FLUSH, SYNC, Wire, bind, cancel, close, describe, execute, field, message, parse, query
+
+from testbed.node import binary, free_port
+from testbed.postgres_client import address, connect
+from testbed.support import PATIENCE_SECONDS, run, until
 
 pytestmark = pytest.mark.seconds(10)
 TEN = "SELECT i FROM generate_series(1, 10) AS i"

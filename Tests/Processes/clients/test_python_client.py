@@ -19,10 +19,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from node import ROOT, binary, free_port
 from psycopg.types.range import Range
 from secure import Certificate, Person, Site, write_private
-from support import PATIENCE_SECONDS, Bare, Cluster, succeed, until
+
+from testbed.node import ROOT, binary, free_port
+from testbed.support import PATIENCE_SECONDS, Bare, Cluster, succeed, until
 
 PACKAGE = Path(ROOT, "python")
 sys.path.insert(0, str(PACKAGE / "src"))

@@ -8,11 +8,12 @@ from contextlib import ExitStack
 
 import psycopg
 import pytest
-from events import Ended, Events
-from node import Refused
-from postgres_client import connect
-from support import until
 from users import User
+
+from testbed.events import Ended, Events
+from testbed.node import Refused
+from testbed.postgres_client import connect
+from testbed.support import until
 
 pytestmark = pytest.mark.seconds(10)
 SHOP = """CREATE TABLE sales (item text, amount integer) WITH (partitions = 1);

@@ -11,9 +11,10 @@ import pytest
 import tools
 from browser import PATIENCE_MILLISECONDS, chromium
 from playwright.sync_api import Page, expect
-from postgres_client import address
 from superset_site import superset
-from support import Bare
+
+from testbed.postgres_client import address
+from testbed.support import Bare
 
 
 def choose(page: Page, label: str, choice: str) -> list[str]:

@@ -9,8 +9,9 @@ from pathlib import Path
 import psycopg
 import pytest
 import tools
-from postgres_client import address
-from support import ROOT, Bare
+
+from testbed.postgres_client import address
+from testbed.support import ROOT, Bare
 
 CLIENTS = Path(__file__).with_name("programs")
 

@@ -5,8 +5,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from outputs import in_files
-from snapshots import count, order
-from support import until
+
+from testbed.admin import count, order
+from testbed.support import until
 
 OPTIONS = ("--snapshot-interval", "1")
 ROWS = 400_000

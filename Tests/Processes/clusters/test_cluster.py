@@ -1,7 +1,8 @@
 """What a cluster promises in the plainest case, on both kinds of log."""
 
 import pytest
-from support import until
+
+from testbed.support import until
 
 PIPELINE = """
 CREATE TABLE IF NOT EXISTS clicks (page integer);

@@ -4,9 +4,10 @@ import json
 import shutil
 
 import pytest
-from node import Refused
-from support import until
 from test_backups import tool
+
+from testbed.node import Refused
+from testbed.support import until
 
 pytestmark = pytest.mark.seconds(20)
 

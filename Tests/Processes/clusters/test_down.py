@@ -4,8 +4,9 @@ import subprocess
 import sys
 
 import pytest
-from node import binary
-from support import succeed
+
+from testbed.node import binary
+from testbed.support import succeed
 
 pytestmark = pytest.mark.seconds(2)
 # Holds a lock as a node does. On SIGTERM it frees the lock, and ends a second later.

@@ -5,7 +5,8 @@ import re
 import mutants
 import pytest
 from harness.runner import PASSED, VOID
-from support import run, succeed
+
+from testbed.support import run, succeed
 
 CLUSTER_FAULTS = "kill-coordinator,pause,partition,power-cut,flip-snapshot,join,drain,rolling-restart,point-kill,point-error"
 

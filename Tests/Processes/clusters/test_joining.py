@@ -2,7 +2,7 @@
 
 import socket
 
-from support import PATIENCE_SECONDS, Cluster
+from testbed.support import PATIENCE_SECONDS, Cluster
 
 
 def test_a_node_starts_though_the_other_one_dies_in_the_handshake(cluster: Cluster) -> None:

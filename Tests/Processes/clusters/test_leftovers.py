@@ -7,10 +7,11 @@ import sqlite3
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-import kafka
 import pytest
-from node import Refused, binary
-from support import Bare, succeed, until
+
+from testbed import kafka
+from testbed.node import Refused, binary
+from testbed.support import Bare, succeed, until
 
 pytestmark = pytest.mark.seconds(8)
 FILL = "INSERT INTO {} SELECT n, md5(n::text) || md5((-n)::text) FROM generate_series(1, {}) AS n"

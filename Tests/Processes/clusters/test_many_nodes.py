@@ -7,8 +7,9 @@ import struct
 import threading
 
 import pytest
-from node import free_port
-from support import until
+
+from testbed.node import free_port
+from testbed.support import until
 
 PIPELINE = """
 CREATE TABLE IF NOT EXISTS orders (id bigint, customer integer, note text) WITH (partitions = 6);

@@ -8,12 +8,13 @@ import threading
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 
-import moves
 import pytest
-from node import Refused
 from outputs import folded
-from snapshots import count, order, snapshots
-from support import until
+
+from testbed import admin
+from testbed.admin import count, order, snapshots
+from testbed.node import Refused
+from testbed.support import until
 
 BANK = """
 CREATE TABLE accounts (id int PRIMARY KEY, rank int, note text);
@@ -120,12 +121,12 @@ def test_a_large_vnode_takes_several_epochs(cluster):
 
     first, vnodes = order(a, "snapshots/create")["epoch"], shares(a)["b"]
     order(a, "nodes/b/drain")
-    until("the drain", lambda: moves.shared([a]))
+    until("the drain", lambda: admin.shared([a]))
     # Each vnode has about 3 MB.
     assert order(a, "snapshots/create")["epoch"] - first > 2 * vnodes
     with repeating(update):
         order(a, "nodes/b/undrain")
-        until("the move back", lambda: moves.shared([a, b]) and not a.cluster().get("moves"))
+        until("the move back", lambda: admin.shared([a, b]) and not a.cluster().get("moves"))
     assert b.sql("SELECT count(*) FROM copies WHERE id >= 0") == [{"count": len(ids)}]
 
 
@@ -133,9 +134,9 @@ def test_the_first_update_behind_a_join_reads_only_its_key(cluster):
     [a] = cluster.start(1, "--snapshot-interval", "3600")
     fill(a)
     order(a, "snapshots/create")
-    before = moves.metric(a, "work_rows_total")
+    before = admin.metric(a, "work_rows_total")
     a.sql("TABLE paid", after=a.append("payments", [{"account": 7, "amount": 1}])["token"])
-    assert moves.metric(a, "work_rows_total") - before < ACCOUNTS / 2
+    assert admin.metric(a, "work_rows_total") - before < ACCOUNTS / 2
 
 
 def test_snapshots_write_only_what_has_moved(cluster, folder):
@@ -277,4 +278,4 @@ def test_a_query_waits_no_longer_than_its_limit(cluster):
         a.sql("SET statement_timeout = '200ms'; SELECT count(*) FROM ranks")
     b.kill()
     assert a.sql("SELECT count(*) FROM ranks") == [{"count": ACCOUNTS}]
-    until("the recovery", lambda: moves.shared([a]))
+    until("the recovery", lambda: admin.shared([a]))

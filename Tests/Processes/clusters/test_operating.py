@@ -5,8 +5,9 @@ import signal
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from node import Refused
-from support import until
+
+from testbed.node import Refused
+from testbed.support import until
 
 pytestmark = pytest.mark.seconds(10)
 

@@ -5,9 +5,10 @@ import random
 from collections import Counter
 from datetime import datetime, timedelta
 
-import moves
 import pytest
-from support import until
+
+from testbed import admin
+from testbed.support import until
 
 # An append is never cut, so an epoch with so many records is shared on any machine.
 COUNT = 70_000
@@ -36,7 +37,7 @@ def test_all_nodes_read_one_partition(cluster):
     a.sql("CREATE TABLE notes (id int, note text) WITH (partitions = 1); CREATE MATERIALIZED VIEW copies AS SELECT * FROM notes")
     push(a, "notes", [{"id": id, "note": f"{id:0100}"} for id in range(COUNT)])
     # These rows stay on the worker that has read them.
-    until("rows on each node", lambda: all(moves.metric(node, 'memory_kept_bytes{kind="views"}') > 100 * COUNT / 4 for node in nodes))
+    until("rows on each node", lambda: all(admin.metric(node, 'memory_kept_bytes{kind="views"}') > 100 * COUNT / 4 for node in nodes))
     for first in range(COUNT, 2 * COUNT, COUNT // 10):
         push(a, "notes", [{"id": id} for id in range(first, first + COUNT // 10)])
     [replay] = a.sql("REPLAY copies WHERE id > 5")

@@ -4,10 +4,11 @@ import json
 import sqlite3
 
 import pytest
-from events import Events
-from node import SPELLED, Refused, spelled
-from postgres_client import connect
-from support import until
+
+from testbed.events import Events
+from testbed.node import SPELLED, Refused, spelled
+from testbed.postgres_client import connect
+from testbed.support import until
 
 pytestmark = pytest.mark.seconds(10)
 LONG = "scanner_events_of_all_warehouses_and_all_sites_on_the_continent"

@@ -9,9 +9,10 @@ from pathlib import Path
 
 import psycopg
 import pytest
-from node import Node, Refused, binary
-from stand_ins import Server
-from support import Bare, Cluster, until
+
+from testbed.node import Node, Refused, binary
+from testbed.stand_ins import Server
+from testbed.support import Bare, Cluster, until
 
 NAME = "Zaphod Beeblebrox"
 WHERE = f"name = '{NAME}'"

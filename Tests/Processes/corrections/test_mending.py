@@ -10,10 +10,11 @@ from pathlib import Path
 
 import psycopg
 import pytest
-from node import Refused
-from postgres_client import connect
-from stand_ins import Server
-from support import until
+
+from testbed.node import Refused
+from testbed.postgres_client import connect
+from testbed.stand_ins import Server
+from testbed.support import until
 
 pytestmark = pytest.mark.seconds(30)
 COLUMNS = "sales (shop int, amount int, at timestamp)"

@@ -10,8 +10,9 @@ import urllib.parse
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from node import Refused
-from support import until
+
+from testbed.node import Refused
+from testbed.support import until
 
 pytestmark = pytest.mark.seconds(30)
 START = datetime.datetime(2024, 1, 1)

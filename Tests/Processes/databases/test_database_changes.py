@@ -5,10 +5,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from databases import Database, behind, capture, copied, database, same, says, status
-from node import Refused, binary
-from real_mariadb import MYSQLD
-from support import Bare, until
+
+from testbed.databases import Database, behind, capture, copied, database, same, says, status
+from testbed.node import Refused, binary
+from testbed.real_mariadb import MYSQLD
+from testbed.support import Bare, until
 
 
 @pytest.fixture

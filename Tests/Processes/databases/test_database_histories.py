@@ -14,9 +14,10 @@ from contextlib import suppress
 import psycopg
 import pymysql
 import pytest
-from databases import Database, database
-from postgres_client import connect
-from support import SEED, Bare, until
+
+from testbed.databases import Database, database
+from testbed.postgres_client import connect
+from testbed.support import SEED, Bare, until
 
 FIRST, _, LAST = os.environ.get("TEST_HISTORIES", f"{20 * SEED}-{20 * SEED + 19}").partition("-")
 END = int(LAST or FIRST) + 1

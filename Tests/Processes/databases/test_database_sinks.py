@@ -4,8 +4,9 @@ from collections.abc import Iterator
 from decimal import Decimal
 
 import pytest
-from databases import Database, database, rows, says
-from support import Bare, Cluster, until
+
+from testbed.databases import Database, database, rows, says
+from testbed.support import Bare, Cluster, until
 
 
 @pytest.fixture(params=["postgres", "mysql"])

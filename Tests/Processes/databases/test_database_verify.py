@@ -7,9 +7,10 @@ import time
 from collections.abc import Iterator
 
 import pytest
-from databases import Database, behind, capture, copied, database, same, status, writing
-from support import Bare, until
 from tally import Tally
+
+from testbed.databases import Database, behind, capture, copied, database, same, status, writing
+from testbed.support import Bare, until
 
 
 @pytest.fixture(params=["postgres", "mysql"])

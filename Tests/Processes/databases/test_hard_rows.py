@@ -3,8 +3,9 @@
 from collections.abc import Iterator
 
 import pytest
-from databases import Database, capture, copied, database, rows, same, says
-from support import Bare, until
+
+from testbed.databases import Database, capture, copied, database, rows, same, says
+from testbed.support import Bare, until
 
 pytestmark = pytest.mark.seconds(15)
 STAFF = "SELECT id, boss FROM staff ORDER BY id"

@@ -4,12 +4,12 @@ import json
 import random
 from collections.abc import Iterator
 
-import conformance
-import databases
 import pytest
-from databases import Database, capture, copied, database, rows, same, says
-from real_mariadb import MYSQLD
-from support import Bare, until
+
+from testbed import conformance, databases
+from testbed.databases import Database, capture, copied, database, rows, same, says
+from testbed.real_mariadb import MYSQLD
+from testbed.support import Bare, until
 
 
 @pytest.fixture

@@ -6,13 +6,13 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
-import conformance
-import databases
 import pytest
-from databases import Database, capture, copied, database, rows, same, says, status
-from node import Node, Refused, binary, free_port
-from postgres_client import connect
-from support import PATIENCE_SECONDS, Bare, Cluster, Single, until
+
+from testbed import conformance, databases
+from testbed.databases import Database, capture, copied, database, rows, same, says, status
+from testbed.node import Node, Refused, binary, free_port
+from testbed.postgres_client import connect
+from testbed.support import PATIENCE_SECONDS, Bare, Cluster, Single, until
 
 
 @pytest.fixture

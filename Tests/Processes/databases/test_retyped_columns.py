@@ -1,8 +1,9 @@
 """A new copy of a table removes no rows that it cannot replace."""
 
 import pytest
-from databases import behind, capture, copied, database, rows, same, status
-from support import until
+
+from testbed.databases import behind, capture, copied, database, rows, same, status
+from testbed.support import until
 
 ALL = "SELECT id, price FROM {} ORDER BY id"
 OLD = [(1, "150"), (2, "200"), (3, "250")]

@@ -4,9 +4,10 @@ from pathlib import Path
 
 import pytest
 import stores
-from conformance import listed
-from databases import says, status
-from support import Bare, until
+
+from testbed.conformance import listed
+from testbed.databases import says, status
+from testbed.support import Bare, until
 
 pytestmark = [pytest.mark.seconds(60)]
 TABLES = r"""

@@ -7,11 +7,12 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from databases import Database, behind, capture, copied, database, finish, rows, same, says, status, writing
-from node import Node, Refused
-from real_mariadb import MYSQLD
-from support import Bare, Cluster, until
 from users import User
+
+from testbed.databases import Database, behind, capture, copied, database, finish, rows, same, says, status, writing
+from testbed.node import Node, Refused
+from testbed.real_mariadb import MYSQLD
+from testbed.support import Bare, Cluster, until
 
 
 @pytest.fixture(params=["postgres", "mysql"])

@@ -3,7 +3,8 @@
 from pathlib import Path
 
 from shell import Shell
-from support import Bare
+
+from testbed.support import Bare
 
 PIPELINE = """
 CREATE TABLE orders (id int PRIMARY KEY, amount int);

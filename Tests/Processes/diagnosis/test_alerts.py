@@ -5,10 +5,11 @@ import subprocess
 import urllib.request
 
 import pytest
-from node import Refused, free_port
 from outputs import in_files
-from support import until
 from users import User
+
+from testbed.node import Refused, free_port
+from testbed.support import until
 
 pytestmark = pytest.mark.seconds(20)
 

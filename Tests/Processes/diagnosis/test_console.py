@@ -10,12 +10,13 @@ from urllib.parse import quote
 import fastavro
 import pytest
 from browser import Tab, chromium
-from node import log_of
 from playwright.sync_api import Browser, expect
-from stand_ins import Server
-from support import Bare, until
 from traffic import Traffic, slow
 from users import User
+
+from testbed.node import log_of
+from testbed.stand_ins import Server
+from testbed.support import Bare, until
 
 PAGES = ["pipeline", "relations", "sql", "new", "new/connection", "releases", "quality", "dead", "connectors", "nodes", "snapshots", "access"]
 

@@ -4,11 +4,12 @@ import json
 
 import psycopg
 import pytest
-from node import Refused
 from outputs import folded, in_files
-from postgres_client import connect
-from support import until
 from users import User
+
+from testbed.node import Refused
+from testbed.postgres_client import connect
+from testbed.support import until
 
 pytestmark = pytest.mark.seconds(15)
 

@@ -5,11 +5,12 @@ import time
 from pathlib import Path
 
 import pytest
-from node import Node, Refused
-from pace import polls
-from support import Bare, Cluster, until
 from traffic import Traffic, measured, metric, slow
 from users import User
+
+from testbed.node import Node, Refused
+from testbed.pace import polls
+from testbed.support import Bare, Cluster, until
 
 pytestmark = pytest.mark.seconds(30)
 

@@ -7,13 +7,14 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from brokers import Nats
-from databases import capture, database
-from node import Node, Refused
-from stand_ins import Server
-from support import SEED, Bare, Cluster, seeds, until
 from test_python import written
 from traffic import Traffic, measured, seconds
+
+from testbed.brokers import Nats
+from testbed.databases import capture, database
+from testbed.node import Node, Refused
+from testbed.stand_ins import Server
+from testbed.support import SEED, Bare, Cluster, seeds, until
 
 pytestmark = pytest.mark.seconds(40)
 Row = dict[str, Any]

@@ -1,6 +1,6 @@
 """Every node shows the driver's jobs."""
 
-from support import until
+from testbed.support import until
 
 
 def test_jobs_come_go_and_move_with_the_driver(cluster):

@@ -5,9 +5,10 @@ import re
 from pathlib import Path
 
 import pytest
-from node import ROOT, Refused
-from support import until
 from users import User
+
+from testbed.node import ROOT, Refused
+from testbed.support import until
 
 pytestmark = pytest.mark.seconds(8)
 SHOP = """

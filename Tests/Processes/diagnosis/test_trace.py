@@ -5,10 +5,11 @@ from collections import Counter
 from pathlib import Path
 
 import pytest
-from node import Node, Refused
-from postgres_client import connect
-from support import Bare, Cluster, until
 from users import User
+
+from testbed.node import Node, Refused
+from testbed.postgres_client import connect
+from testbed.support import Bare, Cluster, until
 
 SHOP = """
 CREATE TABLE orders (id int, customer int, amount int, at timestamp) WITH (event_time = 'at', lateness = '1 hour', partitions = 1);

@@ -9,9 +9,10 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 import pytest
-from node import Node
-from support import Bare, seeds
 from test_trace import Trace
+
+from testbed.node import Node
+from testbed.support import Bare, seeds
 
 
 class Row(NamedTuple):

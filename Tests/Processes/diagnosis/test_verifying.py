@@ -3,8 +3,8 @@
 import json
 from pathlib import Path
 
-from node import binary
-from support import Bare, Cluster, run, until
+from testbed.node import binary
+from testbed.support import Bare, Cluster, run, until
 
 PIPELINE = """
 CREATE TABLE t (id int PRIMARY KEY, name text, n int);

@@ -9,11 +9,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from node import Node, Refused
-from stand_ins import Answer, Request, Server
-from support import Bare, Cluster, until
 from traffic import Traffic, metric, slow
 from users import User
+
+from testbed.node import Node, Refused
+from testbed.stand_ins import Answer, Request, Server
+from testbed.support import Bare, Cluster, until
 
 pytestmark = pytest.mark.seconds(15)
 # With this promise a view is late on every machine.

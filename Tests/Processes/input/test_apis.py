@@ -9,14 +9,15 @@ import time
 import urllib.parse
 from types import SimpleNamespace
 
-import conformance
 import fastavro
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
-from node import Refused
-from stand_ins import Server
-from support import until
+
+from testbed import conformance
+from testbed.node import Refused
+from testbed.stand_ins import Server
+from testbed.support import until
 
 pytestmark = pytest.mark.seconds(15)
 OFTEN = "interval = '50 milliseconds'"

@@ -11,15 +11,16 @@ import uuid
 from collections.abc import Iterable
 
 import boto3
-import conformance
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 from botocore.config import Config
-from conformance import Side, counts, create, listed, tasks
 from moto.server import ThreadedMotoServer
-from node import Refused, free_port
-from support import run, until
+
+from testbed import conformance
+from testbed.conformance import Side, counts, create, listed, tasks
+from testbed.node import Refused, free_port
+from testbed.support import run, until
 
 pytestmark = pytest.mark.seconds(15)
 KEY, SECRET = "test-key", "test/secret+"

@@ -7,15 +7,15 @@ import subprocess
 from collections.abc import Iterable
 from pathlib import Path
 
-import conformance
-import kafka
 import pytest
 from confluent_kafka import OFFSET_END, TopicPartition
 from confluent_kafka.admin import AdminClient
-from conformance import Feed, Side, counts, create, listed, tasks
-from node import Refused
-from support import until
 from users import User
+
+from testbed import conformance, kafka
+from testbed.conformance import Feed, Side, counts, create, listed, tasks
+from testbed.node import Refused
+from testbed.support import until
 
 pytestmark = pytest.mark.seconds(15)
 PRODUCE = """

@@ -5,10 +5,11 @@ import os
 import subprocess
 import threading
 
-import kafka
 import pytest
-from node import Refused, binary
-from support import until
+
+from testbed import kafka
+from testbed.node import Refused, binary
+from testbed.support import until
 
 pytestmark = pytest.mark.seconds(5)
 PRODUCE = """

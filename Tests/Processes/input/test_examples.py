@@ -3,7 +3,8 @@
 import sys
 
 import pytest
-from support import succeed
+
+from testbed.support import succeed
 
 
 @pytest.mark.seconds(30)

@@ -7,8 +7,9 @@ import gzip
 import os
 
 import pytest
-from node import Refused, binary
-from support import run, until
+
+from testbed.node import Refused, binary
+from testbed.support import run, until
 
 pytestmark = pytest.mark.seconds(2)
 PARTS = "name;colour;id\nbolt;red;1\nnut;blue;2\n"

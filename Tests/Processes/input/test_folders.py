@@ -8,7 +8,8 @@ import json
 import random
 
 import pytest
-from support import SEED, until
+
+from testbed.support import SEED, until
 
 STEPS = 12
 

@@ -17,7 +17,6 @@ import fastavro
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
-from brokers import Mosquitto
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from confluent_kafka.schema_registry import SchemaRegistryClient
@@ -26,11 +25,13 @@ from confluent_kafka.schema_registry.json_schema import JSONDeserializer, JSONSe
 from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, ProtobufSerializer
 from confluent_kafka.serialization import SerializationContext
 from google.protobuf import proto
-from node import Refused, binary
-from postgres_client import connect
-from schema_registry import Registry
-from stand_ins import Server
-from support import Bare, succeed, until
+
+from testbed.brokers import Mosquitto
+from testbed.node import Refused, binary
+from testbed.postgres_client import connect
+from testbed.schema_registry import Registry
+from testbed.stand_ins import Server
+from testbed.support import Bare, succeed, until
 
 pytestmark = pytest.mark.seconds(10)
 

@@ -16,9 +16,10 @@ from typing import Any
 import fastavro
 import pyarrow.parquet as pq
 import pytest
-from node import Refused
-from postgres_client import connect
-from support import Bare, until
+
+from testbed.node import Refused
+from testbed.postgres_client import connect
+from testbed.support import Bare, until
 
 PLACE = os.environ.get("TEST_PUBLIC_FILES", "")
 pytestmark = [pytest.mark.seconds(60), pytest.mark.skipif(not PLACE, reason="TEST_PUBLIC_FILES names no folder")]

@@ -10,9 +10,10 @@ from pathlib import Path
 
 import fastavro
 import pyarrow.parquet
-from node import Node, binary
 from shell import Shell
-from support import Bare, until
+
+from testbed.node import Node, binary
+from testbed.support import Bare, until
 
 ROWS = [{"id": 1, "name": 'Zoë, "Z"\nSmith'}, {"id": 2, "name": None}]
 CSV = 'Name;ID\r\n"Zoë, ""Z""\nSmith";1\r\n;2\r\n'

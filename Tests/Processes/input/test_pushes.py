@@ -6,7 +6,8 @@ import socket
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from support import until
+
+from testbed.support import until
 
 pytestmark = pytest.mark.seconds(5)
 PIPELINE = """

@@ -3,13 +3,14 @@
 from collections.abc import Iterator
 from pathlib import Path
 
-import conformance
 import pytest
-from databases import Captured, database
-from support import Bare
 from test_bucket_connector import bucket  # noqa: F401
 from test_buses import MqttSide, NatsSide, RabbitSide
 from test_conformance import Files, Kafka
+
+from testbed import conformance
+from testbed.databases import Captured, database
+from testbed.support import Bare
 
 ALL = ["restore", "empty", "renew", "replace"]
 # MQTT has no queues to empty or delete. A bucket of the same name is the same on any server.

@@ -7,7 +7,8 @@ import time
 import urllib.parse
 
 import pytest
-from support import until
+
+from testbed.support import until
 
 pytestmark = pytest.mark.seconds(5)
 SECRET = "whsec_" + base64.b64encode(b"0123456789abcdef").decode()

@@ -5,7 +5,8 @@ import shutil
 import subprocess
 
 import pytest
-from support import ROOT
+
+from testbed.support import ROOT
 
 FILES = {
     "Package.swift": """// swift-tools-version: 6.2

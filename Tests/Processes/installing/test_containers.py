@@ -13,8 +13,9 @@ from pathlib import Path
 
 import pytest
 import yaml
-from node import ROOT, binary, free_port
-from support import run, succeed, until
+
+from testbed.node import ROOT, binary, free_port
+from testbed.support import run, succeed, until
 
 DEPLOY = Path(ROOT, "deploy")
 

@@ -8,10 +8,11 @@ from pathlib import Path
 
 import pyarrow.parquet
 import pytest
-from node import Node, free_port
 from secure import Certificate, Site
 from side_by_side import SHARED
-from support import PATIENCE_SECONDS, run, succeed, until
+
+from testbed.node import Node, free_port
+from testbed.support import PATIENCE_SECONDS, run, succeed, until
 
 pytestmark = [pytest.mark.holds("packaging"), pytest.mark.holds("cluster-up"), pytest.mark.seconds(300),
               pytest.mark.skipif(os.geteuid() != 0, reason="only root can enter a system's folder")]

@@ -6,9 +6,10 @@ import ssl
 
 import pytest
 import yaml
-from node import binary, free_port
-from support import run, succeed, until
 from test_containers import DEPLOY, api_server, fetch, from_conda, running
+
+from testbed.node import binary, free_port
+from testbed.support import run, succeed, until
 
 pytestmark = [pytest.mark.holds("kubernetes")]
 CHART = DEPLOY / "helm"

@@ -6,8 +6,9 @@ from pathlib import Path
 
 import plugins
 import pytest
-from node import ROOT, binary
-from support import succeed
+
+from testbed.node import ROOT, binary
+from testbed.support import succeed
 
 
 @pytest.mark.built

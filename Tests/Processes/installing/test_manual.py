@@ -8,9 +8,10 @@ from pathlib import Path
 
 import manual
 import pytest
-from node import binary
 from page_needs import NEEDS
 from page_runner import Reader
+
+from testbed.node import binary
 
 PAGES = [page for page in manual.pages() if page.is_hand_written]
 

@@ -7,7 +7,8 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from support import PATIENCE_SECONDS, ROOT, until
+
+from testbed.support import PATIENCE_SECONDS, ROOT, until
 
 # It installs as Debian's packages of servers do.
 APT = """

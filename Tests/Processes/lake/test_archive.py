@@ -14,10 +14,11 @@ import pyarrow.parquet as pq
 import pytest
 from lakes import KEY, SECRET, bag, clickhouse_rows, duckdb_rows, opened, pyiceberg_rows, s3_settings
 from moto.moto_server.werkzeug_app import create_backend_app
-from node import Node, Refused, binary, free_port
-from support import SEED, Bare, Cluster, run, succeed, until
 from werkzeug.serving import make_server
-from zstd_frames import unpacked
+
+from testbed.node import Node, Refused, binary, free_port
+from testbed.support import SEED, Bare, Cluster, run, succeed, until
+from testbed.zstd_frames import unpacked
 
 pytestmark = pytest.mark.seconds(20)
 AT_ONCE = "archive = true, retention = '1 millisecond'"

@@ -3,9 +3,10 @@
 from pathlib import Path
 
 import pytest
-from node import binary
-from support import Bare, succeed, until
 from test_archive import PEOPLE, add, move, others_see, people, start
+
+from testbed.node import binary
+from testbed.support import Bare, succeed, until
 
 pytestmark = pytest.mark.seconds(20)
 

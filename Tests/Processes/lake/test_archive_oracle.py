@@ -8,8 +8,9 @@ from pathlib import Path
 
 import pytest
 from lakes import bag
-from support import SEED, Bare
 from test_archive import AT_ONCE, move, others_see, start
+
+from testbed.support import SEED, Bare
 
 BEGINNING = 1_700_000_000
 WORDS = [None, "", "ab", "a text that is long enough", 'a "quoted" café text']

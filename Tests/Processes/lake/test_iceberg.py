@@ -15,14 +15,15 @@ import pyarrow as pa
 import pytest
 from lake_writer import LakeWriter
 from lakes import KEY, SECRET, bag, clickhouse_rows, duckdb_rows, opened, pyiceberg_rows, s3_settings, seaweedfs
-from node import Node, Refused, free_port
 from pyiceberg.catalog.rest import RestCatalog
 from pyiceberg.catalog.sql import SqlCatalog
 from pyiceberg.table import Table
-from support import Bare, until
 from test_archive import AT_ONCE, archive, move
 from werkzeug import Request, Response
 from werkzeug.serving import make_server
+
+from testbed.node import Node, Refused, free_port
+from testbed.support import Bare, until
 
 pytestmark = pytest.mark.seconds(20)
 STOCK = "CREATE TABLE stock (id int PRIMARY KEY, amount int)"

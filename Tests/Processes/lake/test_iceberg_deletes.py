@@ -6,8 +6,9 @@ from pathlib import Path
 import pytest
 from lake_writer import LakeWriter
 from lakes import bag, opened, sail
-from support import SEED, Bare, until
 from test_iceberg import copies, error, options
+
+from testbed.support import SEED, Bare, until
 
 pytestmark = pytest.mark.seconds(20)
 

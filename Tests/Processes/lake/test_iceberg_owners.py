@@ -16,17 +16,18 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 from lake_writer import LakeWriter
 from lakes import bag, clickhouse_rows, opened, pyiceberg_rows
-from node import Refused, free_port
 from pyiceberg.catalog.sql import SqlCatalog
 from pyiceberg.expressions.literals import literal
 from pyiceberg.schema import Schema
 from pyiceberg.table import Table
 from pyiceberg.types import DoubleType, IntegerType, LongType, NestedField
-from support import Bare, seeds, until
 from test_iceberg import STOCK, arrives, change, copies, error, options, publish
 from test_iceberg_deletes import follow
 from werkzeug import Request, Response
 from werkzeug.serving import make_server
+
+from testbed.node import Refused, free_port
+from testbed.support import Bare, seeds, until
 
 pytestmark = pytest.mark.seconds(20)
 

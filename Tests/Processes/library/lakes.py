@@ -13,10 +13,11 @@ from pathlib import Path
 
 import duckdb
 import pytest
-import venvs
-from node import ROOT, free_port
 from pyiceberg.table import StaticTable, Table
-from support import until
+
+from testbed import venvs
+from testbed.node import ROOT, free_port
+from testbed.support import until
 
 KEY, SECRET = "test-key", "test-secret"
 os.environ["AWS_EC2_METADATA_DISABLED"] = "true"

@@ -5,9 +5,10 @@ from collections import Counter
 
 import psycopg
 from beside_postgres import outcome
-from node import Node
-from postgres_client import connect
-from support import Bare
+
+from testbed.node import Node
+from testbed.postgres_client import connect
+from testbed.support import Bare
 
 
 def answer(db: psycopg.Connection, text: str) -> object:

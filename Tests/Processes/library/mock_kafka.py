@@ -9,8 +9,8 @@ import struct
 import subprocess
 import threading
 
-import kafka
-from node import free_port
+from testbed import kafka
+from testbed.node import free_port
 
 LIST_OFFSETS, OFFSET_FOR_LEADER_EPOCH = 2, 23
 PRODUCE = """

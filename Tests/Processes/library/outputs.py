@@ -5,8 +5,8 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
-import kafka
-from stand_ins import Server
+from testbed import kafka
+from testbed.stand_ins import Server
 
 Row = dict[str, Any]
 OFTEN = "interval = '50 milliseconds'"

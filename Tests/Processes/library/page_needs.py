@@ -10,17 +10,17 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import boto3
-import brokers
-import kafka
 import psycopg
 import pytest
 import tools
 from moto.server import ThreadedMotoServer
-from node import ROOT, binary, free_port
 from page_runner import Reader
-from real_postgres import PROGRAMS, real_postgres
-from schema_registry import Registry
-from stand_ins import Server
+
+from testbed import brokers, kafka
+from testbed.node import ROOT, binary, free_port
+from testbed.real_postgres import PROGRAMS, real_postgres
+from testbed.schema_registry import Registry
+from testbed.stand_ins import Server
 
 
 def archive(reader: Reader, stack: ExitStack) -> None:

@@ -10,10 +10,11 @@ import urllib.request
 from dataclasses import dataclass
 from pathlib import Path
 
-import support
 from manual import ROOT, Block, Page
-from node import binary, free_port
-from pace import polls
+
+from testbed import support
+from testbed.node import binary, free_port
+from testbed.pace import polls
 
 STARTS_NODE = re.compile(r"\bdataprism (dev|node|cluster up)\b")
 

@@ -16,8 +16,9 @@ import jwt
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
-from node import Node, binary
-from support import PATIENCE_SECONDS, until
+
+from testbed.node import Node, binary
+from testbed.support import PATIENCE_SECONDS, until
 
 
 def write_private(path: Path, content: bytes) -> Path:

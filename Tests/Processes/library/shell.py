@@ -4,8 +4,8 @@ import os
 import subprocess
 from pathlib import Path
 
-from node import Node, binary
-from support import PATIENCE_SECONDS
+from testbed.node import Node, binary
+from testbed.support import PATIENCE_SECONDS
 
 
 class Shell:

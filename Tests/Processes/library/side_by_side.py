@@ -13,9 +13,9 @@ from collections.abc import Generator, Iterator
 from pathlib import Path
 from typing import NoReturn
 
-import node
-import processes
 import pytest
+
+from testbed import node, processes
 
 PRODUCTS = ["dataprismPackageTests", "Simulate", "TransportPeer", "LogStress"]
 BUILD_SECONDS_MAX = 3600

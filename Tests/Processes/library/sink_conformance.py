@@ -1,8 +1,8 @@
 """The contract of sinks that keep rows by key, as checks that hold for each of them. test_sink_conformance.py has their targets."""
 
-from conformance import listed
-from databases import status
-from support import Bare, until
+from testbed.conformance import listed
+from testbed.databases import status
+from testbed.support import Bare, until
 
 
 class Target:

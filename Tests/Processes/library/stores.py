@@ -15,10 +15,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import venvs
-from node import ROOT, free_port
-from server_process import BY_PORT, ServerProcess
 from sink_conformance import Target
+
+from testbed import venvs
+from testbed.node import ROOT, free_port
+from testbed.server_process import BY_PORT, ServerProcess
 
 SECRETS = {"DATAPRISM_SECRET_STORE": "secret"}
 

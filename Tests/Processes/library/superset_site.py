@@ -7,8 +7,9 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import tools
-from node import free_port
-from pace import polls
+
+from testbed.node import free_port
+from testbed.pace import polls
 
 # One process sets it up and serves, because each start takes long.
 PROGRAM = """

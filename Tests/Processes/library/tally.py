@@ -6,7 +6,7 @@ import socketserver
 import threading
 from contextlib import suppress
 
-from node import free_port
+from testbed.node import free_port
 
 
 class Tally(socketserver.ThreadingTCPServer):

@@ -4,8 +4,8 @@ import os
 import subprocess
 from pathlib import Path
 
-import venvs
-from support import ROOT
+from testbed import venvs
+from testbed.support import ROOT
 
 PACKAGES = {
     "dbt": ["dbt-core==1.11.17", "dbt-postgres==1.11.0", "dbt-tests-adapter==1.20.0", "pytest==9.2.0", f"--editable={ROOT}/adapters/dbt"],

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 from typing import Any, Self
 
-from node import Node, Refused
+from testbed.node import Node, Refused
 
 
 def slow(text: str, times: int = 20_000) -> str:

@@ -5,7 +5,7 @@ import http.client
 import json
 from pathlib import Path
 
-from node import Node, Refused
+from testbed.node import Node, Refused
 
 
 class User:

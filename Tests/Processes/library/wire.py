@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from typing import Self
 from urllib.parse import urlsplit
 
-from support import PATIENCE_SECONDS
+from testbed.support import PATIENCE_SECONDS
 
 Reply = tuple[str, object]
 

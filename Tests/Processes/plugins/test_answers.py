@@ -7,14 +7,15 @@ import threading
 from collections import Counter
 
 import pytest
-from node import Refused, free_port
-from postgres_client import connect
-from support import until
 from test_plugins import ask, refusal
 from test_python import verified
 from users import User
 from werkzeug import Request, Response
 from werkzeug.serving import make_server
+
+from testbed.node import Refused, free_port
+from testbed.postgres_client import connect
+from testbed.support import until
 
 pytestmark = pytest.mark.seconds(10)
 

@@ -8,8 +8,9 @@ from pathlib import Path
 
 import plugins
 import pytest
-from node import binary
-from support import Bare, Single, until
+
+from testbed.node import binary
+from testbed.support import Bare, Single, until
 
 pytestmark = pytest.mark.seconds(90)
 

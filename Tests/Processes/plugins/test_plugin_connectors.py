@@ -4,11 +4,12 @@ import json
 from collections.abc import Iterable
 from pathlib import Path
 
-import conformance
 import plugins
 import pytest
-from node import Refused, binary, log_of
-from support import Bare, Cluster, succeed, until
+
+from testbed import conformance
+from testbed.node import Refused, binary, log_of
+from testbed.support import Bare, Cluster, succeed, until
 
 pytestmark = pytest.mark.seconds(60)
 

@@ -7,8 +7,9 @@ from pathlib import Path
 
 import plugins
 import pytest
-from node import ROOT, Node, Refused, binary
-from support import Bare, Cluster, Single, run, until
+
+from testbed.node import ROOT, Node, Refused, binary
+from testbed.support import Bare, Cluster, Single, run, until
 
 pytestmark = pytest.mark.seconds(45)
 

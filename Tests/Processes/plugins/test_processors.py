@@ -12,8 +12,9 @@ from typing import Any
 
 import plugins
 import pytest
-from node import Node, Refused
-from support import Bare, Cluster, Single, until
+
+from testbed.node import Node, Refused
+from testbed.support import Bare, Cluster, Single, until
 
 pytestmark = pytest.mark.seconds(60)
 Row = dict[str, Any]

@@ -9,10 +9,11 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
-from node import ROOT, Node, Refused, binary
-from postgres_client import connect
-from support import Bare, Single, run, until
 from test_plugins import ask, refusal
+
+from testbed.node import ROOT, Node, Refused, binary
+from testbed.postgres_client import connect
+from testbed.support import Bare, Single, run, until
 
 pytestmark = pytest.mark.seconds(10)
 

@@ -3,9 +3,10 @@
 import struct
 from pathlib import Path
 
-from postgres_client import connect
-from support import Bare
 from test_python import started, written
+
+from testbed.postgres_client import connect
+from testbed.support import Bare
 
 PLUGIN = """
 from array import array

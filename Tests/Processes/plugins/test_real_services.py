@@ -7,13 +7,14 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from node import free_port
-from support import PATIENCE_SECONDS, Bare, until
 from test_plugins import ask
 from test_python import written
 from test_recorded import push, settled
 from werkzeug import Request, Response
 from werkzeug.serving import make_server
+
+from testbed.node import free_port
+from testbed.support import PATIENCE_SECONDS, Bare, until
 
 pytestmark = pytest.mark.seconds(15)
 

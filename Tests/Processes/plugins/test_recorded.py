@@ -12,15 +12,16 @@ from pathlib import Path
 from urllib.parse import unquote
 
 import pytest
-import venvs
-from node import ROOT, Node, Refused, binary, free_port, log_of
-from postgres_client import connect
-from support import PATIENCE_SECONDS, Bare, Cluster, Single, run, until
 from test_backups import tool
 from test_erasing import NAME, copies
 from test_plugins import ask, refusal
 from test_python import verified, written
 from users import User
+
+from testbed import venvs
+from testbed.node import ROOT, Node, Refused, binary, free_port, log_of
+from testbed.postgres_client import connect
+from testbed.support import PATIENCE_SECONDS, Bare, Cluster, Single, run, until
 
 pytestmark = pytest.mark.seconds(10)
 

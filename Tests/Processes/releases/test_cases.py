@@ -4,8 +4,8 @@ import shutil
 from pathlib import Path
 from xml.etree import ElementTree
 
-from node import ROOT, binary
-from support import Single, run
+from testbed.node import ROOT, binary
+from testbed.support import Single, run
 
 EXAMPLES = Path(ROOT, "examples")
 

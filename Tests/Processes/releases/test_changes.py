@@ -4,8 +4,9 @@ import json
 import threading
 
 import pytest
-from node import Refused
-from support import until
+
+from testbed.node import Refused
+from testbed.support import until
 
 pytestmark = pytest.mark.seconds(8)
 

@@ -10,9 +10,10 @@ from xml.etree import ElementTree
 
 import psycopg
 import pytest
-from node import Refused, binary
-from postgres_client import connect
-from support import Bare
+
+from testbed.node import Refused, binary
+from testbed.postgres_client import connect
+from testbed.support import Bare
 
 pytestmark = pytest.mark.seconds(15)
 RECORDS: int = 4_000

@@ -8,9 +8,10 @@ from pathlib import Path
 from urllib.parse import urlencode
 
 import pytest
-from support import Bare, until
 from test_harm import project
 from users import User
+
+from testbed.support import Bare, until
 
 CONSENT = "consent: true"
 

@@ -6,8 +6,9 @@ import json
 import threading
 
 import pytest
-from node import Refused
-from support import until
+
+from testbed.node import Refused
+from testbed.support import until
 
 pytestmark = pytest.mark.seconds(10)
 OFTEN = "interval = '50 milliseconds'"

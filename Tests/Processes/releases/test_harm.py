@@ -4,10 +4,11 @@ import json
 from pathlib import Path
 
 import pytest
-from postgres_client import connect
 from shell import Shell
-from support import Bare
 from test_releases import step
+
+from testbed.postgres_client import connect
+from testbed.support import Bare
 
 
 def project(folder: Path, name: str, node: Bare, text: str, settings: str = "") -> Shell:

@@ -9,12 +9,13 @@ from pathlib import Path
 
 import psycopg
 import pytest
-from events import Events
-from node import Refused, binary
-from postgres_client import address, connect
-from snapshots import order
-from support import succeed, until
 from users import User
+
+from testbed.admin import order
+from testbed.events import Events
+from testbed.node import Refused, binary
+from testbed.postgres_client import address, connect
+from testbed.support import succeed, until
 
 pytestmark = pytest.mark.seconds(10)
 EMAIL = "grace@example.org"

@@ -8,10 +8,11 @@ import subprocess
 from pathlib import Path
 
 import yaml
-from node import ROOT, Node, binary, free_port
 from shell import Shell
-from support import Bare, run, succeed, until
 from users import User
+
+from testbed.node import ROOT, Node, binary, free_port
+from testbed.support import Bare, run, succeed, until
 
 
 def example(folder: Path, node: Node | None = None) -> Shell:

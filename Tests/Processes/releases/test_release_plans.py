@@ -1,10 +1,11 @@
 """What `release plan` foresees: sizes, swapped names, and what becomes of sinks and of versions that do not fit."""
 
 import pytest
-from node import Refused
 from outputs import OFTEN, folded, in_files
-from support import until
 from test_releases import refusal, step
+
+from testbed.node import Refused
+from testbed.support import until
 
 pytestmark = pytest.mark.seconds(10)
 

@@ -10,10 +10,11 @@ from pathlib import Path
 
 import psycopg
 import pytest
-from node import Refused, binary
-from postgres_client import connect
-from support import SEED, run, until
 from users import User
+
+from testbed.node import Refused, binary
+from testbed.postgres_client import connect
+from testbed.support import SEED, run, until
 
 pytestmark = pytest.mark.seconds(10)
 

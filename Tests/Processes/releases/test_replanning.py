@@ -5,10 +5,11 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from events import Events
-from node import Refused
 from outputs import OFTEN, folded, in_files
-from support import until
+
+from testbed.events import Events
+from testbed.node import Refused
+from testbed.support import until
 
 # Without statistics, a meets b first. That gives many pairs, of which c lets few pass.
 PIPELINE = """CREATE TABLE a (id int, k int, x int); CREATE TABLE b (k int, y int); CREATE TABLE c (x int, y int);

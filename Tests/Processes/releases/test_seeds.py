@@ -3,7 +3,8 @@
 from pathlib import Path
 
 from shell import Shell
-from support import Bare
+
+from testbed.support import Bare
 
 
 def test_a_header_that_looks_like_values_is_no_row(bare: Bare, folder: Path) -> None:

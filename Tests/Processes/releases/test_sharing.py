@@ -5,8 +5,9 @@ import threading
 
 import psycopg
 import pytest
-from postgres_client import connect
-from support import until
+
+from testbed.postgres_client import connect
+from testbed.support import until
 
 pytestmark = pytest.mark.seconds(30)
 

@@ -9,12 +9,13 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from events import Ended, Events
-from node import Refused
 from outputs import OFTEN, create_topic, folded, in_files, in_kafka, posted
-from postgres_client import connect
-from stand_ins import Server
-from support import until
+
+from testbed.events import Ended, Events
+from testbed.node import Refused
+from testbed.postgres_client import connect
+from testbed.stand_ins import Server
+from testbed.support import until
 
 pytestmark = pytest.mark.seconds(20)
 TABLE = "CREATE TABLE t (k int, v int);"

@@ -5,10 +5,11 @@ import json
 from pathlib import Path
 
 import pytest
-from postgres_client import connect
-from snapshots import order
-from support import until
 from users import User
+
+from testbed.admin import order
+from testbed.postgres_client import connect
+from testbed.support import until
 
 pytestmark = pytest.mark.seconds(10)
 

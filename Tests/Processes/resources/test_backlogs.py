@@ -3,8 +3,9 @@
 import json
 
 import pytest
-from snapshots import order
-from support import until
+
+from testbed.admin import order
+from testbed.support import until
 
 pytestmark = pytest.mark.seconds(15)
 

@@ -8,8 +8,9 @@ import subprocess
 from urllib.parse import quote
 
 import pytest
-from node import Refused, binary
-from support import until
+
+from testbed.node import Refused, binary
+from testbed.support import until
 
 SEED = int(os.environ.get("TEST_SEED", "27"))
 PIECES = ["a", "Z", "0", "_", "-", ".", "..", "/", "\\", " ", "'", '"', "%", "%2F", "*", "?", "#", "~", ",", ":", "=", "&", "\t", "\n", "\r",

@@ -6,14 +6,14 @@ import threading
 from pathlib import Path
 
 import pytest
-from events import Events
-from moves import metric, warnings
-from node import Refused, binary
-from postgres_client import connect
-from snapshots import order
-from stand_ins import Bucket
-from support import succeed, until
 from test_tables import scan
+
+from testbed.admin import metric, order, warnings
+from testbed.events import Events
+from testbed.node import Refused, binary
+from testbed.postgres_client import connect
+from testbed.stand_ins import Bucket
+from testbed.support import succeed, until
 
 COLD = ["--state-memory", "64kB", "--snapshot-interval", "3600"]
 TABLES = ["CREATE TABLE accounts (id int PRIMARY KEY, region int, name text)", "CREATE TABLE orders (id int, account int, amount int)"]

@@ -9,8 +9,9 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from node import Refused
-from support import until
+
+from testbed.node import Refused
+from testbed.support import until
 
 pytestmark = pytest.mark.seconds(20)
 NOISE = random.Random(3)

@@ -5,10 +5,11 @@ import subprocess
 import psycopg
 import pytest
 from outputs import OFTEN, posted
-from postgres_client import address
-from real_postgres import PROGRAMS
-from stand_ins import Server
-from support import PATIENCE_SECONDS, until
+
+from testbed.postgres_client import address
+from testbed.real_postgres import PROGRAMS
+from testbed.stand_ins import Server
+from testbed.support import PATIENCE_SECONDS, until
 
 LENGTH = 63
 SCHEMA, KEY, VALUE, OTHER, ROLE = (letter * LENGTH for letter in "scdor")

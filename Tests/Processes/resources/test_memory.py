@@ -6,10 +6,11 @@ import resource
 from pathlib import Path
 
 import pytest
-from cage import Caged
-from node import Refused
-from support import until
 from users import User
+
+from testbed.cage import Caged
+from testbed.node import Refused
+from testbed.support import until
 
 pytestmark = pytest.mark.seconds(10)
 

@@ -9,8 +9,9 @@ from pathlib import Path
 
 import psycopg
 import pytest
-from postgres_client import connect
-from support import until
+
+from testbed.postgres_client import connect
+from testbed.support import until
 
 pytestmark = pytest.mark.seconds(8)
 PIPELINE = "CREATE TABLE t (a int); CREATE MATERIALIZED VIEW v AS SELECT count(*) FROM t"

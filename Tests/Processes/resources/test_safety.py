@@ -4,8 +4,9 @@ import shutil
 import subprocess
 
 import pytest
-from node import Refused, binary
-from support import until
+
+from testbed.node import Refused, binary
+from testbed.support import until
 
 pytestmark = pytest.mark.seconds(5)
 

@@ -8,8 +8,9 @@ import threading
 from pathlib import Path
 
 import pytest
-from node import binary
-from support import ROOT, run, succeed, until
+
+from testbed.node import binary
+from testbed.support import ROOT, run, succeed, until
 
 TOTALS = "SELECT p.team, count(*) AS n, sum(q.score) AS score FROM people p JOIN people q ON q.id = p.team GROUP BY 1"
 

@@ -11,9 +11,10 @@ import tempfile
 from pathlib import Path
 
 import pytest
-from node import Refused, binary
-from postgres_programs import PROGRAMS
-from support import until
+
+from testbed.node import Refused, binary
+from testbed.postgres_programs import PROGRAMS
+from testbed.support import until
 
 pytestmark = pytest.mark.seconds(10)
 ENDINGS = {"json": "ndjson", "csv": "csv", "debezium": "ndjson"}

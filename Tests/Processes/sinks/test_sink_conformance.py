@@ -7,10 +7,11 @@ from pathlib import Path
 
 import pytest
 import stores
-from brokers import Redis
-from databases import Database, database
 from sink_conformance import Sink, Target
-from support import Bare
+
+from testbed.brokers import Redis
+from testbed.databases import Database, database
+from testbed.support import Bare
 
 
 class Table(Target):

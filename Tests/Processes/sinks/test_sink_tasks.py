@@ -5,11 +5,12 @@ import os
 import signal
 import threading
 
-import moves
 import pytest
 from outputs import OFTEN, create_topic, folded, in_files, in_kafka, posted
-from stand_ins import Server
-from support import until
+
+from testbed import admin
+from testbed.stand_ins import Server
+from testbed.support import until
 
 pytestmark = pytest.mark.seconds(20)
 PIPELINE = """CREATE TABLE t (k int, v int);
@@ -62,7 +63,7 @@ def test_three_nodes_write_and_one_is_lost_in_a_batch(fate, cluster, broker, fol
     others = [node for node in nodes if node is not victim]
     victim.kill() if fate == "is killed" else victim.process.send_signal(signal.SIGSTOP)
     go_on.set()
-    until("work for the others", lambda: moves.shared(others))
+    until("work for the others", lambda: admin.shared(others))
     all_have(push(others[0], "third", batch))
     victim.process.send_signal(signal.SIGCONT)
     cluster.settle()

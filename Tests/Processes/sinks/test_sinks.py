@@ -7,11 +7,12 @@ import json
 import os
 import subprocess
 
-import kafka
 import pytest
-from node import Refused, binary
-from stand_ins import Server
-from support import until
+
+from testbed import kafka
+from testbed.node import Refused, binary
+from testbed.stand_ins import Server
+from testbed.support import until
 
 pytestmark = pytest.mark.seconds(10)
 OFTEN = "interval = '50 milliseconds'"

@@ -3,13 +3,14 @@
 import json
 from pathlib import Path
 
-import kafka
 import pytest
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
-from conformance import listed
-from support import Bare, until
 from test_bucket_connector import Bucket, bucket  # noqa: F401
+
+from testbed import kafka
+from testbed.conformance import listed
+from testbed.support import Bare, until
 
 COLUMNS = "(id int PRIMARY KEY, note text)"
 

@@ -6,9 +6,10 @@ import subprocess
 import psycopg
 import pytest
 from beside_postgres import beside
-from postgres_client import address, connect
-from real_postgres import PROGRAMS
-from support import Bare
+
+from testbed.postgres_client import address, connect
+from testbed.real_postgres import PROGRAMS
+from testbed.support import Bare
 
 TASKS = """
     CREATE TYPE level AS ENUM ('low', 'mid', 'high');

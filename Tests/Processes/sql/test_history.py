@@ -7,9 +7,10 @@ from urllib.parse import quote
 
 import psycopg
 import pytest
-from node import Refused
-from postgres_client import connect
-from support import until
+
+from testbed.node import Refused
+from testbed.postgres_client import connect
+from testbed.support import until
 
 pytestmark = pytest.mark.seconds(10)
 SHOP = """CREATE TABLE sales (item text, amount integer) WITH (partitions = 1);

@@ -6,11 +6,12 @@ from concurrent.futures import ThreadPoolExecutor
 import psycopg
 import pytest
 from beside_postgres import beside
-from node import Refused
-from postgres_client import address, connect
 from psycopg import errors
-from real_postgres import PROGRAMS
-from support import PATIENCE_SECONDS, Bare
+
+from testbed.node import Refused
+from testbed.postgres_client import address, connect
+from testbed.real_postgres import PROGRAMS
+from testbed.support import PATIENCE_SECONDS, Bare
 
 ANSWERS = """
 CREATE TABLE a (n int, k int, v varchar(7), at timestamptz(2)); CREATE TABLE b (m int, k int)

@@ -4,8 +4,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
 import pytest
-from postgres_client import address, connect
-from support import PATIENCE_SECONDS, until
+
+from testbed.postgres_client import address, connect
+from testbed.support import PATIENCE_SECONDS, until
 
 pytestmark = pytest.mark.seconds(5)
 

@@ -5,7 +5,8 @@ import re
 
 import pytest
 from mirror import Mirror, answer
-from support import SEED, until
+
+from testbed.support import SEED, until
 
 NAMES = "abcde"
 TABLES = ";".join(f"CREATE TABLE {name} (id int{' PRIMARY KEY' * (name != 'e')}, x int, y bigint, note text)" for name in NAMES)

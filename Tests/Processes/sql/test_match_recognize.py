@@ -5,7 +5,8 @@ import re
 from datetime import datetime, timedelta
 
 import pytest
-from node import Refused
+
+from testbed.node import Refused
 
 TABLE = "CREATE TABLE t (k int, n int, letter text, at timestamp) WITH (event_time = 'at', lateness = '10 seconds', partitions = 1)"
 

@@ -4,7 +4,8 @@ from pathlib import Path
 
 import psycopg
 import pytest
-from postgres_client import connect
+
+from testbed.postgres_client import connect
 
 pytestmark = pytest.mark.seconds(40)
 TABLE = "CREATE TABLE t (x int PRIMARY KEY); INSERT INTO t VALUES (0), (1), (2), (3), (7), (100)"

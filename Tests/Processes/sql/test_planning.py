@@ -1,7 +1,8 @@
 """Unusual nesting gives PostgreSQL's rows, once and as a view."""
 
 import pytest
-from node import Refused
+
+from testbed.node import Refused
 
 TABLES = """CREATE TABLE dishes (id int PRIMARY KEY, cook int, parts int[], facts jsonb); CREATE TABLE parts (id int PRIMARY KEY, cost int);
     INSERT INTO dishes VALUES (1, 5, '{10}', '{"a": 3, "0": 4}'), (2, 5, '{10,20}', '{"a": [7]}'), (3, NULL, '{}', NULL);

@@ -5,7 +5,8 @@ import random
 import psycopg
 import pytest
 from mirror import Mirror, answer
-from support import SEED, until
+
+from testbed.support import SEED, until
 
 TABLES = "CREATE TABLE links (id int PRIMARY KEY, here int, there int); CREATE TABLE roots (id int PRIMARY KEY)"
 VIEWS = ["WITH RECURSIVE " + text for text in (

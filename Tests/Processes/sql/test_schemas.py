@@ -5,11 +5,12 @@ import subprocess
 
 import psycopg
 import pytest
-from node import Refused
-from postgres_client import address, connect
-from real_postgres import PROGRAMS
-from support import PATIENCE_SECONDS, until
 from users import User
+
+from testbed.node import Refused
+from testbed.postgres_client import address, connect
+from testbed.real_postgres import PROGRAMS
+from testbed.support import PATIENCE_SECONDS, until
 
 pytestmark = pytest.mark.seconds(10)
 

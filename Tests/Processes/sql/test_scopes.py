@@ -6,7 +6,8 @@ from collections import Counter
 import pytest
 from mirror import Mirror, answer
 from nested_queries import TABLES, changes, nested_query
-from support import seeds
+
+from testbed.support import seeds
 
 # Not supported, and too complex.
 REFUSALS = ("0A000", "54001")

@@ -6,8 +6,9 @@ import zoneinfo
 import psycopg
 import pytest
 from beside_postgres import beside
-from postgres_client import connect
-from support import until
+
+from testbed.postgres_client import connect
+from testbed.support import until
 
 REPORTED = [b"TimeZone", b"DateStyle", b"IntervalStyle", b"application_name", b"client_encoding", b"default_transaction_read_only"]
 SETTINGS = """

@@ -6,11 +6,12 @@ from pathlib import Path
 import psycopg
 import pytest
 from beside_postgres import beside
-from node import Refused
-from postgres_client import address, connect
-from postgres_programs import PROGRAMS, VERSION
-from support import Bare, Single, until
 from users import User
+
+from testbed.node import Refused
+from testbed.postgres_client import address, connect
+from testbed.postgres_programs import PROGRAMS, VERSION
+from testbed.support import Bare, Single, until
 
 pytestmark = pytest.mark.seconds(30)
 

@@ -1,6 +1,6 @@
 """Views that compare rows with a sub-query."""
 
-from support import until
+from testbed.support import until
 
 
 def test_row_whose_comparison_fails_is_one_dead_letter_and_no_row(bare):

@@ -8,9 +8,10 @@ from decimal import Decimal
 
 import psycopg
 import pytest
-from node import Refused
-from postgres_client import connect
-from support import until
+
+from testbed.node import Refused
+from testbed.postgres_client import connect
+from testbed.support import until
 
 COLUMNS = "id bigint {key}, customer integer, region text, amount numeric, ratio double precision, paid boolean, day date"
 NAMES = ["id", "customer", "region", "amount", "ratio", "paid", "day"]

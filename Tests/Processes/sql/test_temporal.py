@@ -10,8 +10,9 @@ from typing import Any
 
 import psycopg
 import pytest
-from node import Node, Refused
-from support import Bare, Cluster, Single, until
+
+from testbed.node import Node, Refused
+from testbed.support import Bare, Cluster, Single, until
 
 pytestmark = pytest.mark.seconds(20)
 Row = dict[str, Any]

@@ -7,7 +7,8 @@ from pathlib import Path
 import psycopg
 from beside_postgres import beside
 from psycopg.sql import quote
-from support import ROOT
+
+from testbed.support import ROOT
 
 TEXTS = [
     "The quick brown foxes were jumping over the lazy dogs, and the dog's owner cried.", "", "the of",

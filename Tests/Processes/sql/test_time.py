@@ -7,10 +7,11 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 
-import kafka
 import pytest
-from node import Refused
-from support import until
+
+from testbed import kafka
+from testbed.node import Refused
+from testbed.support import until
 
 pytestmark = pytest.mark.seconds(5)
 START = datetime(2026, 3, 1, tzinfo=UTC)

@@ -7,10 +7,11 @@ from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
 import pytest
-from postgres_client import address, connect
 from psycopg import errors
-from real_postgres import PROGRAMS
-from support import PATIENCE_SECONDS, until
+
+from testbed.postgres_client import address, connect
+from testbed.real_postgres import PROGRAMS
+from testbed.support import PATIENCE_SECONDS, until
 
 BANK = """
 CREATE TABLE accounts (id int PRIMARY KEY, balance bigint NOT NULL);

@@ -5,8 +5,9 @@ import psycopg
 import pytest
 from pgvector import Vector
 from pgvector.psycopg import register_vector
-from real_postgres import pgvector_programs, real_postgres
-from support import until
+
+from testbed.real_postgres import pgvector_programs, real_postgres
+from testbed.support import until
 
 ROWS = np.random.default_rng(1).normal(size=(200, 37)).astype(np.float32)
 DISTANCES = {"<->": lambda a, b: np.linalg.norm(a - b), "<+>": lambda a, b: abs(a - b).sum(), "<#>": lambda a, b: -a @ b,

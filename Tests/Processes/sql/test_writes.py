@@ -8,10 +8,11 @@ from concurrent.futures import ThreadPoolExecutor
 import psycopg
 import pytest
 from beside_postgres import beside, outcome
-from node import Refused
-from postgres_client import connect
 from psycopg import errors, pq
-from support import SEED, until
+
+from testbed.node import Refused
+from testbed.postgres_client import connect
+from testbed.support import SEED, until
 
 STATEMENTS = """
 CREATE TABLE t (id int PRIMARY KEY, name varchar(5) NOT NULL DEFAULT 'none', n numeric(6,2) CHECK (n >= 0), tags text[])

@@ -4,8 +4,9 @@ import random
 
 import psycopg
 import pytest
-from postgres_client import connect
-from support import Bare
+
+from testbed.postgres_client import connect
+from testbed.support import Bare
 
 FRAMES = [
     "RANGE '1 day' PRECEDING",

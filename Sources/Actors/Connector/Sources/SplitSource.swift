@@ -15,7 +15,7 @@ package import Dataflow
 /// - `CREATE CONNECTION`: list its options in the description's `connection`. Connect only to what `Reach` gives.
 /// - checks, and sources without columns: implement `probe`.
 /// - `plan stop`: make it a `KeepingConnector`, which says for how long the other side keeps records.
-/// - tests: write a `Side` for `Tests/Processes/library/conformance.py`.
+/// - tests: write a `Side` for `testbed/conformance.py`.
 package protocol SplitSource: Sendable {
     /// Runs one task, until its splits have ended, an error occurs or it is cancelled. After an error, it is called
     /// again.

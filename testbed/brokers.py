@@ -18,8 +18,9 @@ import paho.mqtt.client as paho
 import pika
 import pytest
 import redis
-from node import free_port
-from support import until
+
+from testbed.node import free_port
+from testbed.support import until
 
 
 class Broker:

@@ -7,8 +7,8 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-from cluster import Member
-from node import free_port
+from testbed.cluster import Member
+from testbed.node import free_port
 
 numbers = itertools.count()
 

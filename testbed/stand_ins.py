@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from email.message import Message
 from xml.sax.saxutils import escape
 
-from node import free_port
+from testbed.node import free_port
 
 
 @dataclass

@@ -4,7 +4,7 @@ import time
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
-from node import Node
+from testbed.node import Node
 
 
 class Cost(NamedTuple):

@@ -11,10 +11,11 @@ from pathlib import Path
 
 import psycopg
 import pytest
-from node import free_port
-from postgres_programs import PROGRAMS
-from server_process import ServerProcess
-from support import PATIENCE_SECONDS
+
+from testbed.node import free_port
+from testbed.postgres_programs import PROGRAMS
+from testbed.server_process import ServerProcess
+from testbed.support import PATIENCE_SECONDS
 
 
 @contextmanager

@@ -11,9 +11,8 @@ import sys
 import tempfile
 import time
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from cluster import PIPELINE, Member, Pusher, Reader, check, until
-from node import Refused, free_port
+from testbed.cluster import PIPELINE, Member, Pusher, Reader, check, until
+from testbed.node import Refused, free_port
 
 
 class Live:

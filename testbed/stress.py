@@ -6,8 +6,8 @@ import subprocess
 import sys
 import threading
 
-from node import ROOT, product
-from pace import PATIENCE_SECONDS
+from testbed.node import ROOT, product
+from testbed.pace import PATIENCE_SECONDS
 
 
 def binary():

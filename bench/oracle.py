@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """What the benchmark's sinks must count, computed by SQLite from the same events.
 
-  bench/oracle/check.py [--events 20000] [q0 q1 …]
+  bench/oracle.py [--events 20000] [q0 q1 …]
 
 The events are read over HTTP from a node that keeps all of them in views; SQLite runs the queries of queries.py over them; the rows are
 hashed as Sources/Dataflow/Operators/BlackholeOutlet.swift says, here in Python around libxxhash. `dataprism run` must report the same
@@ -22,12 +22,9 @@ import sys
 import tempfile
 import time
 
-ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-sys.path.insert(0, os.path.join(ROOT, "chaos"))
-sys.path.insert(0, os.path.join(ROOT, "bench", "oracle"))
+from oracle_queries import FUNCTIONS, QUERIES
 
-from node import Node, binary
-from queries import FUNCTIONS, QUERIES
+from testbed.node import ROOT, Node, binary
 
 NEXMARK = os.path.join(ROOT, "bench", "nexmark")
 TABLES = {

@@ -7,7 +7,7 @@ import threading
 import time
 from collections.abc import Iterator
 
-from node import free_port
+from testbed.node import free_port
 
 PRODUCE = bytes(2)
 

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from harness.system import RULE_BYTES, build_failpoints
+from testbed.failpoints import RULE_BYTES, build_failpoints
 
 
 class Clock:

@@ -10,9 +10,10 @@ from contextlib import contextmanager
 
 import pymysql
 import pytest
-from node import free_port
-from server_process import ServerProcess
-from support import PATIENCE_SECONDS, until
+
+from testbed.node import free_port
+from testbed.server_process import ServerProcess
+from testbed.support import PATIENCE_SECONDS, until
 
 MYSQLD = os.environ.get("TEST_MYSQLD")
 

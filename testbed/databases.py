@@ -8,16 +8,17 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from urllib.parse import urlsplit
 
-import conformance
 import psycopg
 import pymysql
 import pytest
-from node import Node, Refused
-from postgres_client import connect
-from real_mariadb import real_mariadb
-from real_postgres import real_postgres
-from server_process import BY_PORT
-from support import Bare, until
+
+from testbed import conformance
+from testbed.node import Node, Refused
+from testbed.postgres_client import connect
+from testbed.real_mariadb import real_mariadb
+from testbed.real_postgres import real_postgres
+from testbed.server_process import BY_PORT
+from testbed.support import Bare, until
 
 
 class Database:

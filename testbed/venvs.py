@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Python environments for the tools that tests need. Several processes may ask for the same one at once.
 
-  chaos/venvs.py FOLDER PACKAGE...
+  testbed/venvs.py FOLDER PACKAGE...
 """
 
 import fcntl

@@ -11,12 +11,11 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import TypeVar
 
-import cluster
-import moves
-import processes
 import pytest
-from node import ROOT, Node, binary, free_port, log_of
-from pace import PATIENCE_SECONDS
+
+from testbed import admin, cluster, processes
+from testbed.node import ROOT, Node, binary, free_port, log_of
+from testbed.pace import PATIENCE_SECONDS
 
 Found = TypeVar("Found")
 # chaos/all searches by running a seeded test again and again, each time with another $TEST_SEED.
@@ -101,7 +100,7 @@ class Cluster:
     def settle(self) -> None:
         """Waits until just the nodes that run share the work."""
         running = [member for member in self.members if member.process and member.process.poll() is None]
-        until(f"work for {', '.join(member.name for member in running)}", lambda: moves.shared(running))
+        until(f"work for {', '.join(member.name for member in running)}", lambda: admin.shared(running))
 
 
 def run(*command: str | Path, environment: Mapping[str, str] | None = None) -> tuple[int, str]:

@@ -10,9 +10,8 @@ import sys
 import threading
 import time
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from node import Node, Refused, binary, log_of, spelled
-from pace import PATIENCE_SECONDS, polls
+from testbed.node import Node, Refused, binary, log_of, spelled
+from testbed.pace import PATIENCE_SECONDS, polls
 
 PIPELINE = """
 CREATE TABLE events (id bigint NOT NULL, grp integer, amount bigint) WITH (connector = 'http', partitions = 4);

@@ -3,8 +3,9 @@
 from typing import Any
 
 import psycopg
-from node import Node
-from support import PATIENCE_SECONDS, until
+
+from testbed.node import Node
+from testbed.support import PATIENCE_SECONDS, until
 
 
 def address(node: Node, user: str = "dataprism") -> str:

@@ -3,7 +3,7 @@
 import json
 import urllib.parse
 
-from stand_ins import Answer, Request, Server
+from testbed.stand_ins import Answer, Request, Server
 
 
 class Registry(Server):

@@ -7,7 +7,7 @@ import subprocess
 from collections.abc import Callable
 from typing import Any
 
-from support import until
+from testbed.support import until
 
 BY_PORT: dict[int, "ServerProcess"] = {}
 

@@ -6,7 +6,7 @@ import socket
 from collections import Counter
 from typing import Any, Self
 
-from node import Node, Refused
+from testbed.node import Node, Refused
 
 
 class Ended(Exception):

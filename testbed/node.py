@@ -10,9 +10,9 @@ import socket
 import subprocess
 import sys
 
-from pace import PATIENCE_SECONDS, polls
+from testbed.pace import PATIENCE_SECONDS, polls
 
-ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
+ROOT = os.path.dirname(os.path.dirname(os.path.realpath(__file__)))
 
 
 def product(name: str) -> str:

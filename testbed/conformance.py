@@ -10,8 +10,8 @@ import re
 import signal
 from collections.abc import Iterable
 
-from node import Node
-from support import Bare, Cluster, until
+from testbed.node import Node
+from testbed.support import Bare, Cluster, until
 
 CAUSES = "anew|earlier state|another server|lost|truncat|session"
 

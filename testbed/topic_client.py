@@ -6,8 +6,9 @@ from collections.abc import Iterable
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Message, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewPartitions, NewTopic
-from kafka import Broker, Brokers
-from pace import PATIENCE_SECONDS, polls
+
+from testbed.kafka import Broker, Brokers
+from testbed.pace import PATIENCE_SECONDS, polls
 
 Part = dict | str | bytes | None
 QUIET = logging.getLogger("kafka")

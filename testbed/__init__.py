@@ -1,0 +1,1 @@
+"""Starts nodes and other servers, and talks to them. See README.md."""
