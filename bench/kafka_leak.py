@@ -12,7 +12,6 @@ import tempfile
 import threading
 import time
 
-ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 from testbed import kafka
 
 PYTHON = os.path.join(kafka.VENV, "bin", "python")
