@@ -2,7 +2,9 @@
 import Foundation
 import PackageDescription
 
-/// The settings of every Swift target: Swift 6 mode, explicit existentials and import levels, no warnings.
+// MARK: Settings
+
+/// The settings of every module: Swift 6 mode, explicit existentials and import levels, no warnings.
 let strict: [SwiftSetting] = [
     .swiftLanguageMode(.v6),
     .enableUpcomingFeature("ExistentialAny"),
@@ -12,6 +14,8 @@ let strict: [SwiftSetting] = [
     .enableUpcomingFeature("InferIsolatedConformances"),
     .enableUpcomingFeature("ImmutableWeakCaptures"),
     .treatAllWarnings(as: .error),
+    // Every module imports Integers without saying so.
+    .unsafeFlags(["-Xfrontend", "-import-module", "-Xfrontend", "Integers"]),
 ]
 
 /// Of the engine: its operators and builders are classes that one worker's thread uses alone, so the run-time checks of exclusive access
@@ -27,277 +31,20 @@ let testable: [SwiftSetting] = [.unsafeFlags(["-enable-testing"])]
 /// Of tests that leave the work to the modules: without optimisation they compile in half the time.
 let plain: [SwiftSetting] = [.unsafeFlags(["-Onone"])]
 
-let package = Package(
-    name: "dataprism",
-    products: [
-        .executable(name: "dataprism", targets: ["Node"]),
-        .library(name: "DataprismKit", targets: ["DataprismKit"]),
-    ],
-    dependencies: [
-        .package(url: "https://github.com/apple/swift-argument-parser.git", exact: "1.8.2"),
-        .package(url: "https://github.com/apple/swift-configuration.git", exact: "1.4.0", traits: ["JSON", "YAML"]),
-        .package(url: "https://github.com/apple/swift-http-types.git", exact: "1.8.0", traits: []),
-        .package(url: "https://github.com/apple/swift-log.git", exact: "1.16.2"),
-        .package(url: "https://github.com/apple/swift-nio.git", exact: "2.101.2"),
-        .package(url: "https://github.com/apple/swift-nio-ssl.git", exact: "2.37.6"),
-        .package(url: "https://github.com/hummingbird-project/hummingbird.git", exact: "2.28.1"),
-        .package(url: "https://github.com/jpsim/Yams", exact: "6.2.2"),
-        .package(url: "https://github.com/swift-server/async-http-client.git", exact: "1.37.0"),
-        .package(url: "https://github.com/swift-server/swift-service-lifecycle.git", exact: "2.13.0"),
-    ],
-    targets: [
-        .systemLibrary(name: "CSQLite", pkgConfig: "sqlite3", providers: [.apt(["libsqlite3-dev"])]),
-        .systemLibrary(name: "CZstd", pkgConfig: "libzstd", providers: [.apt(["libzstd-dev"])]),
-        .systemLibrary(name: "CZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
-        .systemLibrary(name: "CXXHash", pkgConfig: "libxxhash", providers: [.apt(["libxxhash-dev"])]),
-        .systemLibrary(name: "CRdkafka", providers: [.apt(["librdkafka-dev"])]),
-        .systemLibrary(name: "CUTF8Proc", providers: [.apt(["libutf8proc-dev"])]),
-        .systemLibrary(name: "CPgQuery", providers: [.apt(["libprotobuf-c-dev"])]),
-        .systemLibrary(name: "CNghttp2", pkgConfig: "libnghttp2", providers: [.apt(["libnghttp2-dev"])]),
-        .systemLibrary(name: "CPQ", providers: [.apt(["libpq-dev"])]),
-        .systemLibrary(name: "CMariaDB", pkgConfig: "libmariadb", providers: [.apt(["libmariadb-dev"])]),
-        .systemLibrary(name: "CRabbitMQ", providers: [.apt(["librabbitmq-dev"])]),
-        .systemLibrary(name: "CMosquitto", providers: [.apt(["libmosquitto-dev"])]),
-        .systemLibrary(name: "CNats", providers: [.apt(["libnats-dev"])]),
-        .systemLibrary(name: "CHiredis", providers: [.apt(["libhiredis-dev"])]),
-        .systemLibrary(name: "CSnappy", providers: [.apt(["libsnappy-dev"])]),
-        .systemLibrary(name: "CParquet"),
-        .target(
-            name: "CProtobuf",
-            cxxSettings: [.unsafeFlags(["-O2", "-std=c++17"])],
-            linkerSettings: [.linkedLibrary("protobuf"), .linkedLibrary("stdc++")]
-        ),
-        .systemLibrary(name: "CPlugin"),
-        .target(name: "DataprismKit", dependencies: ["CPlugin"]),
-        .target(name: "CConsole", exclude: ["web"]),
-        .target(name: "CPluginHost"),
-        .target(name: "CFutex"),
-        .target(name: "CMalloc"),
-        .target(name: "CEdit", linkerSettings: [.linkedLibrary("edit")]),
-        .target(
-            name: "CRecords",
-            cxxSettings: [.unsafeFlags(["-O3", "-std=c++17"])],
-            linkerSettings: [.linkedLibrary("simdjson"), .linkedLibrary("stdc++")]
-        ),
-        .systemLibrary(name: "CCrypto", pkgConfig: "libcrypto", providers: [.apt(["libssl-dev"])]),
-        .target(
-            name: "CRE2",
-            cxxSettings: [.unsafeFlags(["-O3", "-std=c++17"])],
-            linkerSettings: [.linkedLibrary("re2"), .linkedLibrary("stdc++")]
-        ),
-        .target(name: "Integers"),
-        .target(
-            name: "Log", dependencies: ["CFutex", "CMalloc", "CRdkafka", "CSQLite", "CZstd", "CXXHash"],
-            swiftSettings: strict),
-        .target(name: "Values", swiftSettings: strict + unchecked + inlined),
-        .target(
-            name: "Functions", dependencies: ["Values", "CCrypto", "CMalloc", "CRE2", "CRecords", "CUTF8Proc"],
-            swiftSettings: strict + unchecked),
-        .target(name: "Plans", dependencies: ["Values"], swiftSettings: strict),
-        .target(name: "Catalog", dependencies: ["Values", "Plans"], swiftSettings: strict),
-        .target(
-            name: "Dataflow", dependencies: ["Values", "Functions", "Plans", "Catalog", "CMalloc", "CXXHash"],
-            swiftSettings: strict + unchecked),
-        .target(name: "Reading", dependencies: ["Dataflow", "CRecords"], swiftSettings: strict + unchecked),
-        .target(
-            name: "Lake", dependencies: ["Log", "Dataflow", "Reading", "CParquet", "CXXHash", "CZstd"],
-            swiftSettings: strict + unchecked),
-        .target(
-            name: "SQL", dependencies: ["Dataflow", "CPgQuery"], swiftSettings: strict,
-            linkerSettings: [.unsafeFlags(["-L", Context.packageDirectory + "/Sources/CPgQuery/.build"])]),
-        .target(
-            name: "Cluster",
-            dependencies: [
-                "CCrypto", "CNghttp2", "CXXHash",
-                .product(name: "Logging", package: "swift-log"),
-                .product(name: "NIOCore", package: "swift-nio"),
-                .product(name: "NIOPosix", package: "swift-nio"),
-                .product(name: "NIOSSL", package: "swift-nio-ssl"),
-            ],
-            swiftSettings: strict
-        ),
-        .target(
-            name: "Actors",
-            dependencies: [
-                "Log", "Dataflow", "Reading", "Lake", "CZstd", "CZlib", .product(name: "Logging", package: "swift-log"),
-            ],
-            swiftSettings: strict
-        ),
-        .target(
-            name: "Connectors",
-            dependencies: [
-                "Log", "Dataflow", "Reading", "Cluster", "Actors", "CCrypto", "CZstd", "CZlib", "CPQ", "CMariaDB",
-                "CRabbitMQ", "CMosquitto", "CNats", "CHiredis", "CSnappy", "CProtobuf", "CParquet", "CXXHash",
-                .product(name: "AsyncHTTPClient", package: "async-http-client"),
-                .product(name: "Logging", package: "swift-log"),
-                .product(name: "NIOCore", package: "swift-nio"),
-                .product(name: "NIOHTTP1", package: "swift-nio"),
-                .product(name: "NIOPosix", package: "swift-nio"),
-                .product(name: "NIOSSL", package: "swift-nio-ssl"),
-            ],
-            swiftSettings: strict
-        ),
-        .target(
-            name: "Plugins",
-            dependencies: ["CPlugin", "CPluginHost", "Log", "Dataflow", "Reading", "Actors", "Connectors"],
-            swiftSettings: strict + unchecked),
-        .target(name: "Jobs", dependencies: ["Actors"], swiftSettings: strict),
-        .target(
-            name: "Control",
-            dependencies: [
-                "Log", "Dataflow", "Reading", "Cluster", "Actors", "CCrypto", "CUTF8Proc",
-                .product(name: "Logging", package: "swift-log"),
-            ],
-            swiftSettings: strict
-        ),
-        .target(
-            name: "Coordination",
-            dependencies: [
-                "Log", "Dataflow", "Reading", "Cluster", "Actors", "Control", "Jobs", "CCrypto", "CUTF8Proc",
-                .product(name: "Logging", package: "swift-log"),
-            ],
-            swiftSettings: strict
-        ),
-        .target(
-            name: "Session", dependencies: ["SQL", "Actors", "Coordination", "Dataflow", "Reading", "Log"],
-            swiftSettings: strict),
-        .target(
-            name: "Postgres",
-            dependencies: [
-                "Session", "SQL", "Coordination", "Dataflow", "Log", "CCrypto",
-                .product(name: "NIOCore", package: "swift-nio"),
-                .product(name: "NIOPosix", package: "swift-nio"),
-                .product(name: "NIOSSL", package: "swift-nio-ssl"),
-                .product(name: "NIOTLS", package: "swift-nio"),
-            ],
-            swiftSettings: strict + unchecked
-        ),
-        .target(
-            name: "SystemTables", dependencies: ["Session", "SQL", "Actors", "Coordination", "Dataflow", "Log"],
-            swiftSettings: strict),
-        .target(
-            name: "Commands",
-            dependencies: [
-                "Log", "Dataflow", "Reading", "Cluster", "SQL", "Actors", "Connectors", "Coordination", "CCrypto",
-                "CEdit",
-                .product(name: "ArgumentParser", package: "swift-argument-parser"),
-                .product(name: "AsyncHTTPClient", package: "async-http-client"),
-                .product(name: "NIOCore", package: "swift-nio"),
-                .product(name: "NIOHTTP1", package: "swift-nio"),
-                .product(name: "NIOSSL", package: "swift-nio-ssl"),
-                .product(name: "Yams", package: "Yams"),
-            ],
-            swiftSettings: strict + testable
-        ),
-        .executableTarget(
-            name: "Node",
-            dependencies: [
-                "Log", "Dataflow", "Reading", "Cluster", "SQL", "Actors", "Connectors", "Coordination", "Session",
-                "Postgres", "Plugins", "SystemTables", "Commands", "CConsole", "CCrypto",
-                .product(name: "ArgumentParser", package: "swift-argument-parser"),
-                .product(name: "AsyncHTTPClient", package: "async-http-client"),
-                .product(name: "Configuration", package: "swift-configuration"),
-                .product(name: "HTTPTypes", package: "swift-http-types"),
-                .product(name: "Hummingbird", package: "hummingbird"),
-                .product(name: "HummingbirdCore", package: "hummingbird"),
-                .product(name: "Logging", package: "swift-log"),
-                .product(name: "NIOCore", package: "swift-nio"),
-                .product(name: "NIOHTTP1", package: "swift-nio"),
-                .product(name: "NIOSSL", package: "swift-nio-ssl"),
-                .product(name: "NIOTLS", package: "swift-nio"),
-                .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
-                .product(name: "UnixSignals", package: "swift-service-lifecycle"),
-            ],
-            swiftSettings: strict + testable
-        ),
-        .target(name: "PostgresOracle", dependencies: ["CPQ"], path: "Tests/PostgresOracle", swiftSettings: strict),
-        .target(name: "Simulation", dependencies: ["Log"], path: "Tests/Simulation", swiftSettings: strict),
-        .target(
-            name: "ClusterSimulation",
-            dependencies: ["Connectors", "Log", "Dataflow", "Cluster", "Actors", "Coordination"],
-            path: "Tests/ClusterSimulation", swiftSettings: strict),
-        .testTarget(
-            name: "ClusterSimulationTests", dependencies: ["ClusterSimulation"], swiftSettings: strict),
-        .executableTarget(
-            name: "Simulate", dependencies: ["ClusterSimulation"], path: "Tests/Simulate", swiftSettings: strict),
-        .testTarget(
-            name: "SQLTests", dependencies: ["Connectors", "Actors", "SQL", "Dataflow"], swiftSettings: strict + plain),
-        .testTarget(
-            name: "DataflowTests", dependencies: ["Dataflow", "Reading", "CRecords", "CXXHash"],
-            exclude: [
-                "Expressions/cases.tsv", "Expressions/type_cases.tsv", "Expressions/generate_cases.py",
-                "Expressions/generate_type_cases.py", "Expressions/json_cases.tsv",
-                "Expressions/generate_json_cases.py", "Expressions/array_cases.tsv",
-                "Expressions/generate_array_cases.py", "Expressions/range_cases.tsv",
-                "Expressions/generate_range_cases.py",
-            ], swiftSettings: strict),
-        .testTarget(
-            name: "ActorsTests", dependencies: ["Connectors", "Actors", "Log", "Dataflow", "Reading", "Simulation"],
-            swiftSettings: strict + plain),
-        .testTarget(
-            name: "CoordinationTests",
-            dependencies: [
-                "Connectors", "Cluster", "Coordination", "Actors", "Log", "Dataflow", "Simulation",
-                .product(name: "Logging", package: "swift-log"),
-                .product(name: "NIOPosix", package: "swift-nio"),
-            ],
-            exclude: ["Golden"],
-            swiftSettings: strict + plain
-        ),
-        .testTarget(
-            name: "ClusterTests",
-            dependencies: [
-                "Cluster",
-                .product(name: "Logging", package: "swift-log"),
-                .product(name: "NIOCore", package: "swift-nio"),
-                .product(name: "NIOPosix", package: "swift-nio"),
-            ],
-            swiftSettings: strict + plain
-        ),
-        .testTarget(
-            name: "NodeTests",
-            dependencies: [
-                "Node", "Connectors", "Coordination", "Dataflow", "Reading", "Log", "Session", "Simulation", "CZlib",
-                "CZstd", "Commands", "SystemTables",
-                .product(name: "Hummingbird", package: "hummingbird"),
-                .product(name: "Logging", package: "swift-log"),
-            ],
-            swiftSettings: strict + plain
-        ),
-        .testTarget(
-            name: "SessionTests",
-            dependencies: [
-                "Connectors", "Session", "SystemTables", "Coordination", "Dataflow", "Log", "Simulation",
-                .product(name: "Logging", package: "swift-log"),
-            ], swiftSettings: strict + plain),
-        .target(name: "TestWidth", path: "Tests/TestWidth"),
-        .target(name: "SQLiteTiming", dependencies: ["CSQLite"], path: "Tests/SQLiteTiming"),
-        .testTarget(
-            name: "LogTests", dependencies: ["Log", "CRdkafka", "CSQLite", "SQLiteTiming"], swiftSettings: strict),
-        .executableTarget(
-            name: "TransportPeer",
-            dependencies: [
-                "Cluster",
-                .product(name: "Logging", package: "swift-log"),
-                .product(name: "NIOCore", package: "swift-nio"),
-                .product(name: "NIOPosix", package: "swift-nio"),
-            ],
-            path: "Tests/TransportPeer", exclude: ["peers.py", "run"], swiftSettings: strict
-        ),
-        .executableTarget(
-            name: "LogStress", dependencies: ["Log", "CZstd"], path: "Tests/LogStress", swiftSettings: strict),
-        .testTarget(
-            name: "OracleTests",
-            dependencies: ["Connectors", "Actors", "SQL", "Dataflow", "Reading", "CSQLite", "PostgresOracle"],
-            exclude: [
-                "Edges/numbers-and-texts.txt", "Edges/pattern-groups.txt", "Edges/patterns-paths-intervals.txt",
-                "Edges/times-jsonb-arrays.txt", "Edges/wide-numerics.txt", "Analysts/calendars.txt",
-                "Analysts/cohorts.txt", "Analysts/documents.txt", "Analysts/funnels.txt", "Analysts/islands.txt",
-                "Analysts/pivots.txt", "Analysts/retail.txt", "Analysts/running.txt", "Analysts/shapes.txt",
-                "Edges/array-shapes.txt",
-            ], swiftSettings: strict),
-    ]
-)
+// MARK: Packages
+
+let direct: [Package.Dependency] = [
+    .package(url: "https://github.com/apple/swift-argument-parser.git", exact: "1.8.2"),
+    .package(url: "https://github.com/apple/swift-configuration.git", exact: "1.4.0", traits: ["JSON", "YAML"]),
+    .package(url: "https://github.com/apple/swift-http-types.git", exact: "1.8.0", traits: []),
+    .package(url: "https://github.com/apple/swift-log.git", exact: "1.16.2"),
+    .package(url: "https://github.com/apple/swift-nio.git", exact: "2.101.2"),
+    .package(url: "https://github.com/apple/swift-nio-ssl.git", exact: "2.37.6"),
+    .package(url: "https://github.com/hummingbird-project/hummingbird.git", exact: "2.28.1"),
+    .package(url: "https://github.com/jpsim/Yams", exact: "6.2.2"),
+    .package(url: "https://github.com/swift-server/async-http-client.git", exact: "1.37.0"),
+    .package(url: "https://github.com/swift-server/swift-service-lifecycle.git", exact: "2.13.0"),
+]
 
 /// Our packages depend on these. They are pinned too, so that every clone builds the same code.
 let indirect: [(name: String, version: Version, product: String)] = [
@@ -318,12 +65,167 @@ let indirect: [(name: String, version: Version, product: String)] = [
     ("swift-service-context", "1.5.1", "ServiceContextModule"),
     ("swift-system", "1.8.1", "SystemPackage"),
 ]
-for pin in indirect {
-    package.dependencies.append(.package(url: "https://github.com/apple/\(pin.name).git", exact: pin.version))
-    // SwiftPM warns of a package that no target uses. This use never applies.
-    package.targets.first { $0.name == "Node" }?.dependencies
-        .append(.product(name: pin.product, package: pin.name, condition: .when(platforms: [.wasi])))
+
+let argumentParser = products("ArgumentParser", of: "swift-argument-parser")
+let httpClient = products("AsyncHTTPClient", of: "async-http-client") + products("NIOHTTP1", of: "swift-nio")
+let httpServer =
+    products("Hummingbird", "HummingbirdCore", of: "hummingbird") + products("HTTPTypes", of: "swift-http-types")
+let logging = products("Logging", of: "swift-log")
+let nio = products("NIOCore", "NIOPosix", of: "swift-nio")
+let tls = products("NIOSSL", of: "swift-nio-ssl") + products("NIOTLS", of: "swift-nio")
+let service =
+    products("Configuration", of: "swift-configuration")
+    + products("ServiceLifecycle", "UnixSignals", of: "swift-service-lifecycle")
+let yaml = products("Yams", of: "Yams")
+/// SwiftPM warns of a package that no target uses. These uses never apply.
+let pins: [Target.Dependency] = indirect.map {
+    .product(name: $0.product, package: $0.name, condition: .when(platforms: [.wasi]))
 }
+
+// MARK: The layers, from the bottom up
+
+/// C libraries, and our own C code. They are in Sources/C.
+let shims: [Target] = [
+    library("CCrypto", apt: "libssl-dev", pkgConfig: "libcrypto"),
+    library("CHiredis", apt: "libhiredis-dev"),
+    library("CMariaDB", apt: "libmariadb-dev", pkgConfig: "libmariadb"),
+    library("CMosquitto", apt: "libmosquitto-dev"),
+    library("CNats", apt: "libnats-dev"),
+    library("CNghttp2", apt: "libnghttp2-dev", pkgConfig: "libnghttp2"),
+    library("CParquet"),
+    library("CPgQuery", apt: "libprotobuf-c-dev"),
+    library("CPQ", apt: "libpq-dev"),
+    library("CRabbitMQ", apt: "librabbitmq-dev"),
+    library("CRdkafka", apt: "librdkafka-dev"),
+    library("CSnappy", apt: "libsnappy-dev"),
+    library("CSQLite", apt: "libsqlite3-dev", pkgConfig: "sqlite3"),
+    library("CUTF8Proc", apt: "libutf8proc-dev"),
+    library("CXXHash", apt: "libxxhash-dev", pkgConfig: "libxxhash"),
+    library("CZlib", apt: "zlib1g-dev", pkgConfig: "zlib"),
+    library("CZstd", apt: "libzstd-dev", pkgConfig: "libzstd"),
+    c("CConsole", exclude: ["web"]),
+    c("CEdit", links: ["edit"]),
+    c("CFutex"),
+    c("CMalloc"),
+    c("CPluginHost"),
+    c("CProtobuf", cxx: "-O2", links: ["protobuf", "stdc++"]),
+    c("CRE2", cxx: "-O3", links: ["re2", "stdc++"]),
+    c("CRecords", cxx: "-O3", links: ["simdjson", "stdc++"]),
+]
+
+/// What plug-ins are written against.
+let kit: [Target] = [
+    .systemLibrary(name: "CPlugin"),
+    .target(name: "DataprismKit", dependencies: ["CPlugin"]),
+]
+
+/// The log, and all that computes rows from it.
+let engine: [Module] = [
+    Module(name: "Log", c: ["CFutex", "CMalloc", "CRdkafka", "CSQLite", "CZstd", "CXXHash"]),
+    Module(name: "Values", settings: unchecked + inlined),
+    Module(
+        name: "Functions", on: ["Values"], c: ["CCrypto", "CMalloc", "CRE2", "CRecords", "CUTF8Proc"],
+        settings: unchecked),
+    Module(name: "Plans", on: ["Values"]),
+    Module(name: "Catalog", on: ["Plans"]),
+    Module(name: "Dataflow", on: ["Functions", "Catalog"], c: ["CMalloc", "CXXHash"], settings: unchecked),
+    Module(name: "Reading", on: ["Dataflow"], c: ["CRecords"], settings: unchecked),
+    Module(name: "Lake", on: ["Log", "Reading"], c: ["CParquet", "CXXHash", "CZstd"], settings: unchecked),
+    Module(
+        name: "SQL", on: ["Dataflow"], c: ["CPgQuery"],
+        linker: [.unsafeFlags(["-L", Context.packageDirectory + "/Sources/C/CPgQuery/.build"])]),
+]
+
+/// Connectors, processors and view shards, and the gossip between their nodes.
+let actors: [Module] = [
+    Module(name: "Cluster", c: ["CCrypto", "CNghttp2", "CXXHash"], packages: logging + nio + tls),
+    Module(name: "Actors", on: ["Lake"], c: ["CZstd", "CZlib"], packages: logging),
+    Module(
+        name: "Connectors", on: ["Actors", "Cluster"],
+        c: [
+            "CCrypto", "CZstd", "CZlib", "CPQ", "CMariaDB", "CRabbitMQ", "CMosquitto", "CNats", "CHiredis", "CSnappy",
+            "CProtobuf", "CParquet", "CXXHash",
+        ], packages: httpClient + logging + nio + tls),
+    Module(name: "Plugins", on: ["Connectors"], c: ["CPlugin", "CPluginHost"], settings: unchecked),
+]
+
+/// Decisions, and the parts of a node that carry them out.
+let coordination: [Module] = [
+    Module(name: "Jobs", on: ["Actors"]),
+    Module(name: "Control", on: ["Actors", "Cluster"], c: ["CCrypto", "CUTF8Proc"], packages: logging),
+    Module(name: "Coordination", on: ["Control", "Jobs"], c: ["CCrypto", "CUTF8Proc"], packages: logging),
+]
+
+/// What clients talk to.
+let interfaces: [Module] = [
+    Module(name: "Session", on: ["SQL", "Coordination"]),
+    Module(name: "Postgres", on: ["Session"], c: ["CCrypto"], packages: nio + tls, settings: unchecked),
+    Module(name: "SystemTables", on: ["Session"]),
+    Module(
+        name: "Commands", on: ["SQL", "Connectors", "Coordination"], c: ["CCrypto", "CEdit"],
+        packages: [argumentParser, httpClient, nio, tls, yaml].flatMap { $0 }, settings: testable),
+    Module(
+        name: "Node", kind: .command, on: ["Commands", "Plugins", "Postgres", "SystemTables"],
+        c: ["CConsole", "CCrypto"],
+        packages: [argumentParser, httpClient, httpServer, logging, nio, tls, service, pins].flatMap { $0 },
+        settings: testable),
+]
+
+// MARK: Tests
+
+let testShims: [Target] = [
+    .target(name: "TestWidth", path: "Tests/TestWidth"),
+    .target(name: "SQLiteTiming", dependencies: ["CSQLite"], path: "Tests/SQLiteTiming"),
+]
+
+let testTools: [Module] = [
+    Module(name: "PostgresOracle", kind: .testLibrary, c: ["CPQ"]),
+    Module(name: "Simulation", kind: .testLibrary, on: ["Log"]),
+    Module(name: "ClusterSimulation", kind: .testLibrary, on: ["Connectors", "Coordination"]),
+    Module(name: "Simulate", kind: .testProgram, on: ["ClusterSimulation"]),
+    Module(name: "LogStress", kind: .testProgram, on: ["Log"], c: ["CZstd"]),
+    Module(
+        name: "TransportPeer", kind: .testProgram, on: ["Cluster"], packages: logging + nio,
+        exclude: ["peers.py", "run"]),
+]
+
+let tests: [Module] = [
+    Module(name: "LogTests", kind: .tests, on: ["Log"], c: ["CRdkafka", "CSQLite", "SQLiteTiming"]),
+    Module(
+        name: "DataflowTests", kind: .tests, on: ["Reading"], c: ["CRecords", "CXXHash"],
+        exclude: ["", "type_", "json_", "array_", "range_"].flatMap {
+            ["Expressions/\($0)cases.tsv", "Expressions/generate_\($0)cases.py"]
+        }),
+    Module(name: "SQLTests", kind: .tests, on: ["Connectors", "SQL"], settings: plain),
+    Module(
+        name: "OracleTests", kind: .tests, on: ["Connectors", "SQL", "PostgresOracle"], c: ["CSQLite"],
+        exclude: [
+            "Edges/numbers-and-texts.txt", "Edges/pattern-groups.txt", "Edges/patterns-paths-intervals.txt",
+            "Edges/times-jsonb-arrays.txt", "Edges/wide-numerics.txt", "Analysts/calendars.txt",
+            "Analysts/cohorts.txt", "Analysts/documents.txt", "Analysts/funnels.txt", "Analysts/islands.txt",
+            "Analysts/pivots.txt", "Analysts/retail.txt", "Analysts/running.txt", "Analysts/shapes.txt",
+            "Edges/array-shapes.txt",
+        ]),
+    Module(name: "ClusterTests", kind: .tests, on: ["Cluster"], packages: logging + nio, settings: plain),
+    Module(name: "ActorsTests", kind: .tests, on: ["Connectors", "Simulation"], settings: plain),
+    Module(
+        name: "CoordinationTests", kind: .tests, on: ["Connectors", "Coordination", "Simulation"],
+        packages: logging + nio, settings: plain, exclude: ["Golden"]),
+    Module(name: "ClusterSimulationTests", kind: .tests, on: ["ClusterSimulation"]),
+    Module(
+        name: "SessionTests", kind: .tests, on: ["Connectors", "SystemTables", "Simulation"], packages: logging,
+        settings: plain),
+    Module(
+        name: "NodeTests", kind: .tests, on: ["Node", "Simulation"], c: ["CZlib", "CZstd"],
+        packages: httpServer + logging, settings: plain),
+]
+
+/// SwiftPM links all test targets into one program. scripts/quick names the only ones that it wants built.
+let wantedTests: [Module] = tests.filter {
+    Context.environment["DATAPRISM_TESTS"]?.split(separator: ",").contains($0.name[...]) != false
+}
+
+// MARK: The package
 
 // A package that depends on this one sees only the kit, so it fetches and builds nothing else. SwiftPM reads the manifest
 // of a dependency at "/" while it resolves versions, and then in its folder of checkouts. The kit is also installed.
@@ -331,32 +233,76 @@ let place = Context.packageDirectory.split(separator: "/")
 let isFetched =
     place.dropLast().last == "checkouts"
     && FileManager.default.fileExists(atPath: Context.packageDirectory + "/../../repositories")
-if place.isEmpty || isFetched || place.suffix(3) == ["share", "dataprism", "kit"] {
-    package.products.removeAll { $0.name != "DataprismKit" }
-    package.targets.removeAll { !["DataprismKit", "CPlugin"].contains($0.name) }
-    package.dependencies = []
+let isOnlyKit: Bool = place.isEmpty || isFetched || place.suffix(3) == ["share", "dataprism", "kit"]
+
+let modules: [Module] = [engine, actors, coordination, interfaces, testTools, wantedTests].flatMap { $0 }
+let pinned: [Package.Dependency] = indirect.map {
+    .package(url: "https://github.com/apple/\($0.name).git", exact: $0.version)
+}
+let targets: [[Target]] = [
+    shims, kit, [.target(name: "Integers")], testShims, modules.map { $0.target(among: modules, with: strict) },
+]
+let kitProduct: Product = .library(name: "DataprismKit", targets: ["DataprismKit"])
+
+let package = Package(
+    name: "dataprism",
+    products: isOnlyKit ? [kitProduct] : [.executable(name: "dataprism", targets: ["Node"]), kitProduct],
+    dependencies: isOnlyKit ? [] : direct + pinned,
+    targets: isOnlyKit ? kit : targets.flatMap { $0 })
+
+// MARK: How the lists become targets
+
+/// One of our Swift modules.
+struct Module {
+    enum Kind { case library, command, testLibrary, testProgram, tests }
+
+    let name: String
+    var kind: Kind = .library
+    /// Our modules right below it. Tests/Tidy/tidy says which ones it may import.
+    var on: [String] = []
+    var c: [Target.Dependency] = []
+    var packages: [Target.Dependency] = []
+    var settings: [SwiftSetting] = []
+    var linker: [LinkerSetting]?
+    var exclude: [String] = []
+
+    /// SwiftPM compiles a module again only if one that it names has changed, but types hold those of modules further down.
+    /// So each target names all our modules below it.
+    func below(among all: [Module]) -> Set<String> {
+        Set(on + all.filter { on.contains($0.name) }.flatMap { $0.below(among: all) })
+    }
+
+    func target(among all: [Module], with common: [SwiftSetting]) -> Target {
+        let own: [Target.Dependency] = below(among: all).union(["Integers"]).sorted().map { .byName(name: $0) }
+        let needed: [Target.Dependency] = own + c + packages
+        let path: String? = [.testLibrary, .testProgram].contains(kind) ? "Tests/" + name : nil
+        let swift: [SwiftSetting] = common + settings
+        switch kind {
+        case .library, .testLibrary:
+            return .target(
+                name: name, dependencies: needed, path: path, exclude: exclude, swiftSettings: swift,
+                linkerSettings: linker)
+        case .command, .testProgram:
+            return .executableTarget(
+                name: name, dependencies: needed, path: path, exclude: exclude, swiftSettings: swift)
+        case .tests:
+            return .testTarget(name: name, dependencies: needed + ["TestWidth"], exclude: exclude, swiftSettings: swift)
+        }
+    }
 }
 
-// Every module but the kit imports Integers without saying so.
-for target in package.targets where target.swiftSettings != nil {
-    target.dependencies.append("Integers")
-    target.swiftSettings?.append(.unsafeFlags(["-Xfrontend", "-import-module", "-Xfrontend", "Integers"]))
+func products(_ names: String..., of package: String) -> [Target.Dependency] {
+    names.map { .product(name: $0, package: package) }
 }
 
-// SwiftPM compiles a module again only if one that it names has changed, but types hold those of modules further down.
-// So each module names all our Swift modules below it. The targets are listed from the bottom up.
-var modulesBelow: [String: Set<String>] = [:]
-for target in package.targets where target.swiftSettings != nil {
-    var named: Set<String> = []
-    for case .byNameItem(let name, _) in target.dependencies where modulesBelow[name] != nil { named.insert(name) }
-    let all = named.union(named.flatMap { modulesBelow[$0] ?? [] })
-    modulesBelow[target.name] = all
-    target.dependencies += all.subtracting(named).sorted().map { .byName(name: $0) }
+func library(_ name: String, apt: String? = nil, pkgConfig: String? = nil) -> Target {
+    .systemLibrary(name: name, path: "Sources/C/" + name, pkgConfig: pkgConfig, providers: apt.map { [.apt([$0])] })
 }
 
-for target in package.targets where target.isTest { target.dependencies.append("TestWidth") }
-
-// SwiftPM links all test targets into one program. scripts/quick names the only ones that it wants built.
-if let wanted = Context.environment["DATAPRISM_TESTS"]?.split(separator: ",") {
-    package.targets.removeAll { $0.isTest && !wanted.contains($0.name[...]) }
+/// - Parameter level: how C++ is optimised, if it has any.
+func c(_ name: String, cxx level: String? = nil, links: [String] = [], exclude: [String] = []) -> Target {
+    .target(
+        name: name, path: "Sources/C/" + name, exclude: exclude,
+        cxxSettings: level.map { [.unsafeFlags([$0, "-std=c++17"])] },
+        linkerSettings: links.isEmpty ? nil : links.map { .linkedLibrary($0) })
 }

@@ -5,37 +5,37 @@
 
 static const DPPythonFile files[] = {
     {"dataprism/_host/boot.py", (const unsigned char[]){
-#embed "../../python/src/dataprism/_host/boot.py" suffix(,)
+#embed "../../../python/src/dataprism/_host/boot.py" suffix(,)
     0}},
     {"dataprism/functions.py", (const unsigned char[]){
-#embed "../../python/src/dataprism/functions.py" suffix(,)
+#embed "../../../python/src/dataprism/functions.py" suffix(,)
     0}},
     {"dataprism/_host/__init__.py", (const unsigned char[]){
-#embed "../../python/src/dataprism/_host/__init__.py" suffix(,)
+#embed "../../../python/src/dataprism/_host/__init__.py" suffix(,)
     0}},
     {"dataprism/_host/arrow.py", (const unsigned char[]){
-#embed "../../python/src/dataprism/_host/arrow.py" suffix(,)
+#embed "../../../python/src/dataprism/_host/arrow.py" suffix(,)
     0}},
     {"dataprism/_host/columns.py", (const unsigned char[]){
-#embed "../../python/src/dataprism/_host/columns.py" suffix(,)
+#embed "../../../python/src/dataprism/_host/columns.py" suffix(,)
     0}},
     {"dataprism/_host/hints.py", (const unsigned char[]){
-#embed "../../python/src/dataprism/_host/hints.py" suffix(,)
+#embed "../../../python/src/dataprism/_host/hints.py" suffix(,)
     0}},
     {"dataprism/_host/items.py", (const unsigned char[]){
-#embed "../../python/src/dataprism/_host/items.py" suffix(,)
+#embed "../../../python/src/dataprism/_host/items.py" suffix(,)
     0}},
     {"dataprism/_host/plugin.py", (const unsigned char[]){
-#embed "../../python/src/dataprism/_host/plugin.py" suffix(,)
+#embed "../../../python/src/dataprism/_host/plugin.py" suffix(,)
     0}},
     {"dataprism/_host/processors.py", (const unsigned char[]){
-#embed "../../python/src/dataprism/_host/processors.py" suffix(,)
+#embed "../../../python/src/dataprism/_host/processors.py" suffix(,)
     0}},
     {"dataprism/_host/serving.py", (const unsigned char[]){
-#embed "../../python/src/dataprism/_host/serving.py" suffix(,)
+#embed "../../../python/src/dataprism/_host/serving.py" suffix(,)
     0}},
     {"dataprism/_host/wire.py", (const unsigned char[]){
-#embed "../../python/src/dataprism/_host/wire.py" suffix(,)
+#embed "../../../python/src/dataprism/_host/wire.py" suffix(,)
     0}},
     {0, 0},
 };
