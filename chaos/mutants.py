@@ -1,11 +1,12 @@
 #!/usr/bin/env python3
-"""Plants faults in a copy of the product, and shows that chaos/run catches each.
+"""Plants faults in a copy of the product, and shows that chaos/run or JobCrashTests catches each.
 
 One build has them all, and $DATAPRISM_MUTANT switches one on. The run `none` has no fault and must pass.
 """
 
 import argparse
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -74,12 +75,21 @@ MUTANTS = {
         1, "slow-disk", APPENDS, "let stored = idempotency.map",
         "let stored = (ON ? nil : idempotency).map"),
 }
+JobMutant = namedtuple("JobMutant", "file old new")
+RELEASE, ERASURE = "Session/Workflows/ReleaseWorkflow.swift", "Session/Workflows/ErasureWorkflow.swift"
+JOB_MUTANTS = {
+    "endless-release": JobMutant(RELEASE, "guard release.isKept else { return nil }", "OLD\nif ON, release.keptUntil != nil { return nil }"),
+    "outdated-version": JobMutant(RELEASE, "release.isOutdated\n            && !catalog", "!(ON) && OLD"),
+    "erase-one-version": JobMutant(ERASURE, "guard way.isEmpty else", "guard ON || way.isEmpty else"),
+    "erase-no-records": JobMutant(ERASURE, "try await eraser.take(step, &attempt)", "if !(ON && step == .overwrite) { OLD }"),
+}
+NAMES = ["none", *MUTANTS, *JOB_MUTANTS]
 
 
 def planted(root):
     """The texts of the changed files, by path."""
     texts = {root / "Sources/Actors/Planted.swift": SWITCH}
-    for name, mutant in MUTANTS.items():
+    for name, mutant in (MUTANTS | JOB_MUTANTS).items():
         path = root / "Sources" / mutant.file
         text = texts.get(path) or path.read_text()
         if (count := text.count(mutant.old)) != 1:
@@ -100,14 +110,16 @@ def plant(root):
 
 def build():
     root = Path(ROOT, ".build", "mutants")
-    for name in ("Sources", "Tests"):
+    for name in ("Sources", "Tests", "python"):
         shutil.rmtree(root / name, ignore_errors=True)
-        shutil.copytree(Path(ROOT, name), root / name)
+        shutil.copytree(Path(ROOT, name), root / name, symlinks=True)
     for path in Path(ROOT).glob("Package.*"):
         shutil.copy2(path, root)
     shutil.copytree(Path(ROOT, "scripts"), root / "scripts", dirs_exist_ok=True)
     plant(root)
-    subprocess.run(["scripts/swift", "build", "-c", "release", "--scratch-path", ".build-working", "--product", "dataprism"], cwd=root, check=True)
+    for product in ("dataprism", "dataprismPackageTests"):
+        subprocess.run(["scripts/swift", "build", "-c", "release", "--scratch-path", ".build-working", "--product", product],
+                       cwd=root, env=os.environ | {"DATAPRISM_TESTS": "SessionTests"}, check=True)
     return root / ".build-working/release/dataprism"
 
 
@@ -116,8 +128,23 @@ def faults(nodes: int, nemesis: str, seed: int = 1) -> list[str]:
     return [f"--seed={seed}", f"--nodes={nodes}", f"--nemesis={nemesis}", "--faults=4", "--hold=2", "--parts=none"]
 
 
+def run_jobs(name: str, binary: Path) -> bool:
+    """The same as `run`, for the Swift tests beside the binary."""
+    began = time.monotonic()
+    command = [binary.with_name("dataprismPackageTests.xctest"), "--testing-library", "swift-testing", "--filter", "workIsFinishedWithoutACrash"]
+    ended = subprocess.run(command, env=os.environ | {"DATAPRISM_MUTANT": name}, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
+    lack = re.search(r"after a crash at point \d+: (.*)", ended.stdout)
+    verdict = f"unfinished: {lack[1]}" if lack else "the jobs passed" if ended.returncode == 0 else "no verdict"
+    print(f"  {name:20} {time.monotonic() - began:3.0f} s  {verdict[:88]}", flush=True)
+    return bool(lack) if name in JOB_MUTANTS else ended.returncode == 0
+
+
 def run(name, options):
     """Prints how a run ended, and returns whether it should end so."""
+    if name in JOB_MUTANTS:
+        return run_jobs(name, options.binary)
+    if name == "none" and not run_jobs(name, options.binary):
+        return False
     nodes, nemesis = MUTANTS[name][:2] if name in MUTANTS else (1, "slow-disk,power-cut,rolling-restart,kill")
     began = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="dataprism-mutants-") as folder:
@@ -140,14 +167,14 @@ def run(name, options):
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     add = parser.add_argument
-    add("names", nargs="*", default=["none", *MUTANTS], help=f"only these of: none, {', '.join(MUTANTS)}")
+    add("names", nargs="*", default=NAMES, help=f"only these of: {', '.join(NAMES)}")
     add("--seed", type=int, default=1)
     add("--check", action="store_true", help="only see that all faults can still be planted")
     add("--plant", type=Path, metavar="FOLDER", help="only plant them in this copy of the repository")
     add("--binary", type=Path, help="a build of such a copy; by default, one is made in .build/mutants")
     options = parser.parse_args()
-    if unknown := set(options.names) - {"none", *MUTANTS}:
-        parser.error(f"there is no mutant {min(unknown)}; choose from {', '.join(MUTANTS)}")
+    if unknown := set(options.names) - set(NAMES):
+        parser.error(f"there is no mutant {min(unknown)}; choose from {', '.join(NAMES)}")
     if options.check:
         planted(Path(ROOT))
     elif options.plant:

@@ -77,7 +77,7 @@ import Testing
     }
 
     private func node(
-        _ folder: String, _ mutant: Rehearsal.Mutant?, _ countdown: Countdown,
+        _ folder: String, _ countdown: Countdown,
         _ body: @escaping @Sendable (SQLSession, EmbeddedLog, News) async throws -> Void
     ) async throws {
         let log = try EmbeddedLog(directory: folder + "/log", options: EmbeddedLogOptions(synchronous: .off))
@@ -85,7 +85,7 @@ import Testing
         logger.logLevel = .critical
         var configuration = CoordinatorConfiguration(workers: 1, connectors: .standard())
         configuration.snapshots = SnapshotSettings(folder: folder + "/snapshots", interval: .milliseconds(200))
-        let rehearsal = Rehearsal(pace: 10, mutant: mutant) {
+        let rehearsal = Rehearsal(pace: 10) {
             countdown.left.withLock { $0 -= 1 }
             countdown.bell.ring()
             return countdown.isOver
@@ -126,12 +126,12 @@ import Testing
     }
 
     /// Returns whether the node came so far as to crash.
-    private func run(_ work: Work, crashingAt point: Int, _ mutant: Rehearsal.Mutant? = nil) async throws -> Bool {
+    private func run(_ work: Work, crashingAt point: Int) async throws -> Bool {
         let folder = NSTemporaryDirectory() + "dataprism-jobs-\(UUID())"
         try FileManager.default.createDirectory(atPath: folder + "/snapshots", withIntermediateDirectories: true)
         defer { do { try FileManager.default.removeItem(atPath: folder) } catch { Issue.record(error) } }
         @Sendable func finish(_ session: SQLSession, _ log: EmbeddedLog) async throws {
-            let looksMax: Int = mutant == nil ? 3_000 : 35
+            let looksMax: Int = getenv("DATAPRISM_MUTANT") == nil ? 3_000 : 35
             var looks = 0
             try await until {
                 guard let lack = await Self.lack(work, session, log) else { return true }
@@ -154,13 +154,13 @@ import Testing
             }
         }
         let countdown = Countdown()
-        try await node(folder, mutant, countdown) { session, log, news in
+        try await node(folder, countdown) { session, log, news in
             for text in Self.tables + work.before { try await session.execute(text) }
             countdown.left.withLock { $0 = point }
             try await begin(session, news)
             try await finish(session, log)
         }
-        try await node(folder, mutant, Countdown()) { session, log, news in
+        try await node(folder, Countdown()) { session, log, news in
             if try await session.rows(of: work.wasTaken).isEmpty { try await begin(session, news) }
             try await finish(session, log)
         }
@@ -176,14 +176,10 @@ import Testing
         #expect(point >= 2)
     }
 
-    @Test(arguments: Rehearsal.Mutant.allCases) func aMistakeIsCaught(_ mutant: Rehearsal.Mutant) async {
-        let work =
-            switch mutant {
-            case .releaseNeverEnds: Self.release
-            case .otherVersionStaysOutdated: Self.amendment
-            case .erasureKeepsOtherVersions: Self.keyedErasure
-            case .erasureKeepsRecords: Self.erasure
-            }
-        await #expect(throws: Fault.self) { try await run(work, crashingAt: .max, mutant) }
+    /// `chaos/mutants.py` plants a mistake for each of these, and expects it to fail.
+    @Test(arguments: [release, amendment, keyedErasure, erasure]) func workIsFinishedWithoutACrash(_ work: Work)
+        async throws
+    {
+        #expect(try await !run(work, crashingAt: .max))
     }
 }

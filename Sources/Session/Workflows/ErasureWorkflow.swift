@@ -50,7 +50,7 @@ struct ErasureWorkflow: Workflow {
         }
         let way: [CatalogOperation] = catalog.giving(
             wayTo: "release \(release.number) (\(release.source))", others.filter(\.isKept), keeps: table != nil)
-        guard way.isEmpty || Rehearsal.plants(.erasureKeepsOtherVersions) else { return .makeWay(way) }
+        guard way.isEmpty else { return .makeWay(way) }
         // Tombstones must count until the snapshots are replaced.
         let counting: OffsetSet = table?.schema.map { all.subtracting(tombstones).subtracting($0.void) } ?? OffsetSet()
         guard counting.isEmpty else { return .amend(.dismiss, counting) }
@@ -74,7 +74,7 @@ struct ErasureWorkflow: Workflow {
         var next: Release = release
         do {
             let eraser: Eraser = Eraser(release, erasure, catalog, version, sessions)
-            if step != .overwrite || !Rehearsal.plants(.erasureKeepsRecords) { try await eraser.take(step, &attempt) }
+            try await eraser.take(step, &attempt)
             guard step == .overwrite else { return .now }
             next.note = attempt.reasons.isEmpty ? nil : attempt.reasons.joined(separator: "; ")
         } catch {

@@ -48,7 +48,7 @@ struct ReleaseWorkflow: Workflow {
     /// nil if nothing is due.
     static func step(of release: Release, in catalog: Catalog, _ facts: Facts) -> Step? {
         guard release.isKept else { return nil }
-        if let until: Int64 = release.keptUntil, !Rehearsal.plants(.releaseNeverEnds) {
+        if let until: Int64 = release.keptUntil {
             let newer: Int = catalog.releases.all.count { $0.keptUntil != nil && $0.number > release.number }
             if until <= facts.now || newer >= Catalog.keptReleasesMax { return facts.isInEffect ? .end : nil }
         }
@@ -76,7 +76,7 @@ struct ReleaseWorkflow: Workflow {
 
     /// The version that is built must have what amendments and erasures are about to do. An erasure with a note may take days.
     static func isDue(toRebuild release: Release, in catalog: Catalog) -> Bool {
-        release.isOutdated && !Rehearsal.plants(.otherVersionStaysOutdated)
+        release.isOutdated
             && !catalog.releases.all.contains {
                 ($0.isRunning || $0.isKept && $0.onlyRebuilds) && $0.overlaps(release, catalog)
                     || $0.erasure != nil && $0.note == nil
