@@ -196,6 +196,12 @@ def test_an_external_table_keeps_its_snapshot_through_a_wrong_mirror_and_a_right
         side.brokers.stop()
 
 
+def test_more_tasks_for_a_source_with_a_key_bring_a_notice(bare, topics):
+    topics.create("in", 2)
+    bare.start().sql(f"CREATE SOURCE accounts (id int PRIMARY KEY) WITH ({topics.options('in')})")
+    assert "one task reads all partitions" in str(bare.sql("ALTER SOURCE accounts SET (tasks = 2)"))
+
+
 def test_an_array_of_floats_keeps_negative_zeros(bare, topics):
     topics.create("out")
     bare.start().sql("CREATE TABLE t (a float8[], b real[]); INSERT INTO t VALUES ('{-0,0,-1}', '{{-0},{0}}')")
