@@ -45,7 +45,7 @@ extension CatalogChanges {
             } catch {
                 guard ContinuousClock.now < end, !Task.isCancelled else {
                     throw CoordinationError(
-                        .notReady, "\(member) does not say whether it can read the statement: \(error.message)")
+                        .notReady, "\(member) does not answer (\(error.message)). Nothing has changed; try again")
                 }
                 try await pause()
                 continue
