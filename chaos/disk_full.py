@@ -16,9 +16,8 @@ import sys
 import tempfile
 import time
 
-from harness.disk import use_own_mounts
-
 from testbed.cluster import until
+from testbed.disk import use_own_mounts
 from testbed.live import Live
 from testbed.node import Node, Refused
 from testbed.pace import polls

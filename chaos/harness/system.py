@@ -8,11 +8,11 @@ import subprocess
 from pathlib import Path
 
 from testbed import kafka
+from testbed.disk import Disk
 from testbed.failpoints import RULE_BYTES, build_failpoints
 from testbed.node import Node, Refused, binary, free_port
 from testbed.pace import polls
 
-from .disk import Disk
 from .history import Violation
 from .network import ROUTER, Loopback, Network
 from .receiver import Receiver
