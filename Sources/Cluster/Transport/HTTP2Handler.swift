@@ -164,7 +164,8 @@ final class HTTP2Handler: ChannelInboundHandler {
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        if peer == nil {
+        // Without TLS, a broken connection is no refusal.
+        if peer == nil, shared.tls != nil || hangUpReason != nil {
             refuse(hangUpReason ?? CallError(.refused, TLSFiles.explain(error)))
         } else {
             let reason = SocketFailure.text(error)

@@ -157,7 +157,7 @@ final class ClusterLink: Sendable {
         while !settings.join.isEmpty {
             let failures: [String]
             do { failures = try await knock(transport) } catch is CommandFailure {
-                // A node that dies during the handshake looks like one that refuses.
+                // With TLS, a node that dies during the handshake looks like one that refuses.
                 try await Task.sleep(for: .milliseconds(200))
                 failures = try await knock(transport)
             }

@@ -17,3 +17,4 @@ def test_a_node_starts_though_the_other_one_dies_in_the_handshake(cluster: Clust
     link.close()
     node.wait_ready(PATIENCE_SECONDS)
     assert "a node to join cannot be reached" in node.tail()
+    assert "TLS" not in node.tail()
