@@ -1,4 +1,3 @@
-internal import Actors
 internal import Coordination
 internal import Dataflow
 internal import Log
@@ -47,17 +46,6 @@ struct Platform: Sendable {
             }
         }
         return await coordinator.troubles(of: operations.deployments.map(\.relation.id))
-            + given.compactMap { notice(ofNewOptionsIn: $0, before) }
-    }
-
-    /// What a source's connector says about its new options, unless it said so about the old ones.
-    private func notice(ofNewOptionsIn operation: CatalogOperation, _ before: Catalog) -> String? {
-        guard case .setOptions(let id, let options, _) = operation, var table: TableSchema = before[id]?.schema,
-            let notice = coordinator.connectors.description(of: table.connector)?.source?.notice
-        else { return nil }
-        let old: String? = notice(before.state.connected(table))
-        table.options = options
-        return notice(before.state.connected(table)).flatMap { $0 == old ? nil : $0 }
     }
 
     /// Before a source is created: why it will not begin at its option `start`. nil if it will.

@@ -220,6 +220,12 @@ package struct ReleasePlan: Sendable {
         if let notice: String = new.relation.schema.flatMap({ TopicName.notice(ofNew: $0, own) }) {
             notes.append(notice)
         }
+        if let table: TableSchema = new.relation.schema,
+            let noticeOf = connectors.first(where: { $0.name == table.connector })?.source?.notice,
+            let notice: String = noticeOf(table), notice != old?.schema.flatMap(noticeOf)
+        {
+            notes.append(notice)
+        }
         if let old, old.kind == .sink { after.apply(.drop([old.id])) }
         versions.append(Version(new: new, old: old, change: item.change, outlook: after.state.outlook(of: new)))
         new.relation.since = after.state.since(new)
