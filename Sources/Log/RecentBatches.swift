@@ -26,6 +26,8 @@ package final class RecentBatches: Sendable {
         let records: RecordSet
         let parsed: (any ParsedForm)?
         let number: Int
+        /// Whether it stays only for a second reader.
+        var isTaken: Bool = false
 
         var bytes: Int { records.bytes.capacity + 12 * records.count + (parsed?.byteCount ?? 0) + 256 }
     }
@@ -35,6 +37,12 @@ package final class RecentBatches: Sendable {
         var bytes: Int = 0
         var addedCount: Int = 0
         var sweptAt: Int64 = 0
+        /// How many backfills read each partition.
+        var followers: [TopicPartition: Int] = [:]
+
+        mutating func removeTaken(where isMeant: (TopicPartition) -> Bool) {
+            for (start, entry) in entries where entry.isTaken && isMeant(start.partition) { remove(start) }
+        }
 
         mutating func remove(_ start: Start) { bytes -= entries.removeValue(forKey: start)?.bytes ?? 0 }
 
@@ -43,7 +51,11 @@ package final class RecentBatches: Sendable {
             guard entries[Start(partition: partition, offset: offset)] == nil else { return offset }
             var found: Int64 = offset
             for (start, entry) in entries.filter({ $0.key.offset < offset && $0.key.partition == partition }) {
-                if start.offset + Int64(entry.records.count) > offset { found = start.offset } else { remove(start) }
+                if start.offset + Int64(entry.records.count) > offset {
+                    found = start.offset
+                } else if followers[partition] == nil {
+                    remove(start)
+                }
             }
             return found
         }
@@ -58,6 +70,27 @@ package final class RecentBatches: Sendable {
     /// How many batches it has ever got.
     package var addedCount: Int { state.withLock { $0.addedCount } }
 
+    /// While it exists, a partition's batches stay for two readers: the main lane, and a backfill behind it.
+    package final class Follower: Sendable {
+        private let batches: RecentBatches
+        private let partition: TopicPartition
+
+        package init(of partition: TopicPartition, in batches: RecentBatches) {
+            self.batches = batches
+            self.partition = partition
+            batches.state.withLock { $0.followers[partition, default: 0] += 1 }
+        }
+
+        deinit {
+            batches.state.withLock { [partition] state in
+                state.followers[partition]? -= 1
+                guard state.followers[partition] == 0 else { return }
+                state.followers[partition] = nil
+                state.removeTaken { $0 == partition }
+            }
+        }
+    }
+
     /// If the readers are behind, new batches are passed over: the older ones are needed first.
     func add(_ append: PartitionAppend, at place: BatchCodec.Place) {
         state.withLock { state in
@@ -67,6 +100,7 @@ package final class RecentBatches: Sendable {
                 for start in old.keys { state.remove(start) }
             }
             let entry = Entry(place: place, records: append.records, parsed: append.parsed, number: state.addedCount)
+            if state.bytes + entry.bytes > Self.bytesMax, !state.followers.isEmpty { state.removeTaken { _ in true } }
             guard append.records.count > 0, state.bytes + entry.bytes <= Self.bytesMax,
                 !append.partition.topic.hasPrefix(LogCopy.ownPrefix)
             else { return }
@@ -99,11 +133,16 @@ package final class RecentBatches: Sendable {
         state.withLock { state in
             var batches: [RecordBatch] = []
             let offset: Int64 = cutsBatches ? state.start(around: offset, in: partition) : offset
-            let bytesBefore = state.bytes
-            while bytesBefore - state.bytes < bytesMax {
+            var bytes: Int = 0
+            while bytes < bytesMax {
                 let start = Start(partition: partition, offset: batches.last?.end ?? offset)
                 guard let entry = state.entries[start], entry.number >= first else { break }
-                state.remove(start)
+                bytes += entry.bytes
+                if entry.isTaken || state.followers[partition] == nil {
+                    state.remove(start)
+                } else {
+                    state.entries[start]?.isTaken = true
+                }
                 batches.append(
                     RecordBatch(
                         firstOffset: entry.place.firstOffset, appendTime: entry.place.appendTime,
@@ -125,5 +164,5 @@ package final class RecentBatches: Sendable {
         state.withLock { $0.remove(Start(partition: partition, offset: offset)) }
     }
 
-    package func removeAll() { state.withLock { $0 = State(addedCount: $0.addedCount) } }
+    package func removeAll() { state.withLock { $0 = State(addedCount: $0.addedCount, followers: $0.followers) } }
 }

@@ -85,6 +85,30 @@ struct EmbeddedLogTests {
         await log.close()
     }
 
+    @Test("while a backfill follows a partition, its batches are handed over twice")
+    func followedBatches() async throws {
+        let directory = try TemporaryDirectory()
+        defer { directory.remove() }
+        let log = try EmbeddedLog(directory: directory.path)
+        try await log.createTopic("t", TopicConfiguration(partitions: 1))
+        let writer = try await log.openWriter("w")
+        let recent = try #require(log.recentBatches)
+        let partition = TopicPartition("t", 0)
+        func take(from offset: Int64) -> [Int64] {
+            recent.take(partition, from: offset, bytesMax: 1 << 20, addedFrom: 0).map(\.firstOffset)
+        }
+        var follower: RecentBatches.Follower? = .init(of: partition, in: recent)
+        for number: UInt8 in 0..<3 {
+            var set = RecordSet()
+            set.append(value: [number])
+            _ = try await writer.append([PartitionAppend(partition: partition, records: set)], idempotency: nil)
+        }
+        #expect([take(from: 1), take(from: 2), take(from: 2)] == [[1, 2], [2], []])
+        withExtendedLifetime(follower.take()) {}
+        #expect([take(from: 1), take(from: 0), take(from: 0)] == [[], [0], []], "only the unread one has stayed")
+        await log.close()
+    }
+
     @Test("records survive closing and opening, and a format from the future is refused")
     func reopening() async throws {
         let directory = try TemporaryDirectory()

@@ -21,6 +21,8 @@ final class StoredFeed: SourceFeed {
     private let outside: (any OutsideTopic)?
     /// See ``RecentBatches/take(_:from:bytesMax:addedFrom:)``.
     private let firstRecent: Int
+    /// Set in a backfill, so that it too gets what this node appends.
+    private var follower: RecentBatches.Follower?
     private(set) var inputs: [TableInput]
 
     private(set) var position: Int64
@@ -61,6 +63,7 @@ final class StoredFeed: SourceFeed {
         self.service = service
         self.outside = outside
         firstRecent = service.recent?.addedCount ?? 0
+        if lane > .main, outside == nil { follower = service.recent.map { .init(of: partition, in: $0) } }
         position = start
         fetchOffset = start
         inputs = tables.map { TableInput($0, partition: partition.partition) }
@@ -164,7 +167,7 @@ final class StoredFeed: SourceFeed {
         guard !isFetching, failure == nil, fetchOffset < end, heldBytes < Self.heldBytesMax, parsed.count < 2 else {
             return
         }
-        if lane == .main, outside == nil,
+        if lane >= .main, outside == nil,
             let own = service.recent?.take(
                 partition, from: fetchOffset, bytesMax: Self.fetchBytes, addedFrom: firstRecent), !own.isEmpty
         {
@@ -315,6 +318,7 @@ final class StoredFeed: SourceFeed {
 
     func move(to lane: LaneID) {
         self.lane = lane
+        follower = nil
         (isFetching, isFetchStale) = (false, false)
     }
 }
