@@ -3,7 +3,7 @@ package import Dataflow
 internal import Log
 
 /// Backfills a slice of running views, in a lane with copies of them. The slice then replaces theirs, which changes no
-/// relation and needs no record. If a move or a failure stops it, its session asks again, and it goes on from its checkpoint.
+/// relation and needs no record. If a move or a failure stops it, its session or its job asks again, and it goes on from its checkpoint.
 package struct PartialReplays: Sendable {
     /// The one that has not begun, and the last one.
     private var waiting: (version: Int64, slice: Splice)?
@@ -27,6 +27,7 @@ package struct PartialReplays: Sendable {
         _ slice: Splice, version: Int64, _ changes: inout GraphChanges, _ lane: inout MainLane, _ pass: inout Pass
     ) {
         let isBusy: Bool = isRunning(changes)
+        if isBusy, last?.version == version { return }
         changes.expect(version)
         guard !isBusy else {
             let error = CoordinationError(.refused, "another partial replay is running; wait for its end")

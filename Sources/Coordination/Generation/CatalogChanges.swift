@@ -183,11 +183,16 @@ internal import Log
         }
         try checkReady()
         try checkVersion(version)
-        // It is below all that the driver gives to its own builds.
-        let ticket: Int64 = Int64.random(in: Int64.min..<Int64.min / 2)
+        // It is below all that the driver gives to its own builds. All who ask for one record's replay share a run.
+        let views: Set<RelationID> = Set(splice.rests.keys.compactMap { state.catalog.node($0)?.owner })
+        let record: Release? = state.catalog.releases.open.first {
+            $0.state == .replaying && !views.isDisjoint(with: $0.ids)
+        }
+        let ticket: Int64 = record.map { Int64.min + Int64($0.number) } ?? .random(in: Int64.min / 2..<Int64.min / 4)
+        if let report: SpliceReport = generation.report(ofReplay: ticket) { return report }
         let result: Result<Void, CoordinationError> = await withCheckedContinuation { continuation in
-            waiters[ticket] = [continuation]
-            generation.requestReplay(splice, version: ticket)
+            waiters[ticket, default: []].append(continuation)
+            if waiters[ticket]?.count == 1 { generation.requestReplay(splice, version: ticket) }
         }
         if let report: SpliceReport = generation.report(ofReplay: ticket), case .success = result { return report }
         if case .failure(let error) = result, error.code != .indefinite { throw error }

@@ -23,6 +23,8 @@ extension Coordinator {
         generation.progress.isReplayingSlice || !generation.progress.isCaughtUp || control.state.move != nil
     }
 
+    package var isStopping: Bool { served.phase == .stopped }
+
     /// How far the partial replay of a view is. nil if there is none.
     package func replayProgress(of view: RelationID) -> Progress? {
         served.buildProgress(PartialReplays.progressName(of: view))

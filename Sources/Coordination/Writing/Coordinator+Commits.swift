@@ -24,9 +24,7 @@ extension Coordinator {
     {
         var commit: PendingCommit = PendingCommit(id: .random(in: 1 ... .max), rows: [:])
         try await confirm(turn, for: commit)
-        try await context.once { () async throws(LogError) in
-            try await context.log.createTopic(Self.journal.topic, TopicConfiguration(partitions: 1))
-        }
+        try await createJournal()
         for (topic, records) in writes where records.count > 0 {
             let parts: [PartitionAppend] =
                 records.packed.map { PartitionAppend(partition: Self.journal, packed: $0) }
@@ -34,6 +32,12 @@ extension Coordinator {
             commit.rows[topic] = try await appends.append(parts).offsets(of: parts)
         }
         return commit
+    }
+
+    func createJournal() async throws(CoordinationError) {
+        try await context.once { () async throws(LogError) in
+            try await context.log.createTopic(Self.journal.topic, TopicConfiguration(partitions: 1))
+        }
     }
 
     /// Checks that the transaction still has its locks. Call it after the version for the second step was read.
@@ -115,7 +119,7 @@ extension Coordinator {
             JobOrder(
                 "journal", after: Self.trimInterval,
                 Chore { @NodeActor in
-                    if self.findsRows { _ = try await self.emptyJournal() }
+                    if self.findsRows { _ = try await self.emptyJournal(sparesReplays: true) }
                     return .after(Self.trimInterval)
                 })
         ]
@@ -164,16 +168,21 @@ extension Coordinator {
         return writes
     }
 
-    private func journalOffsets() async throws(CoordinationError) -> Range<Int64> {
+    func journalOffsets() async throws(CoordinationError) -> Range<Int64> {
         let topics = try await context.once { () async throws(LogError) in try await context.log.topics() }
         guard topics.contains(where: { $0.name == Self.journal.topic }) else { return 0..<0 }
         return try await context.bounds([Self.journal])[Self.journal].map { $0.earliest..<$0.end } ?? 0..<0
     }
 
     /// On the driver: deletes the journal's records. Returns false if a transaction needs some.
-    package func emptyJournal() async throws(CoordinationError) -> Bool {
+    ///
+    /// - Parameter sparesReplays: whether the ``SliceWork`` of a running replay counts as needed, too.
+    package func emptyJournal(sparesReplays: Bool = false) async throws(CoordinationError) -> Bool {
         let offsets: Range<Int64> = try await journalOffsets()
         guard !offsets.isEmpty else { return true }
+        if sparesReplays, control.state.catalog.releases.open.contains(where: { $0.state == .replaying }) {
+            return false
+        }
         guard !turns.isTaken(prefix: Self.journal.topic) else { return false }
         // Whoever has written these records has lost its locks. Its change may still be on its way.
         try await close(0)

@@ -102,11 +102,7 @@ struct Eraser: Sendable {
             after: release, of: erasure.topic, texts: attempt.texts, catalog)
     }
 
-    private var context: Action.Context {
-        Action.Context(
-            coordinator: coordinator, sessions: sessions, caller: Caller(.node, coordinator), rights: nil, version: 0,
-            connection: nil)
-    }
+    private var context: Action.Context { Action.Context(ofNode: sessions) }
 
     /// Deletes the rows of a table with a key that came of the records. Returns where their tombstones are.
     private func deleteRows(of table: Relation, _ texts: inout Set<String>) async throws -> OffsetSet {

@@ -36,7 +36,8 @@ struct Replay: OwnStatement {
             var row: [Datum] = [.text("whole")] + Array(repeating: .null, count: Self.columns.count - 1)
             var notes: [String] = reasons.map { "The replay was widened: \($0)." }
             if let splice: Splice = plan.splice {
-                var made: SpliceReport = try await Self.run(splice, of: view, plan.narrowed, readers, context, &notes)
+                let work = SliceWork(splice: splice, whole: plan.whole)
+                var made: SpliceReport = try await Self.run(work, of: view, plan.narrowed, readers, context, &notes)
                 if made.checksum == 0, made.rowsRemoved == made.rowsAdded {
                     made.rowsRemoved = 0
                     made.rowsAdded = 0
@@ -47,14 +48,7 @@ struct Replay: OwnStatement {
                 ]
                 row = [.text("slice")] + counts.map(Datum.bigint)
             }
-            var draft: ReleaseDraft = ReleaseDraft(source: "REPLAY \(view.name)", tag: "REPLAY")
-            draft.rebuilt = plan.splice == nil ? [view.id] : Set(plan.whole)
-            draft.prepare = { _, catalog in catalog.sharing = .nothing }
-            draft.keep = 0
-            if !draft.rebuilt.isEmpty {
-                try context.checkLosses(below: draft.rebuilt, await context.coordinator.catalog().0, accepted: false)
-                notes += try await context.rebuild(draft)
-            }
+            notes += try await context.replay(whole: plan.splice == nil ? [view.id] : plan.whole, "REPLAY \(view.name)")
             return StatementResult(
                 .rows(Rows(Self.columns, [row]), of: .show), notice: notes.isEmpty ? nil : notes.joined(separator: " "))
         }
@@ -103,10 +97,11 @@ struct Replay: OwnStatement {
     }
 
     private static func run(
-        _ splice: Splice, of view: Relation, _ views: [RelationID], _ readers: [RelationID]?, _ context: Action.Context,
+        _ work: SliceWork, of view: Relation, _ views: [RelationID], _ readers: [RelationID]?,
+        _ context: Action.Context,
         _ notes: inout [String]
     ) async throws -> SpliceReport {
-        var release: Release = try await planned(view, readers, context) {
+        let release: Release = try await planned(view, readers, context) {
             try await begin(view, views, context, $0, $1)
         }
         let watch: Task<Void, Never>? = context.connection?.tellProgress {
@@ -116,27 +111,55 @@ struct Replay: OwnStatement {
         }
         defer { watch?.cancel() }
         // The driver goes on with it, whether this task is cancelled or not.
-        let outcome: Result<SpliceReport, any Error> = await Task {
-            try await planned(view, readers, context) { try await context.coordinator.replay(splice, after: $1) }
-        }.result
-        if case .failure(let error) = outcome {
-            (release.state, release.note) = (.discarded, (error as? CoordinationError)?.message)
-        } else {
-            (release.state, release.switched) = (
-                .replayed, Release.Act(user: release.staged.user, time: WallClock.microseconds)
-            )
-        }
-        // If this fails, the driver ends it.
-        _ = await Task { [release] in try await context.coordinator.store { _ in release } }.result
-        let report: SpliceReport = try outcome.get()
-        // A start from an earlier snapshot would bring the former state back.
-        guard await context.coordinator.keepsSnapshots else { return report }
-        do throws(CoordinationError) {
-            _ = try await context.coordinator.makeSnapshot()
-        } catch {
-            notes.append("No snapshot has the replayed state yet, so a restart may undo it: \(error.message).")
-        }
+        let (report, more): (SpliceReport, [String]) = try await Task {
+            try await context.end(release) {
+                try await context.coordinator.journal(work, of: release)
+                return try await planned(view, readers, context) {
+                    try await context.coordinator.replay(work.splice, after: $1)
+                }
+            }
+        }.value
+        notes += more
         return report
+    }
+}
+
+/// The steps that a replay's session takes, or ``ReplayWorkflow`` in its place.
+extension Action.Context {
+    /// Runs the replay of a slice, and ends its record. Returns also what the client should know.
+    func end(_ given: Release, after replay: () async throws -> SpliceReport) async throws -> (SpliceReport, [String]) {
+        var release: Release = given
+        let report: SpliceReport
+        // If the record cannot be stored, the driver ends it.
+        func store() async { _ = await Task { [release] in try await coordinator.store { _ in release } }.result }
+        do { report = try await replay() } catch {
+            release.state = .discarded
+            release.note = (error as? CoordinationError)?.message
+            if await !coordinator.isStopping { await store() }
+            throw error
+        }
+        release.state = .replayed
+        release.switched = Release.Act(user: release.staged.user, time: WallClock.microseconds)
+        await store()
+        // A start from an earlier snapshot would bring the former state back.
+        guard await coordinator.keepsSnapshots else { return (report, []) }
+        do throws(CoordinationError) {
+            _ = try await coordinator.makeSnapshot()
+            return (report, [])
+        } catch {
+            return (report, ["No snapshot has the replayed state yet, so a restart may undo it: \(error.message)."])
+        }
+    }
+
+    /// Computes all rows of these views again. Returns what becomes of other releases.
+    func replay(whole views: [RelationID], _ source: String) async throws -> [String] {
+        guard !views.isEmpty else { return [] }
+        var draft: ReleaseDraft = ReleaseDraft(source: source, tag: "REPLAY")
+        draft.rebuilt = Set(views)
+        draft.prepare = { _, catalog in catalog.sharing = .nothing }
+        draft.keep = 0
+        try checkLosses(below: draft.rebuilt, await coordinator.catalog().0, accepted: false)
+        return try await rebuild(draft)
     }
 }
 

@@ -81,3 +81,12 @@ extension BoundStatement {
         .action(Action(name: name, needs: needs, isReadOnly: isReadOnly, body: body))
     }
 }
+
+extension Action.Context {
+    /// For a job. No rule holds for it, and no client waits.
+    init(ofNode sessions: Sessions) {
+        self.init(
+            coordinator: sessions.coordinator, sessions: sessions, caller: Caller(.node, sessions.coordinator),
+            rights: nil, version: 0, connection: nil)
+    }
+}

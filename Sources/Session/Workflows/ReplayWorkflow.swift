@@ -2,7 +2,7 @@ internal import SQL
 internal import Coordination
 internal import Dataflow
 
-/// Only its session knows the slice of a partial replay, and ends its record. This ends the record if that session has failed.
+/// The session of a partial replay takes its steps. If that session fails, this takes the rest, with the slice from the journal.
 struct ReplayWorkflow: Workflow {
     /// So long a record may be without a replay, before its client has asked for that or after it is done.
     private static let patience: Duration = .seconds(5)
@@ -13,21 +13,40 @@ struct ReplayWorkflow: Workflow {
     /// Only the time between steps that have found no replay counts. There are no steps during a recovery.
     var idle: Duration = .zero
 
-    /// The record that is due. nil if there is none.
-    static func step(of release: Release, idle: Duration) -> Release? {
-        guard release.state == .replaying, idle >= patience else { return nil }
-        var ended: Release = release
-        ended.state = .discarded
-        ended.note = "it was cut off; run it again"
-        return ended
+    mutating func advance(_ release: Release, _: Catalog, _ version: Int64) async throws(SessionError) -> Wake {
+        let coordinator: Coordinator = sessions.coordinator
+        idle = await coordinator.mayReplay ? .zero : idle + Self.interval
+        guard release.state == .replaying, idle >= Self.patience else { return .after(Self.interval) }
+        idle = .zero
+        do {
+            if let work: SliceWork = try await coordinator.journaledWork(of: release) {
+                // The end of the record ends this job, and more steps follow it. A failure goes into the record.
+                Task { [sessions] in await Self.takeOver(work, of: release, Action.Context(ofNode: sessions)) }
+                return .after(Self.interval)
+            }
+            var ended: Release = release
+            ended.state = .discarded
+            ended.note = "it was cut off before it began; run it again"
+            try await coordinator.change([.release(ended)], after: version)
+        } catch { throw SessionError(any: error) }
+        return .on(.catalog)
     }
 
-    mutating func advance(_ release: Release, _: Catalog, _ version: Int64) async throws(SessionError) -> Wake {
-        idle = await sessions.coordinator.mayReplay ? .zero : idle + Self.interval
-        guard let ended: Release = Self.step(of: release, idle: idle) else { return .after(Self.interval) }
-        do throws(CoordinationError) {
-            try await sessions.coordinator.change([.release(ended)], after: version)
-        } catch { throw SessionError(error) }
-        return .on(.catalog)
+    private static func takeOver(_ work: SliceWork, of release: Release, _ context: Action.Context) async {
+        let coordinator: Coordinator = context.coordinator
+        do {
+            _ = try await context.end(release) {
+                while true {
+                    let version: Int64 = await coordinator.catalog().1
+                    do { return try await coordinator.replay(work.splice, after: version) } catch {
+                        guard (error as? CoordinationError)?.code == .conflict else { throw error }
+                    }
+                    try await coordinator.readControlLog()
+                }
+            }
+            _ = try await context.replay(whole: work.whole, release.source)
+        } catch {
+            await coordinator.noteFailure(of: release, SessionError(any: error).message)
+        }
     }
 }

@@ -55,6 +55,23 @@ def test_a_partial_replay_survives_a_drain_of_the_coordinator_and_a_kill(cluster
     until("the end of the checkpoints", lambda: order(b, "snapshots/create") and not checkpoints(cluster))
 
 
+@pytest.mark.parametrize("asked", ["the coordinator", "another node"])
+def test_a_partial_replay_goes_on_without_the_node_of_its_session(cluster, asked):
+    [a] = cluster.start(1, *OPTIONS)
+    b, c = cluster.start(2, *OPTIONS)
+    fill(b)
+    b.sql(f"CREATE MATERIALIZED VIEW sums AS SELECT g, count({SLOW}) AS n FROM notes GROUP BY 1", timeout=600)
+    b.sql("CREATE MATERIALIZED VIEW total AS SELECT sum(n) AS n FROM sums")
+    lost = a if asked == "the coordinator" else c
+    with ThreadPoolExecutor() as pool:
+        replay = pool.submit(lost.sql, "REPLAY sums WHERE g + 4711 > 4711", timeout=600)
+        survives(cluster, lost.kill)
+        assert replay.exception()
+    until("the slice, and then its reader", lambda: [row["state"] for row in b.sql("SHOW RELEASES")] == ["replayed", "switched"], 600)
+    assert b.sql("TABLE total") == [{"n": ROWS}]
+    assert sum(count(node.log_path, "a slice was joined") for node in cluster.members) == 1
+
+
 def test_an_amendment_keeps_its_slice_and_the_dead_letters(cluster):
     [a] = cluster.start(1, *OPTIONS)
     fill(a, "id int, g int, note text, at timestamp", ", event_time = 'at', lateness = '1 hour'")

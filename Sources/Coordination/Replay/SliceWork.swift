@@ -1,0 +1,45 @@
+package import Dataflow
+internal import Log
+internal import Logging
+
+/// What a partial replay does. The journal keeps it while the replay runs, so that any node can go on with it.
+///
+/// Its condition may have personal values. So it stays out of the control log, which no erasure reaches.
+package struct SliceWork: Sendable, Codable {
+    package let splice: Splice
+    /// The readers that are computed whole afterwards.
+    package let whole: [RelationID]
+
+    package init(splice: Splice, whole: [RelationID]) {
+        self.splice = splice
+        self.whole = whole
+    }
+
+    fileprivate static func key(of release: Release) -> [UInt8] { Array("\0replay \(release.number)".utf8) }
+}
+
+extension Coordinator {
+    /// Call it once the replay's record is stored.
+    package func journal(_ work: SliceWork, of release: Release) async throws(CoordinationError) {
+        var records = RecordSet()
+        records.append(key: SliceWork.key(of: release), value: try ControlCodec.encodeValue(work))
+        try await createJournal()
+        _ = try await appends.append([PartitionAppend(partition: PlatformTopic.commits, records: records)])
+    }
+
+    /// nil if the replay's session has failed before it wrote that, or if an erasure has emptied the journal.
+    package nonisolated func journaledWork(of release: Release) async throws -> SliceWork? {
+        let offsets: Range<Int64> = try await journalOffsets()
+        guard !offsets.isEmpty else { return nil }
+        var found: [UInt8]?
+        try await forEachBatch(of: PlatformTopic.commits.topic, at: OffsetSet([0: [offsets]])) { batch, _ in
+            for record in batch.records.records where record.key == SliceWork.key(of: release) { found = record.value }
+        }
+        return try found.map { try ControlCodec.decodeValue($0) }
+    }
+
+    /// Tells of a replay that no client waits for.
+    package func noteFailure(of release: Release, _ message: String) {
+        context.logger.warning("a replay has failed", metadata: ["replay": "\(release.source)", "error": "\(message)"])
+    }
+}
