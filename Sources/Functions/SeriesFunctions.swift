@@ -29,7 +29,7 @@ enum SeriesFunctions {
         _ type: DataType
     ) -> TableFunction.Rows {
         let values = ColumnBuilder(type: type)
-        var inputs: [Int32] = []
+        var inputs = KeptList<Int32>()
         for row in 0..<count where validity?.isValid(row) ?? true {
             func value(_ index: Int) -> Int64 { Int64(arguments[index].withValues(as: Value.self) { $0[row] }) }
             let (first, last, step) = (value(0), value(1), arguments.count > 2 ? value(2) : 1)
@@ -48,7 +48,7 @@ enum SeriesFunctions {
                 values.append(Value(truncatingIfNeeded: first &+ index &* step))
             }
         }
-        return TableFunction.Rows(inputs: inputs, columns: [values.finish()])
+        return TableFunction.Rows(inputs: inputs, columns: values.finish().alone)
     }
 
     private static var numerics: [TableFunction] {
@@ -68,7 +68,7 @@ enum SeriesFunctions {
         _ arguments: [Column], _ count: Int, _ validity: Validity?, _ errors: inout [RowError]
     ) -> TableFunction.Rows {
         let values = ColumnBuilder(type: .numeric)
-        var inputs: [Int32] = []
+        var inputs = KeptList<Int32>()
         for row in 0..<count where validity?.isValid(row) ?? true {
             func value(_ index: Int) -> Decimal { arguments[index].withValues(as: Decimal.self) { $0[row] } }
             let (last, step) = (value(1), arguments.count > 2 ? value(2) : Decimal(1))
@@ -91,7 +91,7 @@ enum SeriesFunctions {
             for number in made { values.append(number) }
             inputs.append(contentsOf: repeatElement(Int32(row), count: made.count))
         }
-        return TableFunction.Rows(inputs: inputs, columns: [values.finish()])
+        return TableFunction.Rows(inputs: inputs, columns: values.finish().alone)
     }
 
     private static func times(_ type: DataType) -> TableFunction {
@@ -101,7 +101,7 @@ enum SeriesFunctions {
         ) { arguments, count, validity, errors in
             let values = ColumnBuilder(type: type)
             let zone: TimeZone? = TextStyle.current?.zone
-            var inputs: [Int32] = []
+            var inputs = KeptList<Int32>()
             for row in 0..<count where validity?.isValid(row) ?? true {
                 let (first, last) = (
                     arguments[0].withValues(as: Int64.self) { $0[row] },
@@ -130,7 +130,7 @@ enum SeriesFunctions {
                 for time in made { values.append(time) }
                 inputs.append(contentsOf: repeatElement(Int32(row), count: made.count))
             }
-            return TableFunction.Rows(inputs: inputs, columns: [values.finish()])
+            return TableFunction.Rows(inputs: inputs, columns: values.finish().alone)
         }
     }
 }

@@ -6,7 +6,7 @@ enum SetFunctions {
     struct Output {
         private let name: String
         private let columns: [ColumnBuilder]
-        private var inputs: [Int32] = []
+        private var inputs = KeptList<Int32>()
         private var row: Int32 = 0
         private var start = 0
 
@@ -80,12 +80,23 @@ enum SetFunctions {
     private static let arrays: [TableFunction] = DataType.scalars.flatMap { element -> [TableFunction] in
         let array = DataType.array(of: element)
         return [
-            function(
+            TableFunction(
                 "unnest", [array], [.init("unnest", element)], signature: "unnest(anyarray) → setof anyelement",
-                "The elements, a row each; of several arrays in FROM in step.", state: {}
-            ) { (row, _, output) throws(RowFailure) in
-                let array = row.array(0, of: element)
-                for index in 0..<array.count { try output.add(raw: array.raw(index)) }
+                "The elements, a row each; of several arrays in FROM in step."
+            ) { operands, count, validity, errors in
+                let elements = ColumnBuilder(type: element)
+                var inputs = KeptList<Int32>()
+                for row in 0..<count where validity?.isValid(row) ?? true {
+                    operands[0].withRaw(row) { raw in
+                        let array = ArrayBytes(raw, element: element)
+                        guard array.count <= TableFunction.rowsMax else {
+                            return errors.append(TableFunction.tooMany("unnest", row: row))
+                        }
+                        for index in 0..<array.count { elements.append(raw: array.raw(index)) }
+                        inputs.append(contentsOf: repeatElement(Int32(row), count: array.count))
+                    }
+                }
+                return TableFunction.Rows(inputs: inputs, columns: elements.finish().alone)
             },
             subscripts(element, [array, .integer]), subscripts(element, [array, .integer, .boolean]),
         ]

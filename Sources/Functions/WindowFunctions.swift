@@ -15,7 +15,7 @@ enum WindowFunctions {
             "The windows of the third argument's size that contain the time; they begin at multiples of the second since 1970-01-01 00:00 (UTC)."
         ) { arguments, count, validity, errors in
             let (starts, ends) = (ColumnBuilder(type: type), ColumnBuilder(type: type))
-            var inputs: [Int32] = []
+            var inputs = KeptList<Int32>()
             for row in 0..<count where validity?.isValid(row) ?? true {
                 let time = arguments[0].withValues(as: Int64.self) { $0[row] }
                 let (slide, size) = (
@@ -54,7 +54,8 @@ enum WindowFunctions {
                     start += step
                 }
             }
-            return TableFunction.Rows(inputs: inputs, columns: [starts.finish(), ends.finish()])
+            let columns: [Column] = Column.list(2, rows: inputs.count) { ($0 == 0 ? starts : ends).finish() }
+            return TableFunction.Rows(inputs: inputs, columns: columns)
         }
     }
 

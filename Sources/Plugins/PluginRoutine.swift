@@ -139,7 +139,9 @@ struct PluginRoutine: @unchecked Sendable {
         errors += answer.errors.map { error in
             named(RowError(row: rows.map { Int($0[error.row]) } ?? error.row, code: error.code, message: error.message))
         }
-        let origins: [Int32] = answer.columns[0].withValues(as: Int32.self) { all in all.map { rows?[Int($0)] ?? $0 } }
+        var origins = KeptList<Int32>()
+        answer.columns[0].withValues(as: Int32.self) { all in for row in all { origins.append(rows?[Int(row)] ?? row) }
+        }
         return TableFunction.Rows(inputs: origins, columns: Array(answer.columns.dropFirst()))
     }
 

@@ -283,62 +283,72 @@ package final class CompiledExpression {
         _ count: Int,
         _ errors: inout [RowError]
     ) -> Column {
-        // Which value each row takes. The last one is `otherwise`.
-        var choice = [Int32](repeating: Int32(branches.count), count: count)
-        var failed = [Bool](repeating: false, count: count)
-        var values: [Column] = []
-        var valueErrors: [[RowError]] = []
-        for (number, branch) in branches.enumerated() {
-            var conditionErrors: [RowError] = []
-            let condition = evaluate(branch.condition, columns, count, &conditionErrors) {
-                choice[$0] == Int32(branches.count) && !failed[$0]
-            }
-            for error in conditionErrors where choice[error.row] == Int32(branches.count) && !failed[error.row] {
-                errors.append(error)
-                failed[error.row] = true
-            }
-            condition.withValues(as: UInt8.self) { isTrue in
-                for row in 0..<count
-                where choice[row] == Int32(branches.count) && !failed[row] && isTrue[row] != 0 && !condition.isNull(row)
-                {
-                    choice[row] = Int32(number)
+        pick(count, otherwise: branches.count) { choice, values in
+            // A row whose condition has failed takes no branch.
+            let (open, failed): (Int32, Int32) = (Int32(branches.count), -1)
+            for (number, branch) in branches.enumerated() {
+                var found: [RowError] = []
+                let condition = evaluate(branch.condition, columns, count, &found) { choice[$0] == open }
+                for error in found where choice[error.row] == open {
+                    errors.append(error)
+                    choice[error.row] = failed
                 }
+                condition.withValues(as: UInt8.self) { isTrue in
+                    for row in 0..<count where choice[row] == open && isTrue[row] != 0 && !condition.isNull(row) {
+                        choice[row] = Int32(number)
+                    }
+                }
+                values.append(evaluate(branch.value, columns, count, &errors, chosenAs: Int32(number), by: choice))
             }
-            var found: [RowError] = []
-            values.append(evaluate(branch.value, columns, count, &found) { choice[$0] == Int32(number) })
-            valueErrors.append(found)
+            values.append(evaluate(otherwise, columns, count, &errors, chosenAs: open, by: choice))
+            for row in 0..<count where choice[row] == failed { choice[row] = open }
         }
+    }
+
+    /// The value of a branch. Only the rows that take it can fail.
+    private func evaluate(
+        _ node: Node, _ columns: [Column], _ count: Int, _ errors: inout [RowError], chosenAs number: Int32,
+        by choice: UnsafeMutableBufferPointer<Int32>
+    ) -> Column {
         var found: [RowError] = []
-        values.append(
-            evaluate(otherwise, columns, count, &found) { choice[$0] == Int32(branches.count) && !failed[$0] })
-        valueErrors.append(found)
-        for (number, list) in valueErrors.enumerated() {
-            for error in list where choice[error.row] == Int32(number) && !failed[error.row] { errors.append(error) }
-        }
-        return pick(values, choice)
+        let value: Column = evaluate(node, columns, count, &found) { choice[$0] == number }
+        for error in found where choice[error.row] == number { errors.append(error) }
+        return value
     }
 
     private func coalesce(
         _ operands: [Node], _ type: DataType, _ columns: [Column], _ count: Int, _ errors: inout [RowError]
     ) -> Column {
-        var choice = [Int32](repeating: -1, count: count)
-        var values: [Column] = []
-        for (number, operand) in operands.enumerated() {
-            var found: [RowError] = []
-            let value = evaluate(operand, columns, count, &found) { choice[$0] < 0 }
-            for error in found where choice[error.row] < 0 {
-                errors.append(error)
-                choice[error.row] = Int32(number)
+        pick(count, otherwise: -1) { choice, values in
+            for (number, operand) in operands.enumerated() {
+                var found: [RowError] = []
+                let value = evaluate(operand, columns, count, &found) { choice[$0] < 0 }
+                for error in found where choice[error.row] < 0 {
+                    errors.append(error)
+                    choice[error.row] = Int32(number)
+                }
+                for row in 0..<count where choice[row] < 0 && !value.isNull(row) { choice[row] = Int32(number) }
+                values.append(value)
             }
-            for row in 0..<count where choice[row] < 0 && !value.isNull(row) { choice[row] = Int32(number) }
-            values.append(value)
+            for row in 0..<count where choice[row] < 0 { choice[row] = 0 }
         }
-        for row in 0..<count where choice[row] < 0 { choice[row] = 0 }
-        return pick(values, choice)
     }
 
-    private func pick(_ values: [Column], _ choice: [Int32]) -> Column {
-        choice.withUnsafeBufferPointer { Column.choosing(values, $0) }
+    /// `choose` lists values, and says which of them each row takes. All rows begin with `otherwise`.
+    private func pick(
+        _ count: Int, otherwise: Int,
+        _ choose: (_ choice: UnsafeMutableBufferPointer<Int32>, _ values: inout [Column]) -> Void
+    ) -> Column {
+        var values: [Column] = spareArguments.popLast() ?? []
+        defer {
+            values.removeAll(keepingCapacity: true)
+            spareArguments.append(values)
+        }
+        return withUnsafeTemporaryAllocation(of: Int32.self, capacity: count) { choice in
+            choice.initialize(repeating: Int32(otherwise))
+            choose(choice, &values)
+            return Column.choosing(values, UnsafeBufferPointer(choice))
+        }
     }
 }
 

@@ -112,7 +112,8 @@ final class ExpandOperator: Operator {
     }
 
     /// Emits the functions' rows, each behind a copy of its input row. Returns their number.
-    private func copy(_ delta: Delta, to inputs: [Int32], beside made: [Column], _ emit: (Delta) -> Void) -> Int {
+    private func copy(_ delta: Delta, to inputs: KeptList<Int32>, beside made: [Column], _ emit: (Delta) -> Void) -> Int
+    {
         let needs: [Need]? = presentNeeds
         let width: Int = delta.columns.count
         let copied: Delta = partial.whole(delta, needs)
@@ -120,7 +121,9 @@ final class ExpandOperator: Operator {
             copied.textBytes(at: Int(inputs[$0]))
         } _: { piece in
             if stop?.isSet == true { return }
-            var rows: Delta = inputs[piece].withUnsafeBufferPointer { partial.gather($0, of: delta, needs) }
+            var rows: Delta = inputs.withElements {
+                partial.gather(UnsafeBufferPointer(rebasing: $0[piece]), of: delta, needs)
+            }
             let own: [Column] =
                 piece.count == inputs.count ? made : Delta(columns: made, count: inputs.count).neighbours(piece).columns
             rows.columns = Column.list(width + own.count, rows: piece.count) { [copies = rows.columns] index in
@@ -134,7 +137,7 @@ final class ExpandOperator: Operator {
     /// The rows to emit: their input rows, their numbers within these (0 for a row that is kept although it gives
     /// none), and for each function the position of its row, −1 for NULL.
     private struct Arrangement {
-        var inputs: [Int32] = []
+        var inputs = KeptList<Int32>()
         var numbers: [Int64] = []
         var places: [[Int32]]
     }

@@ -142,9 +142,6 @@ extension Delta {
 }
 
 extension Column {
-    /// As the only column of a batch.
-    var alone: [Column] { Column.list(1, rows: count) { _ in self } }
-
     fileprivate func neighbours(_ rows: Range<Int>) -> Column {
         func copy(_ source: UnsafeRawPointer, _ size: Int) -> ColumnBuffer {
             let buffer: ColumnBuffer = ColumnBuffer(capacity: size)

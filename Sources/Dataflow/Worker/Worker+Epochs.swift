@@ -21,7 +21,7 @@ extension Worker {
         let moved: [RelationID] = watermarks.compactMap { lastWatermarks[$0.key] == $0.value ? nil : $0.key }
         lastWatermarks = watermarks
         lastClock = clock
-        for id in changed ?? [] { if let node: Node = nodes[id] { fed.append(node) } }
+        for id in changed ?? [] { if let node: Node = entry(id) { fed.append(node) } }
         defer { fed.removeAll(keepingCapacity: true) }
         var meets = changed == nil || !triggers.due.isEmpty
         var started: [Node] = triggers.take(clock: clock)
@@ -80,7 +80,7 @@ extension Worker {
 
     /// Takes rows of a source or scan node.
     package func push(_ delta: Delta, source: OperatorID) {
-        guard let node = nodes[source] else { return }
+        guard let node = entry(source) else { return }
         precondition(isReading && !node.isDone, "rows of source \(source.rawValue) outside its epoch")
         delta.forEachBatch { deliver($0, to: node, port: 0) }
     }
@@ -114,7 +114,7 @@ extension Worker {
     package func receive(_ message: ExchangeMessage) {
         switch message {
         case .rows(let edge, let delta):
-            guard let node = nodes[edge] else {
+            guard let node = entry(edge) else {
                 preconditionFailure("rows for edge \(edge.rawValue), which is not installed")
             }
             guard !node.stop.isSet else { return }

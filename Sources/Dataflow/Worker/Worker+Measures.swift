@@ -63,7 +63,7 @@ extension Worker {
 
     /// Decoding a batch of a source has taken so long. `whole` are its rows, if they have all of the table's columns.
     package func noteDecoding(of source: OperatorID, nanoseconds: Int64, whole: Delta?, width: Int) {
-        guard let node: Node = nodes[source] else { return }
+        guard let node: Node = entry(source) else { return }
         node.nanoseconds += nanoseconds
         if let whole { node.meter?.nulls?.note(whole, width: width) }
     }

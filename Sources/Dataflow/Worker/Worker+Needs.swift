@@ -18,7 +18,7 @@ extension Worker {
     private static let wholeBatchesAfterError: Int = 64
 
     /// What is read of the next batch of a node's rows; nil for all.
-    package func needs(of id: OperatorID) -> [Need]? { nodes[id].flatMap { nextNeeds(demand(of: $0)) } }
+    package func needs(of id: OperatorID) -> [Need]? { entry(id).flatMap { nextNeeds(demand(of: $0)) } }
 
     private func nextNeeds(_ demand: Demand) -> [Need]? {
         guard demand.wholeBatches > 0 else { return demand.needs }
@@ -88,13 +88,13 @@ extension Worker {
 
     /// Takes rows of a source that have what ``needs(of:)`` has named. `whole` gives the same rows with all values.
     package func push(_ delta: Delta, source: OperatorID, whole: () -> Delta) {
-        guard let node: Node = nodes[source] else { return }
+        guard let node: Node = entry(source) else { return }
         passPartialRows(of: node, { push(delta, source: source) }, whole: whole)
     }
 
     /// Takes the whole rows later in the same epoch, if `whole` could not give them.
     package func reportErrors(in whole: Delta, source: OperatorID) {
-        guard let node: Node = nodes[source] else { return }
+        guard let node: Node = entry(source) else { return }
         whole.forEachBatch { reportErrors($0, behind: node) }
     }
 

@@ -15,8 +15,13 @@ package final class Worker {
     var nodes: [OperatorID: Node] = [:]
     /// In topological order.
     var order: [OperatorID] = [] {
-        didSet { knownPlaces = nil }
+        didSet {
+            knownPlaces = nil
+            entries = []
+        }
     }
+    /// The nodes at which rows have come in, by the last bits of their ids. So a batch needs no dictionary.
+    private var entries: ContiguousArray<Node?> = []
     /// See ``places``.
     var knownPlaces: RowPlaces?
     var givenPlaces: [OperatorID: RowPlaces.Output] = [:]
@@ -99,6 +104,16 @@ package final class Worker {
     /// The owner of the empty key has the global aggregates.
     static let emptyKeyHash: UInt64 = KeyEncoder(types: [], equality: .sql).encode([], count: 1).hash(at: 0)
     var ownsEmptyKey: Bool { KeyOwners(owners, split: split).worker(ofHash: Self.emptyKeyHash) == index }
+
+    /// The node that takes rows from outside the worker.
+    func entry(_ id: OperatorID) -> Node? {
+        if entries.isEmpty {
+            entries = ContiguousArray(repeating: nil, count: 2 << (Int.bitWidth - nodes.count.leadingZeroBitCount))
+        }
+        let place: Int = id.rawValue & (entries.count - 1)
+        if entries[place]?.id != id { entries[place] = nodes[id] }
+        return entries[place]
+    }
 
     // MARK: graph
 

@@ -395,7 +395,7 @@ enum ArrayFunctions {
             ) { types, _ in
                 ScalarFunction("array_position", types, .integer, isStrict: false, "The index of the value.") {
                     columns, count, _, errors in
-                    var nulls: [Int] = []
+                    var nulls = KeptList<Int32>()
                     let column = Kernels.rows(.integer, count, nil, &errors) { i throws(RowFailure) -> Int32 in
                         var found: Int32?
                         try elements(columns[0], i) { (array) throws(RowFailure) in
@@ -412,7 +412,7 @@ enum ArrayFunctions {
                                 break
                             }
                         }
-                        if found == nil { nulls.append(i) }
+                        if found == nil { nulls.append(Int32(i)) }
                         return found ?? 0
                     }
                     return column.settingNull(nulls)
@@ -491,29 +491,31 @@ enum ArrayFunctions {
         ) { types in
             guard let element = types[0].element else { return nil }
             return ScalarFunction("[]", types, element, "The element of an index.") { columns, count, validity, _ in
-                var builder = RawColumnBuilder(type: element, capacity: count)
+                let builder = ColumnBuilder(type: element, capacity: count)
                 guard columns.count == 2 else {
                     for row in 0..<count {
                         guard validity?.isValid(row) ?? true else {
-                            builder.append(nil)
+                            builder.appendNull()
                             continue
                         }
                         let indices = columns.dropFirst().map { $0.withValues(as: Int32.self) { Int($0[row]) } }
-                        columns[0].withRaw(row) { builder.append(at(indices, of: ArrayBytes($0, element: element))) }
+                        columns[0].withRaw(row) {
+                            builder.append(raw: at(indices, of: ArrayBytes($0, element: element)))
+                        }
                     }
                     return builder.finish()
                 }
                 columns[1].withValues(as: Int32.self) { indices in
                     for row in 0..<count {
                         guard validity?.isValid(row) ?? true else {
-                            builder.append(nil)
+                            builder.appendNull()
                             continue
                         }
                         columns[0].withRaw(row) { raw in
                             let array = ArrayBytes(raw, element: element)
                             let index = Int(indices[row]) - array.start
                             let isThere = index >= 0 && index < array.count && !array.hasSeveralDimensions
-                            builder.append(isThere ? array.raw(index) : nil)
+                            builder.append(raw: isThere ? array.raw(index) : nil)
                         }
                     }
                 }

@@ -47,7 +47,7 @@ enum ArrayQuantifiers {
             let results = function.kernel([left, elements], total, validity, &failures).masked(by: validity)
             var failed: [Int: RowError] = [:]
             for failure in failures where failed[failure.row] == nil { failed[failure.row] = failure }
-            var nulls: [Int] = []
+            var nulls = KeptList<Int32>()
             let column = Column(type: .boolean, count: count) { (out: UnsafeMutableBufferPointer<UInt8>) in
                 var element = 0
                 for row in 0..<count {
@@ -55,16 +55,16 @@ enum ArrayQuantifiers {
                     element = ends[row]
                     out[row] = isAll ? 1 : 0
                     if columns[1].isNull(row) {
-                        nulls.append(row)
+                        nulls.append(Int32(row))
                         continue
                     }
                     let decision = decide(results, start..<element, isAll, failed)
                     switch decision {
                     case .value(let value): out[row] = value ? 1 : 0
-                    case .null: nulls.append(row)
+                    case .null: nulls.append(Int32(row))
                     case .failure(let failure):
                         errors.append(RowError(row: row, code: failure.code, message: failure.message))
-                        nulls.append(row)
+                        nulls.append(Int32(row))
                     }
                 }
             }

@@ -15,7 +15,7 @@ enum RowKernels {
             columns, count, validity, errors in
             ArgumentRow.with(columns) { place in
                 var state = makeState()
-                var nulls: [Int] = []
+                var nulls = KeptList<Int32>()
                 var work = LongWork.Meter()
                 let stride = MemoryLayout<R>.stride
                 precondition(result.storage.stride == stride)
@@ -26,7 +26,7 @@ enum RowKernels {
                     place.move(to: i)
                     do throws(RowFailure) {
                         try work.spend(LongWork.Meter.row)
-                        if let value = try row(place, &state) { out[i] = value } else { nulls.append(i) }
+                        if let value = try row(place, &state) { out[i] = value } else { nulls.append(Int32(i)) }
                     } catch {
                         errors.append(RowError(row: i, error))
                     }

@@ -8,7 +8,7 @@ struct TextWriter {
     private var row = 0
     private var rowStart = 0
     private var used = 0
-    private var nulls: [Int] = []
+    private var nulls = KeptList<Int32>()
 
     /// Reserves `expected` bytes.
     init(count: Int, expected: Int) {
@@ -71,7 +71,7 @@ struct TextWriter {
     /// Makes the present row NULL.
     mutating func setNull() {
         discardRow()
-        nulls.append(row)
+        nulls.append(Int32(row))
     }
 
     @inline(__always)

@@ -95,13 +95,13 @@ enum RangeFunctions {
         FunctionTemplate(name, [.range], result: "anyelement", documentation) { types in
             guard let bound = types[0].bound else { return nil }
             return ScalarFunction(name, types, bound, documentation) { columns, count, validity, _ in
-                var builder = RawColumnBuilder(type: bound, capacity: count)
+                let builder = ColumnBuilder(type: bound, capacity: count)
                 for row in 0..<count {
                     guard validity?.isValid(row) ?? true else {
-                        builder.append(nil)
+                        builder.appendNull()
                         continue
                     }
-                    columns[0].withRaw(row) { builder.append(end(RangeBytes($0, of: bound)).value) }
+                    columns[0].withRaw(row) { builder.append(raw: end(RangeBytes($0, of: bound)).value) }
                 }
                 return builder.finish()
             }

@@ -86,7 +86,7 @@ package enum TimeFields {
                 arguments, count, validity, errors in
                 arguments[0].withText { offsets, bytes in
                     var reader = FieldReader()
-                    var nulls: [Int] = []
+                    var nulls = KeptList<Int32>()
                     let zone: TimeZone? = TextStyle.current?.zone
                     func value(_ row: Int) throws(RowFailure) -> Decimal {
                         let name = TextKernels.slice(offsets, bytes, row)
@@ -99,7 +99,7 @@ package enum TimeFields {
                         let time = arguments[1].withValues(as: Int64.self) { $0[row] }
                         if !Calendar.isFinite(time) {
                             if field.growsWithTime { return time > 0 ? .infinity : .negativeInfinity }
-                            nulls.append(row)
+                            nulls.append(Int32(row))
                             return Decimal(0)
                         }
                         let local: Int64 = field == .epoch ? time : zone?.local(time) ?? time
@@ -473,17 +473,5 @@ package enum TimeFields {
         }
         guard let months = Int32(exactly: months) else { throw .intervalRange }
         return Interval(months: months, days: days, microseconds: value.microseconds)
-    }
-}
-
-extension Column {
-    /// The same values, but NULL in these rows too.
-    func settingNull(_ rows: [Int]) -> Column {
-        if rows.isEmpty { return self }
-        let others = Validity(uninitialized: count) { words in
-            words.initialize(repeating: ~0)
-            for row in rows { words[row >> 6] &= ~(1 << UInt64(row & 63)) }
-        }
-        return masked(by: others)
     }
 }

@@ -20,8 +20,8 @@ package final class ColumnBuffer: Reusable, @unchecked Sendable {
     /// Has `capacity` bytes that are not initialised.
     @inline(never)
     package convenience init(capacity: Int) {
-        let kept: KeptBuffers? = capacity <= KeptBuffers.bytesMax ? LargeBuffers.current?.small : nil
-        self.init(reusing: kept?.take(capacity) ?? ColumnBuffer(allocating: capacity))
+        let kept: ColumnBuffer? = capacity <= KeptBuffers.bytesMax ? LargeBuffers.withSmall { $0.take(capacity) } : nil
+        self.init(reusing: kept ?? ColumnBuffer(allocating: capacity))
     }
 
     init(allocating capacity: Int) {

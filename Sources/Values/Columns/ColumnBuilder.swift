@@ -8,8 +8,8 @@ package final class ColumnBuilder {
     private var values: ColumnBuffer
     private var bytes: ColumnBuffer?
     private var byteCount = 0
-    private var nulls: [UInt64] = []
-    private var hasNulls = false
+    /// The rows that are NULL.
+    private var nulls = KeptList<Int32>()
     /// Copies of the blocks of wide numbers.
     private var wides: [ColumnBuffer] = []
 
@@ -41,12 +41,7 @@ package final class ColumnBuilder {
 
     @inline(__always)
     private func mark(valid: Bool) {
-        if count & 63 == 0 { nulls.append(0) }
-        if valid {
-            nulls[count >> 6] |= 1 << UInt64(count & 63)
-        } else {
-            hasNulls = true
-        }
+        if !valid { nulls.append(Int32(count)) }
         count += 1
     }
 
@@ -149,8 +144,7 @@ package final class ColumnBuilder {
     /// Removes all but the first `rows` rows.
     package func truncate(to rows: Int) {
         precondition(rows <= count)
-        nulls.removeLast(nulls.count - (rows + 63) / 64)
-        if rows & 63 != 0 { nulls[rows >> 6] &= 1 << UInt64(rows & 63) - 1 }
+        while let last: Int32 = nulls.last, last >= rows { nulls.removeLast(1) }
         count = rows
         if type.storage == .bytes {
             byteCount = Int(values.base.load(fromByteOffset: rows * 4, as: UInt32.self))
@@ -159,14 +153,7 @@ package final class ColumnBuilder {
 
     /// Returns the column. The builder is then empty and can be used again.
     package func finish() -> Column {
-        var validity: Validity?
-        if hasNulls {
-            let words = nulls
-            validity = Validity(uninitialized: count) { target in
-                for word in 0..<target.count { target[word] = words[word] }
-            }
-        }
-        var column = Column(type: type, count: count, validity: validity, values: values, bytes: bytes)
+        var column = Column(type: type, count: count, validity: nil, values: values, bytes: bytes).settingNull(nulls)
         if !wides.isEmpty {
             column = column.owningWides()
             wides = []
@@ -174,8 +161,7 @@ package final class ColumnBuilder {
         count = 0
         capacity = 0
         byteCount = 0
-        nulls.removeAll(keepingCapacity: true)
-        hasNulls = false
+        nulls = KeptList()
         reserve(16)
         if type.storage == .bytes {
             bytes = ColumnBuffer(capacity: 256)

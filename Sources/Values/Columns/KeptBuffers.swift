@@ -5,33 +5,46 @@
 package final class KeptBuffers {
     static var bytesMax: Int { 1024 }
 
-    /// It grows when it finds no free buffer.
-    private struct Ring {
-        let bytes: Int
-        let countMax: Int
-        private var buffers: ContiguousArray<ColumnBuffer> = []
+    /// Buffers of one size. Most are free again after a few others have been taken, so a short ring serves them.
+    private struct Pool {
+        private let bytes: Int
+        private var ring: ContiguousArray<ColumnBuffer> = []
         private var next: Int = 0
+        /// Those that were still in use at their turn, such as the rows that wait for a barrier.
+        private var held: ContiguousArray<ColumnBuffer> = []
+        private var free: ContiguousArray<ColumnBuffer> = []
 
-        /// If so many in a row are in use and it is full, the last one is left to its holder.
-        private static var triesMax: Int { 6 }
+        private static var ringCount: Int { 32 }
+        /// Beyond this, a buffer that is still in use is left to its holder.
+        private static var heldBytesMax: Int { 256 << 10 }
 
-        init(countMax: Int, bytes: Int) { (self.countMax, self.bytes) = (countMax, bytes) }
+        init(bytes: Int) { self.bytes = bytes }
 
         mutating func take() -> ColumnBuffer {
-            for _ in 0..<min(Self.triesMax, buffers.count) {
-                next = next + 1 < buffers.count ? next + 1 : 0
-                if isKnownUniquelyReferenced(&buffers[next]) { return buffers[next] }
+            let place: Int = next
+            next = (place + 1) % Self.ringCount
+            if place == ring.count {
+                ring.append(ColumnBuffer(allocating: bytes))
+            } else if !isKnownUniquelyReferenced(&ring[place]) {
+                let busy: ColumnBuffer = exchange(
+                    &ring[place], with: free.popLast() ?? ColumnBuffer(allocating: bytes))
+                if (held.count + free.count) * bytes < Self.heldBytesMax { held.append(busy) }
             }
-            let made = ColumnBuffer(allocating: bytes)
-            if buffers.count < countMax { buffers.insert(made, at: next) } else { buffers[next] = made }
-            return made
+            return ring[place]
+        }
+
+        mutating func reclaim(givesUpRest: Bool) {
+            for place in held.indices.reversed() where isKnownUniquelyReferenced(&held[place]) {
+                held.swapAt(place, held.count - 1)
+                free.append(held.removeLast())
+            }
+            if givesUpRest { held.removeAll(keepingCapacity: true) }
         }
     }
 
-    // The counts share no factor with the tries, so that each place is renewed in turn.
-    private var short = Ring(countMax: 97, bytes: 64)
-    private var medium = Ring(countMax: 23, bytes: 256)
-    private var long = Ring(countMax: 11, bytes: KeptBuffers.bytesMax)
+    private var short = Pool(bytes: 64)
+    private var medium = Pool(bytes: 256)
+    private var long = Pool(bytes: KeptBuffers.bytesMax)
 
     /// Arrays that batches may still have, the newest last.
     private var lent: [[Column]] = []
@@ -41,13 +54,13 @@ package final class KeptBuffers {
     /// Limits for what `lent` keeps alive.
     fileprivate static var rowsMax: Int { 64 }
     private static var textBytesMax: Int { 16 << 10 }
-    private static var arraysMax: Int { 256 }
+    private static var arraysMax: Int { 1024 }
 
+    @inline(never)
     package init() {}
 
     func take(_ capacity: Int) -> ColumnBuffer {
-        let buffer: ColumnBuffer =
-            capacity <= short.bytes ? short.take() : capacity <= medium.bytes ? medium.take() : long.take()
+        let buffer: ColumnBuffer = capacity <= 64 ? short.take() : capacity <= 256 ? medium.take() : long.take()
         buffer.capacity = capacity
         buffer.unreadRows = 0
         return buffer
@@ -55,36 +68,48 @@ package final class KeptBuffers {
 
     fileprivate func list(_ count: Int, _ make: (Int) -> Column) -> [Column] {
         // Most batches end with the call that has made them.
-        reclaim(from: max(lent.count - 4, 0))
-        var columns: [Column] = spare.popLast() ?? []
-        columns.reserveCapacity(count)
-        var textBytes: Int = 0
-        for index in 0..<count {
-            let column: Column = make(index)
-            textBytes += column.bytes?.capacity ?? 0
-            columns.append(column)
+        var columns: [Column] = takeUnshared(from: max(lent.count - 4, 0)) ?? spare.popLast() ?? []
+        // One call, because each `append` asks the runtime whether the array is shared.
+        withoutActuallyEscaping(make) { columns.append(contentsOf: (0..<count).lazy.map($0)) }
+        let textBytes: Int = columns.withUnsafeBufferPointer { columns in
+            columns.indices.reduce(0) { $0 + (columns[$1].bytes?.capacity ?? 0) }
         }
         if textBytes <= Self.textBytesMax, lent.count < Self.arraysMax { lent.append(columns) }
         return columns
     }
 
-    /// Takes back the arrays of all batches that have ended, which frees their buffers too.
+    /// Takes back the arrays and buffers of all batches that have ended.
     ///
     /// - Parameter givesUpRest: the others stay with their holders for good.
+    @inline(never)
     package func reclaim(givesUpRest: Bool) {
-        reclaim(from: 0)
+        lent.withUnsafeMutableBufferPointer { lent in
+            for place in lent.indices where Self.isUnshared(&lent[place]) {
+                spare.append(Self.emptied(exchange(&lent[place], with: [])))
+            }
+        }
+        lent.removeAll(where: \.isEmpty)
         if givesUpRest { lent.removeAll(keepingCapacity: true) }
+        short.reclaim(givesUpRest: givesUpRest)
+        medium.reclaim(givesUpRest: givesUpRest)
+        long.reclaim(givesUpRest: givesUpRest)
     }
 
-    private func reclaim(from first: Int) {
-        var place: Int = lent.count
-        while place > first {
-            place -= 1
-            guard Self.isUnshared(&lent[place]) else { continue }
-            var columns: [Column] = lent.remove(at: place)
-            columns.removeAll(keepingCapacity: true)
-            spare.append(columns)
+    /// The newest array from this place on that no batch has any more, emptied.
+    private func takeUnshared(from first: Int) -> [Column]? {
+        let isFound: Bool = lent.withUnsafeMutableBufferPointer { lent in
+            for place in (first..<lent.count).reversed() where Self.isUnshared(&lent[place]) {
+                lent.swapAt(place, lent.count - 1)
+                return true
+            }
+            return false
         }
+        return isFound ? Self.emptied(lent.removeLast()) : nil
+    }
+
+    private static func emptied(_ columns: consuming [Column]) -> [Column] {
+        columns.removeAll(keepingCapacity: true)
+        return columns
     }
 
     // SAFETY: an array is one reference to its storage. The standard library has no public way to ask.
@@ -99,11 +124,12 @@ extension Column {
     /// The columns of a batch. If it has few `rows`, an operator gets an array of ``KeptBuffers``, so changing that copies it.
     @inline(never)
     package static func list(_ count: Int, rows: Int, _ make: (_ index: Int) -> Column) -> [Column] {
-        guard count > 0, rows <= KeptBuffers.rowsMax, let kept: KeptBuffers = LargeBuffers.current?.small else {
-            return (0..<count).map(make)
-        }
-        return kept.list(count, make)
+        guard count > 0, rows <= KeptBuffers.rowsMax else { return (0..<count).map(make) }
+        return LargeBuffers.withSmall { $0.list(count, make) } ?? (0..<count).map(make)
     }
+
+    /// As the only column of a batch.
+    package var alone: [Column] { Column.list(1, rows: count) { _ in self } }
 }
 
 /// Lets the initialiser of a class return an object that exists.

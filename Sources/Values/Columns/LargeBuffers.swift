@@ -29,6 +29,14 @@ package final class LargeBuffers {
         pthread_getspecific(key).map { Unmanaged.fromOpaque($0).takeUnretainedValue() }
     }
 
+    /// Gives this thread's small buffers to `body`, without counting a reference. nil if it has none.
+    @inline(__always)
+    static func withSmall<Value>(_ body: (KeptBuffers) -> Value) -> Value? {
+        guard let current: UnsafeMutableRawPointer = pthread_getspecific(key) else { return nil }
+        // SAFETY: `counting` keeps it alive for as long as it is set.
+        return Unmanaged<LargeBuffers>.fromOpaque(current)._withUnsafeGuaranteedRef { $0.small.map(body) }
+    }
+
     /// The bytes of those that still exist.
     package var byteCount: Int { entries.reduce(0) { $0 + ($1.buffer?.capacity ?? 0) } }
 

@@ -6,10 +6,11 @@ import Testing
 @Suite struct AllocationTests {
     enum Shape: CaseIterable {
         case filter, groups, distinct, extreme, join, outerJoin, antiJoin, lookup, top
+        case unnest, text, json, branches, manyViews
     }
 
-    /// People with an id, a team, a score and a name.
-    private static let types: [DataType] = [.bigint, .bigint, .bigint, .text]
+    /// People with an id, a team, a score, a name, tags and settings.
+    private static let types: [DataType] = [.bigint, .bigint, .bigint, .text, .array(of: .text), .jsonb]
 
     private final class View: Outlet, OutletProvider {
         var table: ViewTable?
@@ -33,6 +34,14 @@ import Testing
     /// Node 3 has the table's rows, and node 4 the same by team.
     private static func graph(_ shape: Shape) -> [GraphNode] {
         let score = Expression.column(2, type: .bigint)
+        let name = Expression.column(3, type: .text)
+        let isHigh = Expression.call(">(bigint,bigint)", [score, .literal(.bigint(1), type: .bigint)], type: .boolean)
+        func member(_ key: String) -> Expression {
+            .call("->>(jsonb,text)", [.column(5, type: .jsonb), .literal(.text(key), type: .text)], type: .text)
+        }
+        func values(_ expressions: Expression...) -> [(OperatorKind, [Int], [DataType])] {
+            [(.project(expressions), [4], expressions.map(\.type))]
+        }
         func groups(_ calls: AggregateCall...) -> [(OperatorKind, [Int], [DataType])] {
             [
                 (
@@ -45,11 +54,7 @@ import Testing
             switch shape {
             case .filter:
                 [
-                    (
-                        .filter(
-                            .call(">(bigint,bigint)", [score, .literal(.bigint(1), type: .bigint)], type: .boolean)),
-                        [4], types
-                    ),
+                    (.filter(isHigh), [4], types),
                     (.project([.call("+(bigint,bigint)", [score, score], type: .bigint)]), [5], [.bigint]),
                 ]
             case .groups:
@@ -63,6 +68,25 @@ import Testing
                 [(.join(.init(kind: .left, leftKeys: [1, 2], rightKeys: [1, 0])), [4, 4], types + types)]
             case .antiJoin: [(.join(.init(kind: .anti, leftKeys: [1, 2], rightKeys: [1, 0])), [4, 4], types)]
             case .lookup: [(.join(.init(leftKeys: [1], rightKeys: [0])), [4, 3], types + types)]
+            case .unnest:
+                [
+                    (
+                        .expand(
+                            .init(functions: [
+                                .init(key: "unnest(text[])", arguments: [.column(4, type: types[4])], types: [.text])
+                            ])),
+                        [4], types + [.text]
+                    )
+                ]
+            case .text:
+                values(.call("upper(text)", [name], type: .text), .call("||(text,text)", [name, name], type: .text))
+            case .json: values(score, member("language"), member("missing"))
+            case .branches:
+                values(
+                    .branches([.init(condition: isHigh, value: name)], otherwise: member("language"), type: .text),
+                    .coalesce([member("missing"), name], type: .text))
+            // Their rows all wait for one barrier.
+            case .manyViews: (0..<100).map { (.exchange(key: [$0 % 3]), [4], types) }
             case .top:
                 [
                     (
@@ -122,7 +146,11 @@ import Testing
                 view.table?.forget(before: view.epoch)
                 view.epoch = epoch
             }
-            let row: Row = [.bigint(epoch % 11), .bigint(epoch % 4), .bigint(epoch % 7), .text("name \(epoch % 3)")]
+            let row: Row = [
+                .bigint(epoch % 11), .bigint(epoch % 4), .bigint(epoch % 7), .text("name \(epoch % 3)"),
+                try TextFormat.parse("{new,t\(epoch % 5)}", as: Self.types[4]),
+                try TextFormat.parse(#"{"language": "l\#(epoch % 2)"}"#, as: .jsonb),
+            ]
             blocks.append(run(Values.delta([row], Self.types, weights: nil), on: workers))
         }
         #expect(views[0].changes + views[1].changes > 300)
