@@ -22,7 +22,7 @@ package final class EmbeddedLog: EventLog {
     static let formatVersion: Int64 = 1
     /// The page size of a new database. A small append writes a few whole pages, and a large one writes a chain of
     /// them. So small pages reduce writes, and large pages reduce the work of reading.
-    static let pageBytes: Int = 4096
+    static let pageBytes: Int = 2048
     /// How many reads may wait for each reader thread. Further ones are refused as busy.
     private static let readsWaitingMax = 4096
     /// Idempotency keys are kept for a day. A clock may be wrong, so the newest `answersMin` stay at any age.
