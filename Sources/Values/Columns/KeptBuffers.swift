@@ -83,12 +83,14 @@ package final class KeptBuffers {
     /// - Parameter givesUpRest: the others stay with their holders for good.
     @inline(never)
     package func reclaim(givesUpRest: Bool) {
+        var inUse: Int = lent.count
         lent.withUnsafeMutableBufferPointer { lent in
-            for place in lent.indices where Self.isUnshared(&lent[place]) {
-                spare.append(Self.emptied(exchange(&lent[place], with: [])))
+            for place in lent.indices.reversed() where Self.isUnshared(&lent[place]) {
+                inUse -= 1
+                lent.swapAt(place, inUse)
             }
         }
-        lent.removeAll(where: \.isEmpty)
+        while lent.count > inUse { spare.append(Self.emptied(lent.removeLast())) }
         if givesUpRest { lent.removeAll(keepingCapacity: true) }
         short.reclaim(givesUpRest: givesUpRest)
         medium.reclaim(givesUpRest: givesUpRest)
