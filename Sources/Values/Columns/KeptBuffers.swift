@@ -69,10 +69,12 @@ package final class KeptBuffers {
     fileprivate func list(_ count: Int, _ make: (Int) -> Column) -> [Column] {
         // Most batches end with the call that has made them.
         var columns: [Column] = takeUnshared(from: max(lent.count - 4, 0)) ?? spare.popLast() ?? []
-        // One call, because each `append` asks the runtime whether the array is shared.
-        withoutActuallyEscaping(make) { columns.append(contentsOf: (0..<count).lazy.map($0)) }
-        let textBytes: Int = columns.withUnsafeBufferPointer { columns in
-            columns.indices.reduce(0) { $0 + (columns[$1].bytes?.capacity ?? 0) }
+        columns.reserveCapacity(count)
+        var textBytes: Int = 0
+        for index in 0..<count {
+            let column: Column = make(index)
+            textBytes += column.bytes?.capacity ?? 0
+            columns.append(column)
         }
         if textBytes <= Self.textBytesMax, lent.count < Self.arraysMax { lent.append(columns) }
         return columns
