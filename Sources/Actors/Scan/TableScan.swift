@@ -139,8 +139,12 @@ private actor Scanner {
         let cursor: RecordCursor
         /// Results that were not given yet.
         var rows: Delta?
+        /// The results after these, the next one last. The runner cuts a batch of wide rows into several.
+        var later: [Delta] = []
 
         init(_ cursor: RecordCursor) { self.cursor = cursor }
+
+        var byteCount: Int { later.reduce(cursor.byteCount + (rows?.byteCount ?? 0)) { $0 + $1.byteCount } }
     }
 
     private static let niceness: Int32 = 5
@@ -166,7 +170,7 @@ private actor Scanner {
     }
 
     private func hold(_ bytes: Int) throws(QueryError) {
-        let held: Int = inputs.reduce(bytes + Self.threadBytes) { $0 + $1.cursor.byteCount + ($1.rows?.byteCount ?? 0) }
+        let held: Int = inputs.reduce(bytes + Self.threadBytes) { $0 + $1.byteCount }
         if let room, !room.set(held) { throw room.queryError }
     }
 
@@ -227,8 +231,8 @@ private actor Scanner {
                 guard MonotonicClock.nanoseconds < limit else { return [] }
                 guard let rows: Delta = try await input.cursor.next() else { continue }
                 try runner.push([rows])
-                // Filters and projections make at most one batch of a batch.
-                input.rows = runner.take().first
+                input.later = runner.take().reversed()
+                input.rows = input.later.popLast()
             }
         }
         inputs.removeAll { $0.rows == nil }
@@ -246,7 +250,7 @@ private actor Scanner {
             guard let rows: Delta = input.rows, compare(rows, 0, toLastOf: first) <= 0 else { continue }
             let count: Int = 1 + ((1..<rows.count).last { compare(rows, $0, toLastOf: first) <= 0 } ?? 0)
             found.append(rows.slice(0..<count))
-            input.rows = count < rows.count ? rows.slice(count..<rows.count) : nil
+            input.rows = count < rows.count ? rows.slice(count..<rows.count) : input.later.popLast()
         }
         guard found.count > 1 else { return found }
         let sorted: SortedRows = SortedRows(found, by: order)

@@ -435,3 +435,13 @@ def test_other_engines_see_a_truncation(bare: Bare, folder: Path) -> None:
         until("its rows", lambda ids=ids: bag(pyiceberg_rows(opened(archive(bare)["location"]), "id", "name")) == bag(people(ids)))
     move(bare)
     assert bare.sql("VERIFY people")[0]["result"] == "equal"
+
+
+@pytest.mark.parametrize("partitions", [1, 3])
+def test_a_scan_gives_all_wide_rows(bare, folder, partitions):
+    start(bare, folder).sql(PEOPLE.replace("partitions = 1", f"partitions = {partitions}"))
+    for first in range(0, 1500, 300):
+        bare.append("people", [{"id": number, "name": "x" * 10_000} for number in range(first, first + 300)])
+    until("all records in the archive", lambda: archive(bare)["moved_records"] == 1500)
+    wanted = [{"id": number, "length": 10_000} for number in range(1500)]
+    assert bag(bare.sql("SELECT id, length(name) FROM people")) == bag(wanted)
