@@ -95,6 +95,7 @@ struct KafkaConnector: ConnectorKind {
     }
 
     @Sendable private static func notice(_ table: TableSchema) -> String? {
+        if let doubt: String = KafkaStart.doubt(about: table) { return doubt }
         guard !table.primaryKey.isEmpty, table.options["tasks"] ?? "1" != "1" else { return nil }
         return
             "\"\(table.name)\" has a primary key, so one task reads all partitions, to keep each key's records in order"

@@ -41,6 +41,9 @@ struct KafkaSource: DividedSource {
     /// The position stays as it is if `start` names no valid one.
     func restart(from old: WholePosition?) async throws(ConnectorError) -> WholePosition? {
         let present: [Int64] = try offsets(at: old) ?? []
+        if !present.isEmpty, let doubt: String = KafkaStart.doubt(about: schema) {
+            throw ConnectorError(doubt, isFinal: true)
+        }
         do throws(LogError) {
             let asker: KafkaConsumer = try .asker(try await access.settings())
             let state: KafkaTopicState = try await asker.losses(of: schema.kafkaTopic, id: nil, at: []).state

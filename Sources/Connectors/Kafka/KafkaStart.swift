@@ -29,7 +29,15 @@ enum KafkaStart {
 
     init(of table: TableSchema) { self = table.options["start"].flatMap { KafkaStart($0) } ?? .position(.earliest) }
 
-    /// The offset in each partition. One that a list leaves out stays at its `present` offset, if it has one.
+    /// A bare number counts microseconds since 1970. A small one was most likely meant as an offset, or in another unit.
+    static func doubt(about table: TableSchema) -> String? {
+        guard let number: Int64 = table.options["start"].flatMap({ Int64($0) }), (1..<100_000_000_000_000) ~= number
+        else { return nil }
+        return
+            "start = '\(number)' is a time in microseconds, before 1974. Give a timestamp, or partitions with their offsets, such as 0:\(number)"
+    }
+
+    /// The offset in each partition. One that a list or a group leaves out stays at its `present` offset, if it has one.
     func find(in topic: String, partitions count: Int, present: [Int64] = [], _ asker: KafkaConsumer)
         async throws(LogError) -> [Int64]
     {
@@ -40,13 +48,12 @@ enum KafkaStart {
         var named: [Int: Int64]
         switch self {
         case .position(let position): return try await ask(position)
-        case .offsets(let offsets):
-            named = offsets
-            named.merge(zip(0..<count, present)) { given, _ in given }
+        case .offsets(let offsets): named = offsets
         case .group(let name):
             named = try await asker.offsets(ofGroup: name, in: topic, partitions: count)
             if named.isEmpty { throw Self.refusal("group \"\(name)\" has no offsets in topic \"\(topic)\"") }
         }
+        named.merge(zip(0..<count, present)) { given, _ in given }
         var starts: [Int64] = try await ask(.earliest)
         let ends: [Int64] = try await ask(.end)
         for (partition, offset) in named.sorted(by: <) {

@@ -202,6 +202,12 @@ def test_more_tasks_for_a_source_with_a_key_bring_a_notice(bare, topics):
     assert "one task reads all partitions" in str(bare.sql("ALTER SOURCE accounts SET (tasks = 2)"))
 
 
+def test_a_start_that_looks_like_an_offset_brings_a_notice(bare, topics):
+    topics.create("in")
+    create = f"CREATE SOURCE t (id int) WITH ({topics.options('in')}, start = '5')"
+    assert "such as 0:5" in succeed(binary(), "sql", "--url", bare.start().url, "-c", create)
+
+
 def test_an_array_of_floats_keeps_negative_zeros(bare, topics):
     topics.create("out")
     bare.start().sql("CREATE TABLE t (a float8[], b real[]); INSERT INTO t VALUES ('{-0,0,-1}', '{{-0},{0}}')")
@@ -262,6 +268,8 @@ def test_offsets_are_shown_and_set(bare, topics, tasks):
     bare.sql("ALTER SOURCE t SET (start = '1:99')")
     says(bare, "has the offsets 0 to 3, and not 99")
     assert "has the offsets 0 to 3, and not 99" in str(bare.sql("CHECK CONNECTOR t"))
+    bare.sql("ALTER SOURCE t SET (start = '2')")
+    says(bare, "such as 0:2")
     bare.sql("ALTER SOURCE t SET (start = '1:2')")
     shows(bare, "SELECT id FROM t ORDER BY 1", [3, 4, 10, 11, 12, 12])
     bare.sql(f"ALTER TABLE t SET (start = '{time.strftime('%F %T', time.gmtime(ago(HOUR) / 1000))}')")
@@ -283,6 +291,22 @@ def test_it_takes_over_from_a_group_and_reports_to_it(bare, topics, storage):
     shows(bare, "SHOW OFFSETS FROM t", [5])
     until("the report", lambda: other.committed([place], PATIENCE_SECONDS)[0].offset == 5)
     other.close()
+
+
+def test_a_partition_that_a_group_lacks_stays_where_it_is(bare, topics):
+    topics.create("in", 2)
+    for partition in (0, 1):
+        topics.send("in", numbers(5), partition=partition)
+    other = topics.consumer("app")
+    other.commit(offsets=[TopicPartition(topics.prefix + "in", 0, 4)], asynchronous=False)
+    other.close()
+    bare.start().sql(f"CREATE SOURCE t (id int) WITH ({topics.options('in')})")
+    shows(bare, "SELECT count(*) FROM t", [10])
+    bare.sql(f"ALTER SOURCE t SET (start = 'group:{topics.prefix}app')")
+    shows(bare, "SELECT count(*) FROM t WHERE id = 4", [3])
+    topics.send("in", numbers(9, 10), partition=1)
+    shows(bare, "SELECT count(*) FROM t WHERE id = 9", [1])
+    shows(bare, "SELECT count(*) FROM t", [12])
 
 
 @pytest.mark.parametrize("lacking", [0, 4])
