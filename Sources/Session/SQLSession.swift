@@ -10,6 +10,7 @@ package struct Sessions: Sendable {
     let system: any SystemSchemas
     let queries: QueryRoom
     let statistics = StatisticsCache()
+    let stop = NodeStop()
     package let use: RoleUse = RoleUse()
     package let connected: OpenSessions = OpenSessions()
 

@@ -74,7 +74,7 @@ package struct EpochProgress: Sendable {
 
     /// nil if the relation is not being built.
     package func progress(ofBuild name: RelationID) -> Progress? {
-        lane.backfills.values.first { $0.ids.contains(name) }?.progress(to: begun.frontier)
+        lane.backfills.values.first { $0.names.contains(name) }?.progress(to: begun.frontier)
             ?? lane.checkpoints.saved.first { $0.builds(name) }?.progress
     }
 

@@ -11,6 +11,7 @@ package struct PartialReplays: Sendable {
     /// The one whose slice the main lane is taking.
     private var joining: Backfill?
 
+    package static let discarded = CoordinationError(.refused, "the replay was discarded")
     private static let moving = CoordinationError(.notReady, "work is moving between nodes")
 
     var waitingVersion: Int64? { waiting?.version }
@@ -22,6 +23,19 @@ package struct PartialReplays: Sendable {
 
     /// The name under which the progress of a view's replay is told.
     package static func progressName(of view: RelationID) -> RelationID { RelationID(view.rawValue + " (replay)") }
+
+    /// The version of a record's replay. It is below all that the driver gives to its own builds.
+    package static func version(of release: Release) -> Int64 { .min + Int64(release.number) }
+
+    private static func isDiscarded(_ version: Int64, _ fold: ControlState) -> Bool {
+        fold.catalog.releases.all.contains { $0.state == .discarded && Self.version(of: $0) == version }
+    }
+
+    /// A lane has done a step. A replay ends if its record has ended.
+    func review(_ id: LaneID, _ lane: inout MainLane, _ fold: ControlState) {
+        guard let version: Int64 = lane.backfills[id]?.version, version == last?.version else { return }
+        if Self.isDiscarded(version, fold) { lane.backfills[id]?.abort(.cancelled) }
+    }
 
     mutating func request(
         _ slice: Splice, version: Int64, _ changes: inout GraphChanges, _ lane: inout MainLane, _ pass: inout Pass
@@ -42,21 +56,25 @@ package struct PartialReplays: Sendable {
     mutating func begin(_ changes: inout GraphChanges, _ lane: inout MainLane, _ pass: inout Pass) {
         guard let (version, slice) = waiting.take() else { return }
         do throws(CoordinationError) {
-            var backfill: Backfill = try Self.backfill(slice, version: version, lane, pass.fold)
+            var backfill: Backfill = try Self.backfill(slice, version: version, changes.queue, lane, pass.fold)
             guard lane.checkpoints.admit(&backfill, lane, pass.fold) else { throw Self.moving }
             lane.begin(backfill, &pass)
         } catch { changes.finish(version, error, &lane, &pass) }
     }
 
-    private static func backfill(_ given: Splice, version: Int64, _ lane: MainLane, _ fold: ControlState)
-        throws(CoordinationError) -> Backfill
-    {
+    private static func backfill(
+        _ given: Splice, version: Int64, _ queue: ChangeQueue, _ lane: MainLane, _ fold: ControlState
+    ) throws(CoordinationError) -> Backfill {
         var slice: Splice = given
         let copies: [GraphNode] = fold.catalog.feeders(of: Set(slice.rests.keys))
         let views: [GraphNode] = copies.filter { if case .view = $0.kind { true } else { false } }
         let own: [RelationID] = views.filter { slice.rests[$0.id] != nil }.map(\.owner)
+        // After a failure, a view that no snapshot has is built first.
+        guard queue.coming(lane).isDisjoint(with: own),
+            own.allSatisfy({ lane.activeSince[$0] ?? .min <= lane.clock.epoch })
+        else { throw CoordinationError(.notReady, "the view or one that reads it is being built") }
         guard let first: RelationID = own.first, lane.nodes.isSuperset(of: slice.rests.keys),
-            own.allSatisfy({ lane.activeSince[$0] ?? .max <= lane.clock.epoch })
+            own.allSatisfy({ lane.activeSince[$0] != nil })
         else { throw CoordinationError(.refused, "the view or one that reads it is not running now") }
         func lost(_ table: RelationID) -> CoordinationError {
             CoordinationError(
@@ -85,8 +103,9 @@ package struct PartialReplays: Sendable {
         _ pass: inout Pass
     ) -> Splice? {
         let fold: ControlState = pass.fold
+        let isDiscarded: Bool = Self.isDiscarded(backfill.version, fold)
         let isJoining: Bool =
-            backfill.aborted == nil && lane.nodes.isSuperset(of: backfill.shared)
+            backfill.aborted == nil && !isDiscarded && lane.nodes.isSuperset(of: backfill.shared)
             && views.allSatisfy { fold.catalog[$0] != nil } && fold.idle.isDisjoint(with: views)
         joining = isJoining ? backfill : nil
         if isJoining { return backfill.setup.splice }
@@ -98,7 +117,7 @@ package struct PartialReplays: Sendable {
             // The next try does without the checkpoint.
             error = backfill.resumed == nil ? failure : CoordinationError(.notReady, failure.message)
         }
-        changes.finish(backfill.version, error, &lane, &pass)
+        changes.finish(backfill.version, isDiscarded ? Self.discarded : error, &lane, &pass)
         return nil
     }
 

@@ -197,6 +197,7 @@ struct Pipeline: Sendable {
             // An earlier driver's record may suspend views that this one runs. Workers stop them at once.
             if pass.fold.suspended.keys.contains(where: lane.has) { changes.detachSuspended(&lane, &pass) }
         }
+        replays.review(id, &lane, pass.fold)
         if memory.holdsBack(reports, of: id, &lane, &pass) { return false }
         if id == .main { changes.giveUpSinks(behindLostViews: reports, &lane, pass.fold) }
         return true

@@ -183,12 +183,12 @@ internal import Log
         }
         try checkReady()
         try checkVersion(version)
-        // It is below all that the driver gives to its own builds. All who ask for one record's replay share a run.
+        // All who ask for one record's replay share a run.
         let views: Set<RelationID> = Set(splice.rests.keys.compactMap { state.catalog.node($0)?.owner })
         let record: Release? = state.catalog.releases.open.first {
             $0.state == .replaying && !views.isDisjoint(with: $0.ids)
         }
-        let ticket: Int64 = record.map { Int64.min + Int64($0.number) } ?? .random(in: Int64.min / 2..<Int64.min / 4)
+        guard let ticket: Int64 = record.map(PartialReplays.version(of:)) else { throw PartialReplays.discarded }
         if let report: SpliceReport = generation.report(ofReplay: ticket) { return report }
         let result: Result<Void, CoordinationError> = await withCheckedContinuation { continuation in
             waiters[ticket, default: []].append(continuation)

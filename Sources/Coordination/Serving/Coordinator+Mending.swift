@@ -23,7 +23,17 @@ extension Coordinator {
         generation.progress.isReplayingSlice || !generation.progress.isCaughtUp || control.state.move != nil
     }
 
-    package var isStopping: Bool { served.phase == .stopped }
+    /// Ends the record of a partial replay, unless it has ended. The driver then stops that replay.
+    package nonisolated func discardReplay(_ number: Int, note: String?) async throws {
+        struct HasEnded: Error {}
+        do {
+            _ = try await store { releases in
+                guard var release: Release = releases[number], release.state == .replaying else { throw HasEnded() }
+                (release.state, release.note) = (.discarded, note)
+                return release
+            }
+        } catch is HasEnded {}
+    }
 
     /// How far the partial replay of a view is. nil if there is none.
     package func replayProgress(of view: RelationID) -> Progress? {

@@ -110,15 +110,21 @@ struct Replay: OwnStatement {
             }
         }
         defer { watch?.cancel() }
-        // The driver goes on with it, whether this task is cancelled or not.
-        let (report, more): (SpliceReport, [String]) = try await Task {
+        // Only the end of its record stops the driver. Until then, the slice may take effect.
+        let steps: Task<(SpliceReport, [String]), any Error> = Task {
             try await context.end(release) {
                 try await context.coordinator.journal(work, of: release)
                 return try await planned(view, readers, context) {
-                    try await context.coordinator.replay(work.splice, after: $1)
+                    try await context.replay(work.splice, of: release, $0, after: $1)
                 }
             }
-        }.value
+        }
+        let (report, more): (SpliceReport, [String]) = try await withTaskCancellationHandler {
+            try await steps.value
+        } onCancel: { [sessions = context.sessions] in
+            guard !sessions.stop.hasBegun else { return }
+            Task { try await sessions.coordinator.discardReplay(release.number, note: "it was cancelled") }
+        }
         notes += more
         return report
     }
@@ -126,21 +132,27 @@ struct Replay: OwnStatement {
 
 /// The steps that a replay's session takes, or ``ReplayWorkflow`` in its place.
 extension Action.Context {
+    /// Asks the driver once. Another replay of the same views may have begun since this one was discarded.
+    func replay(_ splice: Splice, of release: Release, _ catalog: Catalog, after version: Int64) async throws
+        -> SpliceReport
+    {
+        guard catalog.releases[release.number]?.state == .replaying else { throw PartialReplays.discarded }
+        return try await coordinator.replay(splice, after: version)
+    }
+
     /// Runs the replay of a slice, and ends its record. Returns also what the client should know.
     func end(_ given: Release, after replay: () async throws -> SpliceReport) async throws -> (SpliceReport, [String]) {
         var release: Release = given
         let report: SpliceReport
-        // If the record cannot be stored, the driver ends it.
-        func store() async { _ = await Task { [release] in try await coordinator.store { _ in release } }.result }
+        // If the record is not ended here, the driver's job takes the steps again.
         do { report = try await replay() } catch {
-            release.state = .discarded
-            release.note = (error as? CoordinationError)?.message
-            if await !coordinator.isStopping { await store() }
+            let note: String? = (error as? CoordinationError)?.message
+            if !sessions.stop.hasBegun { try? await coordinator.discardReplay(release.number, note: note) }
             throw error
         }
         release.state = .replayed
         release.switched = Release.Act(user: release.staged.user, time: WallClock.microseconds)
-        await store()
+        _ = try? await coordinator.store { [release] _ in release }
         // A start from an earlier snapshot would bring the former state back.
         guard await coordinator.keepsSnapshots else { return (report, []) }
         do throws(CoordinationError) {

@@ -84,6 +84,9 @@ extension Releaser {
                         line.state = "building"
                     }
                 } catch { line.note = error.message }
+                for id in release.ids.sorted() where release.state == .replaying && line.progress == nil {
+                    line.progress = await coordinator.replayProgress(of: id)
+                }
                 lines.append(line)
                 continue
             }
@@ -109,6 +112,11 @@ extension Releaser {
                 try await list().contains(where: { $0.number == last.number })
             else {
                 throw Self.refusal(lack)
+            }
+            guard last.state != .replaying else {
+                throw Self.refusal(
+                    "\(lack): release \(last.number) is a partial replay",
+                    hint: "DISCARD RELEASE \(last.number) stops it.")
             }
             let gone: Bool = !last.isKept && last.state != .discarded
             throw Self.refusal(
@@ -235,8 +243,14 @@ extension Releaser {
         return outcome
     }
 
-    /// Drops the new version, which does not serve.
+    /// Drops the new version, which does not serve. With its number, it also stops a partial replay.
     package func discard(_ number: Int?) async throws(SessionError) -> ReleaseOutcome {
+        let catalog: Catalog = await platform.catalog().0
+        if let number, let replay: Release = catalog.releases[number], replay.state == .replaying {
+            try await require(replay, catalog)
+            do { try await coordinator.discardReplay(number, note: nil) } catch { throw SessionError(any: error) }
+            return try await outcome(number)
+        }
         let release: Release = try await kept(number, lack: "no release is staged") { $0.state != .switched }.0
         try await end(release.number)
         return try await outcome(release.number)

@@ -15,7 +15,9 @@ struct ReplayWorkflow: Workflow {
 
     mutating func advance(_ release: Release, _: Catalog, _ version: Int64) async throws(SessionError) -> Wake {
         let coordinator: Coordinator = sessions.coordinator
-        idle = await coordinator.mayReplay ? .zero : idle + Self.interval
+        var mayReplay: Bool = await coordinator.mayReplay
+        for id in release.ids where !mayReplay { mayReplay = (try? await coordinator.isBeingBuilt(id)) == true }
+        idle = mayReplay ? .zero : idle + Self.interval
         guard release.state == .replaying, idle >= Self.patience else { return .after(Self.interval) }
         idle = .zero
         do {
@@ -37,8 +39,8 @@ struct ReplayWorkflow: Workflow {
         do {
             _ = try await context.end(release) {
                 while true {
-                    let version: Int64 = await coordinator.catalog().1
-                    do { return try await coordinator.replay(work.splice, after: version) } catch {
+                    let (catalog, version): (Catalog, Int64) = await coordinator.catalog()
+                    do { return try await context.replay(work.splice, of: release, catalog, after: version) } catch {
                         guard (error as? CoordinationError)?.code == .conflict else { throw error }
                     }
                     try await coordinator.readControlLog()

@@ -1,6 +1,7 @@
 internal import SQL
 internal import Coordination
 package import Dataflow
+internal import Synchronization
 
 /// A job whose state is a record in the list of releases, which the control log has.
 ///
@@ -24,10 +25,20 @@ extension Workflow {
     }
 }
 
+/// A node that stops ends its jobs first, and then cancels its clients' statements. Long work tells that from a client's cancel.
+final class NodeStop: Sendable {
+    private let flag = Atomic<Bool>(false)
+
+    var hasBegun: Bool { flag.load(ordering: .acquiring) }
+
+    fileprivate func begin() { flag.store(true, ordering: .releasing) }
+}
+
 extension Sessions {
     /// While this node drives, runs the jobs that need SQL. It ends when it is cancelled.
     package func runJobs() async {
         await coordinator.jobs.run { await coordinator.drives ? orders(await coordinator.catalog().0) : [] }
+        stop.begin()
     }
 
     private func orders(_ catalog: Catalog) -> [JobOrder] {

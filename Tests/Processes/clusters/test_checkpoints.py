@@ -7,6 +7,7 @@ import pytest
 from outputs import in_files
 
 from testbed.admin import count, order
+from testbed.postgres_client import connect
 from testbed.support import until
 
 OPTIONS = ("--snapshot-interval", "1")
@@ -67,9 +68,48 @@ def test_a_partial_replay_goes_on_without_the_node_of_its_session(cluster, asked
         replay = pool.submit(lost.sql, "REPLAY sums WHERE g + 4711 > 4711", timeout=600)
         survives(cluster, lost.kill)
         assert replay.exception()
-    until("the slice, and then its reader", lambda: [row["state"] for row in b.sql("SHOW RELEASES")] == ["replayed", "switched"], 600)
+    until("the slice, and then its reader", lambda: states(b) == ["replayed", "switched"], 600)
     assert b.sql("TABLE total") == [{"n": ROWS}]
     assert sum(count(node.log_path, "a slice was joined") for node in cluster.members) == 1
+
+
+def states(node):
+    return [row["state"] for row in node.sql("SHOW RELEASES") if row["source"].startswith("REPLAY")]
+
+
+def slow_view(node):
+    node.sql("CREATE TABLE notes (id int, g int, note text, at timestamp) WITH (partitions = 1, event_time = 'at', lateness = '1 hour')")
+    node.sql("INSERT INTO notes SELECT i, i % 10, 'n' || i, '2026-03-05' FROM generate_series(1, 100000) i")
+    node.sql(f"CREATE MATERIALIZED VIEW sums AS SELECT g, count({SLOW}) AS n FROM notes GROUP BY 1", timeout=600)
+
+
+@pytest.mark.parametrize("end", ["cancel", "discard", "stop"])
+def test_a_cancel_ends_a_partial_replay_but_a_stop_of_its_node_does_not(cluster, end):
+    [a] = cluster.start(1, *OPTIONS)
+    [b] = cluster.start(1, *OPTIONS)
+    slow_view(a)
+    with ThreadPoolExecutor() as pool, connect(b) as client:
+        replay = pool.submit(client.execute, "REPLAY sums WHERE g > 0")
+        [line] = until("the replay", lambda: [row for row in a.sql("SHOW RELEASES") if row["state"] == "replaying"])
+        {"cancel": client.cancel, "discard": lambda: a.sql(f"DISCARD RELEASE {line['number']}"), "stop": b.stop}[end]()
+        assert replay.exception() or end == "stop"
+    until("its end", lambda: states(a) == ["replayed" if end == "stop" else "discarded"], 600)
+    assert sum(count(node.log_path, "a slice was joined") for node in (a, b)) == (end == "stop")
+    assert a.sql("REPLAY sums WHERE g = 3", timeout=600)[0]["replayed"] == "slice"
+
+
+def test_a_partial_replay_waits_for_a_view_that_no_snapshot_has(cluster):
+    [a] = cluster.start(1, "--snapshot-interval", "3600")
+    [b] = cluster.start(1, "--snapshot-interval", "3600")
+    slow_view(a)
+    a.sql("INSERT INTO notes VALUES (0, 0, 'late', '2026-03-01')")
+    a.sql("BACKFILL notes FROM '2026-03-01' TO '2026-03-02'", timeout=600)
+    with ThreadPoolExecutor() as pool:
+        pool.submit(b.sql, "REPLAY sums WHERE g > 0", timeout=600)
+        until("the replay", lambda: any(row["records_to_build"] for row in a.sql("SHOW RELEASES")))
+        b.kill()
+    until("its end", lambda: states(a) != ["replaying"], 600)
+    assert states(a) == ["replayed"]
 
 
 def test_an_amendment_keeps_its_slice_and_the_dead_letters(cluster):
