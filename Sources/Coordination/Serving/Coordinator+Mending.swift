@@ -29,7 +29,8 @@ extension Coordinator {
         do {
             _ = try await store { releases in
                 guard var release: Release = releases[number], release.state == .replaying else { throw HasEnded() }
-                (release.state, release.note) = (.discarded, note)
+                release.state = .discarded
+                release.note = note
                 return release
             }
         } catch is HasEnded {}

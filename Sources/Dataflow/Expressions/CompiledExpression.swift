@@ -285,7 +285,8 @@ package final class CompiledExpression {
     ) -> Column {
         pick(count, otherwise: branches.count) { choice, values in
             // A row whose condition has failed takes no branch.
-            let (open, failed): (Int32, Int32) = (Int32(branches.count), -1)
+            let open = Int32(branches.count)
+            let failed: Int32 = -1
             for (number, branch) in branches.enumerated() {
                 var found: [RowError] = []
                 let condition = evaluate(branch.condition, columns, count, &found) { choice[$0] == open }

@@ -147,12 +147,14 @@ extension Action.Context {
         // If the record is not ended here, the driver's job takes the steps again.
         do { report = try await replay() } catch {
             let note: String? = (error as? CoordinationError)?.message
-            if !sessions.stop.hasBegun { try? await coordinator.discardReplay(release.number, note: note) }
+            if !sessions.stop.hasBegun {
+                _ = await Task { try await coordinator.discardReplay(given.number, note: note) }.result
+            }
             throw error
         }
         release.state = .replayed
         release.switched = Release.Act(user: release.staged.user, time: WallClock.microseconds)
-        _ = try? await coordinator.store { [release] _ in release }
+        _ = await Task { [release] in try await coordinator.store { _ in release } }.result
         // A start from an earlier snapshot would bring the former state back.
         guard await coordinator.keepsSnapshots else { return (report, []) }
         do throws(CoordinationError) {
@@ -166,7 +168,7 @@ extension Action.Context {
     /// Computes all rows of these views again. Returns what becomes of other releases.
     func replay(whole views: [RelationID], _ source: String) async throws -> [String] {
         guard !views.isEmpty else { return [] }
-        var draft: ReleaseDraft = ReleaseDraft(source: source, tag: "REPLAY")
+        var draft = ReleaseDraft(source: source, tag: "REPLAY")
         draft.rebuilt = Set(views)
         draft.prepare = { _, catalog in catalog.sharing = .nothing }
         draft.keep = 0

@@ -16,7 +16,10 @@ struct ReplayWorkflow: Workflow {
     mutating func advance(_ release: Release, _: Catalog, _ version: Int64) async throws(SessionError) -> Wake {
         let coordinator: Coordinator = sessions.coordinator
         var mayReplay: Bool = await coordinator.mayReplay
-        for id in release.ids where !mayReplay { mayReplay = (try? await coordinator.isBeingBuilt(id)) == true }
+        for id in release.ids where !mayReplay {
+            // If the view has stopped, the next try ends the record with that reason.
+            do { mayReplay = try await coordinator.isBeingBuilt(id) } catch { break }
+        }
         idle = mayReplay ? .zero : idle + Self.interval
         guard release.state == .replaying, idle >= Self.patience else { return .after(Self.interval) }
         idle = .zero
