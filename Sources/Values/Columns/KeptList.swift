@@ -51,6 +51,8 @@ extension Column {
         if rows.isEmpty { return self }
         let others = Validity(uninitialized: count) { words in
             words.initialize(repeating: ~0)
+            // The words are stored whole, and earlier versions have written zeros after the last row.
+            words[words.count - 1] >>= 64 * words.count - count
             for row in rows { words[Int(row >> 6)] &= ~(1 << UInt64(row & 63)) }
         }
         return masked(by: others)
