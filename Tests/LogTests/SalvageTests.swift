@@ -91,8 +91,9 @@ import Testing
         let whole = try directory.bytes("log.sqlite")
         var (mended, refused) = (0, 0)
         // The heads of pages, and places within them.
-        let places = stride(from: 0, to: whole.count, by: 4096).flatMap { page in
-            [3, 9, 2_000, 4_000].map { page + $0 }
+        let pageBytes = Int(whole[16]) << 8
+        let places = stride(from: 0, to: whole.count, by: pageBytes).flatMap { page in
+            [3, 9, pageBytes / 2 - 48, pageBytes - 96].map { page + $0 }
         }
         for place in places {
             var damaged = whole
