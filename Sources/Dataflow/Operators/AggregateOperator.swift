@@ -37,9 +37,14 @@ final class AggregateOperator: Operator {
     private var heldStates: [Unmanaged<AggregateState>] = []
     /// nil unless groups keep rows.
     private var journal: RowJournal?
-    /// The touched groups that are in it, and the sums that it has of each group.
+    /// The touched groups that are in it.
     private var journaled: [Int32] = []
-    private var journaledSums: [Int32: Delta] = [:]
+    /// By slot, the bytes of the sums that it has. They are empty or missing for other groups.
+    private var journaledSums: [[UInt8]] = []
+    /// The states that are kept as bytes.
+    private var passedStates: [Unmanaged<AggregateState>] = []
+    /// See ``findPlainStates()``.
+    private var plainStates: [PlainState] = []
 
     /// A class, because copying it would count a reference for each of its parts.
     private final class Call {
@@ -116,6 +121,7 @@ final class AggregateOperator: Operator {
             shown.append((position, ExtremeState.make(isMax: false, type, isAppendOnly: spec.inputIsAppendOnly)))
         }
         heldStates = (shown.map(\.state) + calls.compactMap(\.state)).map { .passUnretained($0) }
+        passedStates = heldStates.filter { !$0.takeUnretainedValue().isKeptAsRows }
         super.init()
         for case (let index, let state as RowsState) in states.enumerated() {
             let journal: RowJournal = journal ?? RowJournal(keys)
@@ -294,8 +300,8 @@ final class AggregateOperator: Operator {
             for slot in new {
                 if journal.takes(slot, rows: Int(rowCount(slot))) {
                     journaled.append(slot)
-                } else if !journaledSums.isEmpty {
-                    journaledSums[slot] = nil
+                } else if Int(slot) < journaledSums.count {
+                    journaledSums[Int(slot)] = []
                 }
             }
         }
@@ -349,9 +355,8 @@ final class AggregateOperator: Operator {
             }
         }
         if !touched.isEmpty { globalRowDue = false }
-        for slot in exchange(&journaled, with: []) {
-            replaceSums(of: slot, by: [slot].withUnsafeBufferPointer { sums(of: $0) })
-        }
+        for slot in journaled { journalSums(of: slot) }
+        journaled.removeAll(keepingCapacity: true)
         for slot in touched where rowCount(slot) == 0 && !keepsGlobalRow { clear(slot) }
         touched.removeAll(keepingCapacity: true)
         before.removeAll(keepingCapacity: true)
@@ -373,7 +378,7 @@ final class AggregateOperator: Operator {
 
     /// Drops a group.
     private func clear(_ slot: Int32) {
-        if !journaledSums.isEmpty { replaceSums(of: slot, by: nil) }
+        takeBackSums(of: slot)
         groups[Int(slot)].count = 0
         for index in heldStates.indices { heldStates[index]._withUnsafeGuaranteedRef { $0.clear(slot) } }
         for index in distincts.indices { distincts[index].filter.clear(slot) }
@@ -544,28 +549,56 @@ final class AggregateOperator: Operator {
 
     /// The rows of the first list.
     private func sums(of slots: UnsafeBufferPointer<Int32>) -> Delta {
-        let passed = passedStates
-        let sums =
-            plainStates.map { PlainState.column(slots, of: $0) } ?? StateBytes.column(slots) { pass($0, passed, &$1) }
-        return Delta(columns: keys.decode(slots) + [sums], count: slots.count)
+        withKeys(
+            of: slots,
+            findPlainStates()
+                ? PlainState.column(slots, of: plainStates) : StateBytes.column(slots) { pass($0, passedStates, &$1) })
+    }
+
+    private func withKeys(of slots: UnsafeBufferPointer<Int32>, _ sums: Column) -> Delta {
+        let key: [Column] = keys.decode(slots)
+        let columns: [Column] = Column.list(key.count + 1, rows: slots.count) { $0 < key.count ? key[$0] : sums }
+        return Delta(columns: columns, count: slots.count)
+    }
+
+    /// Gives the journal a group's sums, in place of those that it has.
+    private func journalSums(of slot: Int32) {
+        takeBackSums(of: slot)
+        let new: Delta = withUnsafePointer(to: slot) { sums(of: UnsafeBufferPointer(start: $0, count: 1)) }
+        rememberSums(new, row: 0, of: slot)
+        journal?.add(new, slots: CollectionOfOne(slot))
+    }
+
+    private func rememberSums(_ sums: Delta, row: Int, of slot: Int32) {
+        while journaledSums.count <= Int(slot) { journaledSums.append([]) }
+        journaledSums[Int(slot)].removeAll(keepingCapacity: true)
+        sums.columns[keys.encoder.types.count].withRaw(row) { journaledSums[Int(slot)].append(contentsOf: $0) }
     }
 
     /// The journal takes back the very bytes that it has got, because equal sums may have others.
-    private func replaceSums(of slot: Int32, by new: Delta?) {
-        if let old: Delta = exchange(&journaledSums[slot], with: new) { journal?.add((0, old.negated(), [slot])) }
-        if let new { journal?.add((0, new, [slot])) }
+    private func takeBackSums(of slot: Int32) {
+        guard Int(slot) < journaledSums.count, case let count = journaledSums[Int(slot)].count, count > 0 else {
+            return
+        }
+        let ends = ColumnBuffer(capacity: 8)
+        ends.base.storeBytes(of: (0, UInt32(count)), as: (UInt32, UInt32).self)
+        let bytes = ColumnBuffer(capacity: count)
+        bytes.base.copyMemory(from: journaledSums[Int(slot)], byteCount: count)
+        journaledSums[Int(slot)].removeAll(keepingCapacity: true)
+        let sums = Column(type: .bytea, count: 1, validity: nil, values: ends, bytes: bytes)
+        let old: Delta = withUnsafePointer(to: slot) { withKeys(of: UnsafeBufferPointer(start: $0, count: 1), sums) }
+        journal?.add(old.negated(), slots: CollectionOfOne(slot))
     }
 
-    /// The states that are kept as bytes.
-    private var passedStates: [Unmanaged<AggregateState>] {
-        heldStates.filter { !$0.takeUnretainedValue().isKeptAsRows }
-    }
-
-    /// The same with the groups' counts, if all of them are plain.
-    private var plainStates: [PlainState]? {
-        let passed = passedStates
-        let plain = passed.compactMap { $0.takeUnretainedValue().plain }
-        return plain.count == passed.count ? [groups.plain(size: 8)] + plain : nil
+    /// Sets ``plainStates`` to where the groups' counts and the passed states are now. false unless all are plain.
+    private func findPlainStates() -> Bool {
+        plainStates.removeAll(keepingCapacity: true)
+        plainStates.append(groups.plain(size: 8))
+        for state in passedStates {
+            guard let plain: PlainState = state.takeUnretainedValue().plain else { return false }
+            plainStates.append(plain)
+        }
+        return true
     }
 
     @inline(__always)
@@ -595,7 +628,7 @@ final class AggregateOperator: Operator {
         globalRowDue = false
         for (row, slot) in slots.enumerated() where journal != nil {
             if rowCount(slot) != 0 { for state in states where !state.isKeptAsRows { state.clear(slot) } }
-            if journal?.isResident == true { journaledSums[slot] = rows.neighbours(row..<row + 1) }
+            if journal?.isResident == true { rememberSums(rows, row: row, of: slot) }
         }
         guard read(rows.columns[width], into: slots) else {
             throw StateError("the sums of a group are of another kind")
@@ -607,7 +640,7 @@ final class AggregateOperator: Operator {
 
     /// false if the bytes are of other states.
     private func read(_ column: Column, into slots: [Int32]) -> Bool {
-        if let plainStates {
+        if findPlainStates() {
             return slots.withUnsafeBufferPointer { PlainState.read(column, into: $0, of: plainStates) }
         }
         var isForeign = false
@@ -625,7 +658,7 @@ final class AggregateOperator: Operator {
 
     override var stateEntries: Int { keys.count + distincts.reduce(0) { $0 + $1.filter.count } }
     override var stateBytes: Int {
-        keys.byteCount + groups.byteCount
+        keys.byteCount + groups.byteCount + 8 * journaledSums.count
             + calls.reduce(0) { $0 + ($1.state?.byteCount ?? 0) } + distincts.reduce(0) { $0 + $1.filter.byteCount }
             + shown.reduce(journal?.byteCount ?? 0) { $0 + $1.state.byteCount }
     }

@@ -321,7 +321,7 @@ final class DistinctFilter {
         let kept: [Int32] = Set(slots).filter { !isEmpty(Int($0)) }.sorted()
         guard !kept.isEmpty else { return }
         let rows: Delta = kept.withUnsafeBufferPointer { self.rows(of: $0, values, journal.keys) }
-        journal.add((0, weight < 0 ? rows.negated() : rows, []))
+        journal.add(weight < 0 ? rows.negated() : rows, slots: EmptyCollection())
     }
 
     /// The keys of values, with those of their groups for the groups' slots.

@@ -13,10 +13,10 @@ final class RowJournal {
     /// Takes those. It is set except when rows come from the disk.
     var copy: ((_ list: Int, Delta) -> Void)?
     private var changes: [Changes] = []
-    /// So many of the last ones have few rows.
-    private var smallCount: Int = 0
-    private var slots: Set<Int32> = []
-    private var lastSlot: Int32 = -1
+    /// By list.
+    private var gathered: [Gathered?] = []
+    /// A bit for each slot that is in it.
+    private var slots: [UInt64] = []
     private var rowCount: Int = 0
     /// The most rows that any list has had meanwhile.
     private var stateRows: Int = 0
@@ -24,8 +24,33 @@ final class RowJournal {
 
     /// With more than so many bytes, or half as many rows as the state has, the keys are written whole.
     private static var bytesMax: Int { 16 << 20 }
-    /// So many small batches are joined.
-    private static var smallMax: Int { 64 }
+
+    /// Copies of small changes. Keeping their batches would take the worker's buffers away.
+    private final class Gathered {
+        let columns: [ColumnBuilder]
+        var weights: [Int64] = []
+        var slots: [Int32] = []
+
+        /// Of one batch, and of all together.
+        static var smallRows: Int { 64 }
+        static var rowsMax: Int { 1024 }
+
+        init(like rows: Delta) { columns = rows.columns.map { ColumnBuilder(type: $0.type) } }
+
+        func add(_ rows: Delta, _ own: some Collection<Int32>) {
+            for (builder, column) in zip(columns, rows.columns) {
+                for row in 0..<rows.count {
+                    if column.isNull(row) {
+                        builder.appendNull()
+                    } else {
+                        column.withRaw(row) { builder.append(raw: $0) }
+                    }
+                }
+            }
+            for row in 0..<rows.count { weights.append(rows.weight(at: row)) }
+            slots.append(contentsOf: own)
+        }
+    }
 
     init(_ keys: KeyTable) { self.keys = keys }
 
@@ -38,52 +63,63 @@ final class RowJournal {
     @inline(__always)
     func takes(_ slot: Int32, rows: @autoclosure () -> Int) -> Bool {
         if isCopying { return true }
-        if keys.isSaved(slot), slot == lastSlot || rows() > largeRows || slots.contains(slot) {
-            if exchange(&lastSlot, with: slot) != slot { slots.insert(slot) }
-            return true
+        if keys.isSaved(slot) {
+            if has(slot) { return true }
+            if rows() > largeRows {
+                while slots.count <= Int(slot) >> 6 { slots.append(0) }
+                slots[Int(slot) >> 6] |= 1 << UInt64(slot & 63)
+                return true
+            }
         }
         keys.noteChange(slot)
         return false
     }
 
-    func add(_ more: Changes, stateRows: Int = 0) {
-        if let copy { return copy(more.list, more.rows) }
-        changes.append(more)
-        rowCount += more.rows.count
-        byteCount += more.rows.byteCount + more.rows.count * 4
+    @inline(__always)
+    private func has(_ slot: Int32) -> Bool {
+        Int(slot) >> 6 < slots.count && slots[Int(slot) >> 6] >> UInt64(slot & 63) & 1 != 0
+    }
+
+    /// - Parameter slots: those of the rows' keys.
+    func add(_ rows: Delta, list: Int = 0, slots: some Collection<Int32>, stateRows: Int = 0) {
+        if let copy { return copy(list, rows) }
+        rowCount += rows.count
+        byteCount += rows.byteCount + rows.count * 4
         self.stateRows = max(self.stateRows, stateRows)
-        if more.rows.count >= Self.smallMax {
-            changes.swapAt(changes.count - 1, changes.count - 1 - smallCount)
+        if rows.count >= Gathered.smallRows {
+            changes.append((list, rows, Array(slots)))
         } else {
-            smallCount += 1
+            while gathered.count <= list { gathered.append(nil) }
+            let small: Gathered = gathered[list] ?? Gathered(like: rows)
+            gathered[list] = small
+            small.add(rows, slots)
+            if small.slots.count >= Gathered.rowsMax { finishGathering(list) }
         }
-        if smallCount == Self.smallMax { joinSmall() }
         if byteCount > Self.bytesMax || rowCount > max(self.stateRows / 2, Delta.rowsMax) { giveUp() }
     }
 
-    private func joinSmall() {
-        let lists: [Int: [Changes]] = Dictionary(grouping: changes.suffix(smallCount), by: \.list)
-        changes.removeLast(exchange(&smallCount, with: 0))
-        for (list, parts) in lists.sorted(by: { $0.key < $1.key }) {
-            let weights: [Int64] = parts.flatMap { part in (0..<part.rows.count).map(part.rows.weight) }
-            let columns: [Column] = parts[0].rows.columns.indices.map { column in
-                Column.concatenating(parts.map { $0.rows.columns[column] })
-            }
-            let rows = Delta(columns: columns, weights: Column.bigints(weights), count: weights.count)
-            changes.append((list, rows, parts.flatMap(\.slots)))
-        }
+    private func finishGathering(_ list: Int) {
+        guard let small: Gathered = gathered[list].take() else { return }
+        let rows = Delta(
+            columns: small.columns.map { $0.finish() }, weights: Column.bigints(small.weights),
+            count: small.weights.count)
+        changes.append((list, rows, small.slots))
     }
 
     private func giveUp() {
-        for slot in slots where keys.isLive(slot) && keys.isSaved(slot) { keys.noteChange(slot) }
+        for (place, word) in slots.enumerated() where word != 0 {
+            for slot in Int32(place << 6)..<Int32((place + 1) << 6)
+            where has(slot) && keys.isLive(slot) && keys.isSaved(slot) {
+                keys.noteChange(slot)
+            }
+        }
         _ = take()
     }
 
     private func take() -> [Changes] {
+        gathered.indices.forEach(finishGathering)
         slots = []
-        lastSlot = -1
         rowCount = 0
-        smallCount = 0
         stateRows = 0
         byteCount = 0
         return exchange(&changes, with: [])
@@ -137,11 +173,16 @@ extension RowJournal {
 
         func flush() {
             guard !rows.isEmpty else { return }
-            var columns: [Column] = list == nil ? [] : slots.withUnsafeBufferPointer { journal.keys.decode($0) }
-            columns += rows.withUnsafeBufferPointer { store.gather($0) }
-            if !tallies.isEmpty { columns.append(Column.bigints(exchange(&tallies, with: []))) }
+            let key: [Column] = list == nil ? [] : slots.withUnsafeBufferPointer { journal.keys.decode($0) }
+            let stored: [Column] = rows.withUnsafeBufferPointer { store.gather($0) }
+            let width: Int = key.count + stored.count
+            let columns: [Column] = Column.list(width + (tallies.isEmpty ? 0 : 1), rows: rows.count) {
+                $0 < key.count ? key[$0] : $0 < width ? stored[$0 - key.count] : Column.bigints(tallies)
+            }
             let changes = Delta(columns: columns, weights: Column.bigints(weights), count: rows.count)
-            journal.add((list ?? 0, changes, exchange(&slots, with: [])), stateRows: store.count)
+            journal.add(changes, list: list ?? 0, slots: slots, stateRows: store.count)
+            slots.removeAll(keepingCapacity: true)
+            tallies.removeAll(keepingCapacity: true)
             rows.removeAll(keepingCapacity: true)
             weights.removeAll(keepingCapacity: true)
         }

@@ -429,7 +429,10 @@ final class Arrangement {
     private func removeEmptied() {
         addRanges()
         notes.flush()
-        if !leaving.isEmpty { rows.remove(all: exchange(&leaving, with: [])) }
+        if !leaving.isEmpty {
+            rows.remove(all: leaving)
+            leaving.removeAll(keepingCapacity: leaving.count <= Delta.rowsMax)
+        }
         for (index, slot) in emptied.enumerated() {
             if index + 8 < emptied.count { keys.prepareRemoval(of: emptied[index + 8]) }
             guard keys.isLive(slot), heads[Int(slot)] < 0 else { continue }
