@@ -12,6 +12,11 @@ final class IndexOperator: Operator {
     /// Made of the changes when a lookup needs them. Over a table, these are only the rows that have gone.
     private var overlay: Arrangement?
     private var changedKeys: KeyTable?
+    /// Those of an earlier epoch with few changes, emptied.
+    private var spareOverlay: Arrangement?
+    private var spareKeys: KeyTable?
+    private static var spareRowsMax: Int32 { 64 }
+    private static var spareBytesMax: Int { 64 << 10 }
     /// Whether it had no rows before this epoch.
     private(set) var wasEmpty: Bool = false
 
@@ -52,13 +57,28 @@ final class IndexOperator: Operator {
     override func flush(_ emit: (Delta) -> Void) { if lookup == nil { changes.consolidate(types: stored.types) } }
 
     func endEpoch() {
-        overlay = nil
+        keepSpares()
         for rows in changes.all where lookup == nil && stop?.endsWork() != true {
             stored.encode(rows)
             stored.add(rows)
         }
         abandonEpoch()
         stored = stored.renewedIfEmpty()
+    }
+
+    private func keepSpares() {
+        if let used: Arrangement = overlay.take(), used.rows.rowEnd <= Self.spareRowsMax,
+            used.byteCount <= Self.spareBytesMax
+        {
+            for slot in 0..<used.keys.slotEnd where used.keys.isLive(slot) { used.drop(key: slot) }
+            spareOverlay = used
+        }
+        if let keys: KeyTable = changedKeys.take(), keys.slotEnd <= Self.spareRowsMax,
+            keys.byteCount <= Self.spareBytesMax
+        {
+            for slot in 0..<keys.slotEnd where keys.isLive(slot) { keys.remove(slot) }
+            spareKeys = keys
+        }
     }
 
     override func abandonEpoch() {
@@ -97,7 +117,9 @@ final class IndexOperator: Operator {
     }
 
     private func arranged(_ parts: [Delta]) -> Arrangement {
-        let made = Arrangement(types: stored.types, key: stored.key, strict: stored.key, expiry: nil, isTallied: false)
+        let made: Arrangement =
+            spareOverlay.take()
+            ?? Arrangement(types: stored.types, key: stored.key, strict: stored.key, expiry: nil, isTallied: false)
         for rows in parts where rows.count > 0 {
             made.encode(rows)
             made.add(rows)
@@ -106,14 +128,21 @@ final class IndexOperator: Operator {
     }
 
     private func findGoneRows() -> Arrangement {
-        let keys = KeyTable(encoder: stored.keys.encoder)
+        let keys: KeyTable = spareKeys.take() ?? KeyTable(encoder: stored.keys.encoder)
         for rows in changes.all {
-            var slots = [Int32](repeating: 0, count: rows.count)
             stored.encode(rows)
-            keys.findOrInsert(stored.encoded, &slots)
+            withUnsafeTemporaryAllocation(of: Int32.self, capacity: rows.count) { slots in
+                if let first = slots.baseAddress { keys.findOrInsert(stored.encoded, first) }
+            }
         }
-        let gone: Arrangement = arranged(
-            changes.all.filter { $0.weights != nil }.map { rows in rows.kept { rows.weight(at: $0) < 0 }.negated() })
+        let gone: Arrangement = arranged([])
+        for rows in changes.all where rows.weights != nil {
+            let left: Delta = rows.kept { rows.weight(at: $0) < 0 }
+            guard left.count > 0 else { continue }
+            let former: Delta = left.negated()
+            gone.encode(former)
+            gone.add(former)
+        }
         changedKeys = keys
         overlay = gone
         return gone

@@ -5,7 +5,7 @@ final class RecordsOperator: Operator {
 
 extension Worker {
     package func readsRecords(of source: OperatorID) -> Bool {
-        nodes[source]?.consumers.contains { $0.node.operation is RecordsOperator } == true
+        entry(source)?.consumers.contains { $0.node.operation is RecordsOperator } == true
     }
 
     /// Takes whole rows of a source, with the last column of ``OperatorKind/records(table:)``.

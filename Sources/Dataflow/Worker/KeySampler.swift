@@ -22,8 +22,12 @@ package struct HotKey: Sendable, Codable, Hashable {
 final class KeySampler {
     private let key: [Int]
     private let encoder: KeyEncoder
-    /// By the keys' hashes. A key gets its text when it comes again.
-    private var seen: [UInt64: (count: Int, text: String?)] = [:]
+    private let encoded = EncodedKeys()
+    /// The keys' hashes. A period has a few hundred at most.
+    private var seen: [(hash: UInt64, count: Int)] = []
+    /// The place of the commonest one, and its text once it has come again.
+    private var most: Int = 0
+    private var text: [UInt8] = []
     /// Since the period began: how many rows were looked at, and how many have passed.
     private var (samples, rows): (Int, Int) = (0, 0)
     private var (began, looked): (Int64?, Int64) = (nil, 0)
@@ -59,35 +63,45 @@ final class KeySampler {
         (began, looked) = (start, now)
         // One row by chance from each stretch, so that no pattern of the input misleads.
         let count: Int = min(delta.count, Self.rowsMax)
-        let picks: [Int32] = (0..<count).map { place in
-            random = random &* 6_364_136_223_846_793_005 &+ 1_442_695_040_888_963_407
-            return Int32(place * delta.count / count + Int(random >> 33) % (delta.count / count))
-        }
-        let columns: [Column] = picks.withUnsafeBufferPointer { picks in key.map { delta.columns[$0].gather(picks) } }
-        let encoded: EncodedKeys = encoder.encode(columns, count: count)
-        for row in 0..<count {
-            var entry: (count: Int, text: String?) = seen[encoded.hash(at: row)] ?? (0, nil)
-            entry.count += 1
-            if entry.count == 2 {
-                var text: [UInt8] = []
-                RowText.append(columns, row: row, to: &text)
-                entry.text = String(decoding: text.prefix(Self.textBytesMax), as: UTF8.self)
+        let columns: [Column] = withUnsafeTemporaryAllocation(of: Int32.self, capacity: count) { picks in
+            for place in 0..<count {
+                random = random &* 6_364_136_223_846_793_005 &+ 1_442_695_040_888_963_407
+                picks[place] = Int32(place * delta.count / count + Int(random >> 33) % (delta.count / count))
             }
-            seen[encoded.hash(at: row)] = entry
+            let rows = UnsafeBufferPointer(rebasing: picks[..<count])
+            return Column.list(key.count, rows: count) { delta.columns[key[$0]].gather(rows) }
+        }
+        encoder.encode(columns, count: count, into: encoded)
+        for row in 0..<count {
+            let hash: UInt64 = encoded.hash(at: row)
+            guard let place: Int = seen.firstIndex(where: { $0.hash == hash }) else {
+                seen.append((hash, 1))
+                continue
+            }
+            seen[place].count += 1
+            guard text.isEmpty || seen[place].count > seen[most].count else { continue }
+            most = place
+            text.removeAll(keepingCapacity: text.capacity <= 1024)
+            RowText.append(columns, row: row, to: &text)
         }
         samples += count
         guard now - start >= Self.period, samples >= Self.samplesMin else { return }
         last = present
-        (seen, samples, rows, began) = ([:], 0, 0, now)
+        seen.removeAll(keepingCapacity: true)
+        text.removeAll(keepingCapacity: text.capacity <= 1024)
+        most = 0
+        samples = 0
+        rows = 0
+        began = now
     }
 
     private var present: HotKey? {
-        guard samples >= Self.samplesMin, let began, let most = seen.max(by: { $0.value.count < $1.value.count })
-        else { return nil }
+        guard samples >= Self.samplesMin, let began else { return nil }
         let all: Double = Double(rows) * 1e9 / Double(max(looked - began, Self.period))
         return HotKey(
-            text: most.value.text ?? "", vnode: VNode.of(hash: most.key),
-            rows: most.value.text == nil ? 0 : all * Double(most.value.count) / Double(samples), allRows: all)
+            text: String(decoding: text.prefix(Self.textBytesMax), as: UTF8.self),
+            vnode: VNode.of(hash: seen[most].hash),
+            rows: text.isEmpty ? 0 : all * Double(seen[most].count) / Double(samples), allRows: all)
     }
 
     /// nil until it has seen enough.

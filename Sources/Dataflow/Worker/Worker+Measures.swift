@@ -14,10 +14,10 @@ package struct NullCounts: Sendable, Codable, Hashable {
     mutating func note(_ delta: Delta, width: Int) {
         if columns.count < width { columns += Array(repeating: 0, count: width - columns.count) }
         let step: Int = delta.count / Self.rowsMax | 1
-        let picks: [Int] = stride(from: 0, to: delta.count, by: step).filter { delta.weight(at: $0) == 1 }
-        rows += Int64(picks.count)
+        let picks: StrideTo<Int> = stride(from: 0, to: delta.count, by: step)
+        rows += Int64(picks.count { delta.weight(at: $0) == 1 })
         for (place, column) in delta.columns.prefix(width).enumerated() where column.validity != nil {
-            columns[place] += Int64(picks.count { column.isNull($0) })
+            columns[place] += Int64(picks.count { column.isNull($0) && delta.weight(at: $0) == 1 })
         }
     }
 
