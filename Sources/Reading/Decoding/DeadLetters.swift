@@ -7,8 +7,8 @@ final class DeadLetters {
 
     private let source: String
     private let partition: Int
-    private let firstOffset: Int64
-    private let appendTime: Int64
+    private var firstOffset: Int64
+    private var appendTime: Int64
     private var builders: [ColumnBuilder] = []
     private var count = 0
     private(set) var late = 0
@@ -19,6 +19,12 @@ final class DeadLetters {
     init(_ source: String, _ partition: Int, _ records: RawRecords) {
         self.source = source
         self.partition = partition
+        firstOffset = records.firstOffset
+        appendTime = records.appendTime
+    }
+
+    /// Goes on with another batch. It must have no letters.
+    func restart(_ records: RawRecords) {
         firstOffset = records.firstOffset
         appendTime = records.appendTime
     }

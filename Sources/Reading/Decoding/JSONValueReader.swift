@@ -35,6 +35,7 @@ final class JSONValueReader {
         if type == .jsonb || type == .json, text.elementsEqual(JSONNull.written.utf8) {
             return Array("null".utf8).withUnsafeBufferPointer { read($0, isString: false, column: column) }
         }
+        if isString, type.element == .text, modifier == nil, readWords(text) { return nil }
         do throws(RowFailure) {
             if type == .jsonb {
                 try JSONBParser.parse(text).withUnsafeBytes { store($0) }
@@ -60,12 +61,47 @@ final class JSONValueReader {
         }
     }
 
-    private func store(_ raw: UnsafeRawBufferPointer) {
-        if raw.count > capacity {
-            capacity = max(raw.count, capacity * 2)
-            bytes.deallocate()
-            bytes = .allocate(capacity: capacity)
+    /// Reads the usual array of texts from a database, such as `{new,urgent}`. false for any other.
+    private func readWords(_ text: UnsafeBufferPointer<UInt8>) -> Bool {
+        guard text.count >= 2, text[0] == UInt8(ascii: "{"), text[text.count - 1] == UInt8(ascii: "}") else {
+            return false
         }
+        let list = UnsafeBufferPointer(rebasing: text[1..<text.count - 1])
+        let words: Int = list.isEmpty ? 0 : 1 + list.count { $0 == UInt8(ascii: ",") }
+        // The form is that of ``ArrayBytes``.
+        let first: Int = 4 + 4 * words
+        reserve(first + list.count)
+        UnsafeMutableRawPointer(bytes).storeBytes(of: UInt32(words), as: UInt32.self)
+        count = first
+        var position: Int = 0
+        for number in 0..<words {
+            let start: Int = position
+            while position < list.count, list[position] != UInt8(ascii: ",") {
+                let byte: UInt8 = list[position]
+                // Blanks, quotes, backslashes and braces have a meaning.
+                guard byte > 0x22, byte < 0x7B, byte != 0x5C else { return false }
+                bytes[count] = byte
+                count += 1
+                position += 1
+            }
+            let isNull: Bool = list[start..<position].elementsEqual("null".utf8) { $0 | 0x20 == $1 }
+            guard position > start, !isNull else { return false }
+            position += 1
+            UnsafeMutableRawPointer(bytes).storeBytes(
+                of: UInt32(count - first), toByteOffset: 4 + 4 * number, as: UInt32.self)
+        }
+        return true
+    }
+
+    private func reserve(_ size: Int) {
+        guard size > capacity else { return }
+        capacity = max(size, capacity * 2)
+        bytes.deallocate()
+        bytes = .allocate(capacity: capacity)
+    }
+
+    private func store(_ raw: UnsafeRawBufferPointer) {
+        reserve(raw.count)
         if let source = raw.baseAddress {
             UnsafeMutableRawPointer(bytes).copyMemory(from: source, byteCount: raw.count)
         }

@@ -240,7 +240,7 @@ final class TextRecordParser: RecordParser {
 
     func finish() -> [Column] {
         let rows = dp_decoder_rows(decoder)
-        return columns.indices.map { index in
+        return Column.list(columns.count, rows: rows) { index in
             let type = columns[index].type
             if let nulls: Column = unread[index]?.column(count: rows) { return nulls }
             var validity: Validity?

@@ -28,6 +28,8 @@ package final class SourceDecoder {
     /// For each row from the parser, its record's number in the batch.
     private var numbers: [Int32] = []
     private var tombstones: [Bool] = []
+    /// Of the last batch, if it has refused nothing.
+    private var spareLetters: DeadLetters?
     /// How many keys and values lie before the record that was last refused for its time, and their bytes.
     private var passed: (lengths: Int, bytes: Int) = (0, 0)
 
@@ -141,7 +143,9 @@ package final class SourceDecoder {
     package func parse(_ records: RawRecords, values: RecordValues? = nil) -> Parsed {
         let scratch = DecimalScratch.count
         defer { DecimalScratch.release(to: scratch) }
-        let dead = DeadLetters(schema.name, partition, records)
+        let spare: DeadLetters? = spareLetters.take()
+        spare?.restart(records)
+        let dead: DeadLetters = spare ?? DeadLetters(schema.name, partition, records)
         let era: EraReader? = eras.first { records.firstOffset < $0.end }
         let parser: any RecordParser = era?.parser ?? parser
         let values: RecordValues? = era == nil ? values : nil
@@ -253,6 +257,7 @@ package final class SourceDecoder {
         }
         if let kept { rows = kept.withUnsafeBufferPointer { rows.gather($0) } }
         var (refused, skipped): (Delta, Int) = (dead.finish(), 0)
+        if refused.count == 0 { spareLetters = dead }
         if let amendments {
             skipped = rows.count
             (rows, refused) = (amendments.counting(rows, at: schema.columns.count + 1), amendments.told(refused))
@@ -499,23 +504,27 @@ package final class SourceDecoder {
 
     private func addMetadata(_ records: RawRecords, _ columns: inout [Column]) {
         let count = numbers.count
-        columns.append(
-            Column(type: .integer, count: count) { (out: UnsafeMutableBufferPointer<Int32>) in
-                for row in 0..<count { out[row] = Int32(partition) }
-            })
-        columns.append(
-            Column(type: .bigint, count: count) { (out: UnsafeMutableBufferPointer<Int64>) in
-                for row in 0..<count { out[row] = records.firstOffset + Int64(numbers[row]) }
-            })
-        columns.append(
-            Column(type: .timestamp, count: count) { (out: UnsafeMutableBufferPointer<Int64>) in
-                for row in 0..<count { out[row] = records.appendTime }
-            })
-        guard schema.hasPlaces == true else { return }
-        columns.append(
-            Column(type: .integer, count: count) { (out: UnsafeMutableBufferPointer<Int32>) in
-                for row in 0..<count { out[row] = records.places?[Int(numbers[row])] ?? 0 }
-            })
+        columns = Column.list(columns.count + (schema.hasPlaces == true ? 4 : 3), rows: count) { [columns] index in
+            switch index - columns.count {
+            case ..<0: columns[index]
+            case 0:
+                Column(type: .integer, count: count) { (out: UnsafeMutableBufferPointer<Int32>) in
+                    for row in 0..<count { out[row] = Int32(partition) }
+                }
+            case 1:
+                Column(type: .bigint, count: count) { (out: UnsafeMutableBufferPointer<Int64>) in
+                    for row in 0..<count { out[row] = records.firstOffset + Int64(numbers[row]) }
+                }
+            case 2:
+                Column(type: .timestamp, count: count) { (out: UnsafeMutableBufferPointer<Int64>) in
+                    for row in 0..<count { out[row] = records.appendTime }
+                }
+            default:
+                Column(type: .integer, count: count) { (out: UnsafeMutableBufferPointer<Int32>) in
+                    for row in 0..<count { out[row] = records.places?[Int(numbers[row])] ?? 0 }
+                }
+            }
+        }
     }
 }
 

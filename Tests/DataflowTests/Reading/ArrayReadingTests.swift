@@ -28,6 +28,19 @@ import Dataflow
         }
     }
 
+    @Test func plainWordsAreReadLikeAnyTextOfAnArray() throws {
+        let type = DataType.array(of: .text)
+        let table = TextTable([ColumnSchema(name: "a", type: type)], .json)
+        let parts = ["", "a", "b1", "NULL", "nUll", "nulls", " ", "é", "'", "{", "}", ",", ",", "[", "\\", "\""]
+        for (first, second, third) in parts.flatMap({ a in parts.flatMap { b in parts.map { (a, b, $0) } } }) {
+            let text = "{\(first)\(second)\(third)}"
+            let wanted = try? TextFormat.parse(text, as: type)
+            let result = try table.read(
+                "{\"a\": \"\(text.replacing("\\", with: "\\\\").replacing("\"", with: "\\\""))\"}\n")
+            #expect(result.rows.first == wanted.map { TextFormat.string($0) }, "\(text)")
+        }
+    }
+
     @Test func shapesAreReadByTheTablesRules() throws {
         var table = TextTable([ColumnSchema(name: "a", type: .array(of: .integer))], .json)
         for (field, newest, first) in Self.cases {

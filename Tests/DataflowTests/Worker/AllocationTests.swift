@@ -1,6 +1,7 @@
 // Counts the blocks of memory that two workers allocate for one changed row, from the source to the rows of a view.
 import Dataflow
 import Glibc
+import Reading
 import Testing
 
 @Suite struct AllocationTests {
@@ -136,7 +137,34 @@ import Testing
         return blocks
     }
 
-    @Test(arguments: Shape.allCases) func aChangedRowAllocatesNothing(_ shape: Shape) throws {
+    @Test func aDecodedRecordAllocatesNothing() {
+        let columns = Self.types.enumerated().map { ColumnSchema(name: "c\($0)", type: $1) }
+        let decoder = SourceDecoder(schema: TextTable(columns, .json, key: [0]).schema, partition: 0)
+        let worker = Worker(index: 0, workerCount: 1)
+        let blocks = (0..<600).map { number in
+            let record = Array(
+                #"{"c0":\#(number),"c1":1,"c2":null,"c3":"name","c4":"{new,t\#(number)}","c5":{"language":"en"}}"#.utf8)
+            return [-1, Int32(record.count)].withUnsafeBytes { lengths in
+                record.withUnsafeBytes { bytes in
+                    let records = RawRecords(
+                        bytes: bytes.baseAddress.unsafelyUnwrapped, lengths: lengths.baseAddress.unsafelyUnwrapped,
+                        count: 1, firstOffset: Int64(number), appendTime: 0)
+                    let before = WorkCount.allocations
+                    let rows = worker.countingBatches { decoder.decode(records).rows.count }
+                    worker.countingBatches { worker.beginEpoch(watermarks: [:], changed: []) }
+                    worker.countingBatches { worker.finishSources() }
+                    let count = WorkCount.allocations - before
+                    #expect(rows == 1)
+                    return count
+                }
+            }
+        }
+        expectNone(blocks, "decoding")
+    }
+
+    /// After a snapshot, changes also go to the journals of large keys.
+    @Test(arguments: Shape.allCases, [false, true])
+    func aChangedRowAllocatesNothing(_ shape: Shape, afterSnapshot: Bool) throws {
         let workers = (0..<2).map { Worker(index: $0, workerCount: 2) }
         let views = [View(), View()]
         for (worker, view) in zip(workers, views) { try worker.install(Self.graph(shape), outlets: view) }
@@ -152,14 +180,22 @@ import Testing
                 try TextFormat.parse(#"{"language": "l\#(epoch % 2)"}"#, as: .jsonb),
             ]
             blocks.append(run(Values.delta([row], Self.types, weights: nil), on: workers))
+            for worker in workers where afterSnapshot && epoch == 100 {
+                let snapshot = StateSnapshot(worker.stateTables, worker: worker.index, largeRows: 0) { _ in }
+                while snapshot.advance() {}
+            }
         }
         #expect(views[0].changes + views[1].changes > 300)
+        expectNone(blocks, "\(shape)\(afterSnapshot ? ", after a snapshot" : "")")
+    }
+
+    private func expectNone(_ blocks: [Int], _ name: String) {
         let folder = CommandLine.arguments[0].split(separator: "/", omittingEmptySubsequences: false).dropLast()
         guard folder.last != "debug", access(folder.joined(separator: "/") + "/Dataflow.build/unoptimised", F_OK) != 0
         else { return print("allocations are not counted, because the engine is not optimised") }
         // Now and then, a table grows or is packed.
         let usual = blocks.suffix(100).sorted()[89]
-        print("\(shape): nine of ten changes allocate at most \(usual) blocks")
+        print("\(name): nine of ten changes allocate at most \(usual) blocks")
         #if WORKING_BUILD
         print("allocations have no limit here, because this build inlines nothing across modules")
         #else
