@@ -47,6 +47,7 @@ package struct BarrierTally: Sendable {
     }
 
     private struct Progress {
+        let edge: Edge
         var receivers = Set<Int>()
         var finishedWorkers: Int = 0
         var barriers: Int = 0
@@ -66,8 +67,9 @@ package struct BarrierTally: Sendable {
     private let nodes: Int
     private let collector: Int
     private let workers: Int
-    private var lanes: Set<LaneID> = []
-    private var progress: [Edge: Progress] = [:]
+    private var lanes: [LaneID] = []
+    /// Each lane has one or two open barriers.
+    private var progress: [Progress] = []
     private var collected: [Edge: Collected] = [:]
 
     /// - Parameter workers: how many this node has.
@@ -82,28 +84,36 @@ package struct BarrierTally: Sendable {
     package var isEmpty: Bool { progress.isEmpty && collected.isEmpty }
 
     /// Every node opens a lane before any node begins a step of it.
-    package mutating func open(_ lane: LaneID) { lanes.insert(lane) }
+    package mutating func open(_ lane: LaneID) { lanes.append(lane) }
 
     /// What is left of a failed step goes, and so does what still arrives.
     package mutating func close(_ lane: LaneID) {
-        lanes.remove(lane)
-        progress = progress.filter { $0.key.lane != lane }
+        lanes.removeAll { $0 == lane }
+        progress.removeAll { $0.edge.lane == lane }
         collected = collected.filter { $0.key.lane != lane }
     }
 
     /// A worker of this node has sent rows to another node.
     package mutating func sentRows(_ edge: Edge, to receiver: Int) {
-        if lanes.contains(edge.lane) { progress[edge, default: Progress()].receivers.insert(receiver) }
+        guard let place: Int = place(of: edge) else { return }
+        progress[place].receivers.insert(receiver)
+    }
+
+    /// Where the barrier is in ``progress``. nil if its lane is closed.
+    private mutating func place(of edge: Edge) -> Int? {
+        guard lanes.contains(edge.lane) else { return nil }
+        if let known: Int = progress.firstIndex(where: { $0.edge == edge }) { return known }
+        progress.append(Progress(edge: edge))
+        return progress.count - 1
     }
 
     /// A worker of this node has sent all its rows.
     package mutating func finished(_ edge: Edge, next: Int = ExchangeMessage.lastStage, into effects: inout Effects) {
-        guard lanes.contains(edge.lane) else { return }
-        var own: Progress = progress[edge] ?? Progress()
-        own.finishedWorkers += 1
-        own.next = min(own.next, next)
-        if nodes == 1 { own.expected = 0 }
-        progress[edge] = own
+        guard let place: Int = place(of: edge) else { return }
+        progress[place].finishedWorkers += 1
+        progress[place].next = min(progress[place].next, next)
+        if nodes == 1 { progress[place].expected = 0 }
+        let own: Progress = progress[place]
         guard own.finishedWorkers == workers else { return }
         let receivers: [Int] = own.receivers.isEmpty ? [] : own.receivers.sorted()
         for receiver in receivers { tell(receiver, .barrier(edge), &effects) }
@@ -114,12 +124,11 @@ package struct BarrierTally: Sendable {
     package mutating func take(_ note: Note, from sender: Int, into effects: inout Effects) {
         guard lanes.contains(note.edge.lane) else { return }
         switch note {
-        case .barrier(let edge): progress[edge, default: Progress()].barriers += 1
+        case .barrier(let edge): if let place: Int = place(of: edge) { progress[place].barriers += 1 }
         case .expect(let edge, let barriers, let next):
-            var own: Progress = progress[edge] ?? Progress()
-            own.expected = barriers
-            own.next = min(own.next, next)
-            progress[edge] = own
+            guard let place: Int = place(of: edge) else { return }
+            progress[place].expected = barriers
+            progress[place].next = min(progress[place].next, next)
         case .sent(let edge, let receivers, let next): collect(edge, receivers, next: next, from: sender, &effects)
         }
         completeIfReady(note.edge, &effects)
@@ -156,10 +165,9 @@ package struct BarrierTally: Sendable {
     }
 
     private mutating func completeIfReady(_ edge: Edge, _ effects: inout Effects) {
-        guard let own: Progress = progress[edge], own.finishedWorkers == workers, own.barriers == own.expected else {
-            return
-        }
-        progress[edge] = nil
-        effects.complete.append((edge, own.next))
+        guard let place: Int = progress.firstIndex(where: { $0.edge == edge }),
+            progress[place].finishedWorkers == workers, progress[place].barriers == progress[place].expected
+        else { return }
+        effects.complete.append((edge, progress.remove(at: place).next))
     }
 }

@@ -42,7 +42,8 @@ package final class ExchangeFabric: Sendable {
     /// By local sender: first those for local receivers, then those for members.
     private let accounts: [[Account]]
     private let link = Mutex<(any ExchangeLink)?>(nil)
-    private let tally: Mutex<BarrierTally>
+    /// The effects are empty between two updates, and keep their room.
+    private let barriers: Mutex<(tally: BarrierTally, effects: BarrierTally.Effects)>
 
     package init(placement: Placement, local: Range<Int>, executors: [WorkerExecutor], edgeBytesMax: Int) {
         precondition(executors.count == local.count)
@@ -53,22 +54,22 @@ package final class ExchangeFabric: Sendable {
         mailboxes = executors.map { Mailbox(executor: $0) }
         accounts = local.map { _ in (0..<local.count + placement.members.count).map { _ in Account() } }
         self.edgeBytesMax = max(edgeBytesMax, Self.edgeBytesMin)
-        tally = Mutex(BarrierTally(node: 0, of: 1, collector: 0, workers: local.count))
+        barriers = Mutex((BarrierTally(node: 0, of: 1, collector: 0, workers: local.count), BarrierTally.Effects()))
     }
 
     /// Sets the link to other nodes' workers. Call it before a lane is opened.
     package func attach(_ link: any ExchangeLink) {
         self.link.withLock { $0 = link }
-        tally.withLock {
-            $0 = BarrierTally(
+        barriers.withLock {
+            $0.tally = BarrierTally(
                 node: members[local.lowerBound], of: placement.members.count, collector: link.collector,
                 workers: local.count)
         }
     }
 
-    func open(_ lane: LaneID) { tally.withLock { $0.open(lane) } }
+    func open(_ lane: LaneID) { barriers.withLock { $0.tally.open(lane) } }
 
-    func close(_ lane: LaneID) { tally.withLock { $0.close(lane) } }
+    func close(_ lane: LaneID) { barriers.withLock { $0.tally.close(lane) } }
 
     /// The queue of a worker of this node.
     package func mailbox(of worker: Int) -> Mailbox { mailboxes[worker - local.lowerBound] }
@@ -122,19 +123,20 @@ package final class ExchangeFabric: Sendable {
     }
 
     private func update(_ body: (inout BarrierTally, inout BarrierTally.Effects) -> Void) {
-        var effects = BarrierTally.Effects()
-        tally.withLock { body(&$0, &effects) }
-        for (member, notes) in effects.notes { attached.send(notes, toMember: member) }
-        guard !effects.complete.isEmpty else { return }
-        for worker in local {
-            for (edge, next) in effects.complete {
-                mailbox(of: worker).add(
-                    .exchange(
-                        from: worker, lane: edge.lane, step: edge.step, message: .barrier(edge.number, next: next),
-                        bytes: 0))
+        let (notes, hasCompleted): ([Int: [BarrierTally.Note]], Bool) = barriers.withLock { state in
+            body(&state.tally, &state.effects)
+            defer { state.effects.complete.removeAll(keepingCapacity: true) }
+            for (edge, next) in state.effects.complete {
+                let barrier: ExchangeMessage = .barrier(edge.number, next: next)
+                for worker in local {
+                    mailbox(of: worker).add(
+                        .exchange(from: worker, lane: edge.lane, step: edge.step, message: barrier, bytes: 0))
+                }
             }
-            mailbox(of: worker).wake()
+            return (exchange(&state.effects.notes, with: [:]), !state.effects.complete.isEmpty)
         }
+        for (member, own) in notes { attached.send(own, toMember: member) }
+        for worker in local where hasCompleted { mailbox(of: worker).wake() }
     }
 
     private var attached: any ExchangeLink {

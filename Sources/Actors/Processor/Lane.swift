@@ -35,6 +35,8 @@ final class Lane {
     /// This table takes its dead letters from its former version, so checkpoints leave them out.
     var amended: RelationID?
     private var running: Running?
+    /// That of the last step. The next one uses its room.
+    private var ended: Running?
     /// The tables' watermarks, as the plans so far have them.
     private var planned: [RelationID: Int64] = [:]
     /// Where the last finished step ended, and the feed that is pushing rows now.
@@ -80,17 +82,33 @@ final class Lane {
     private var early: [(from: Int, step: Int64, message: ExchangeMessage, bytes: Int)] = []
 
     private final class Running {
-        let plan: StepPlan
+        private(set) var plan: StepPlan
         /// Feeds that have not reached their bound. The next one to ask is the first.
         var unfinished: [any SourceFeed] = []
         var bounds: [SourceBound] = []
         var shared: [OperatorID: SharedRead] = [:]
         var next = 0
         var hasFinishedSources = false
-        var bytesBefore: [TopicPartition: Int] = [:]
+        /// The worker's own feeds that the step reads, in order, and how many bytes each had read before.
+        var own: [(feed: any SourceFeed, bound: SourceBound, bytesBefore: Int)] = []
         var failures: [TopicPartition: SourceFailure] = [:]
 
         init(_ plan: StepPlan) { self.plan = plan }
+
+        /// Goes on with another step. All its feeds must have finished.
+        func restarted(with plan: StepPlan) -> Running {
+            self.plan = plan
+            next = 0
+            hasFinishedSources = false
+            return self
+        }
+
+        /// Lets go of the feeds, which may be removed before the next step.
+        func end() {
+            own.removeAll(keepingCapacity: true)
+            shared = [:]
+            failures = [:]
+        }
 
         func sharedRead(of partition: TopicPartition) -> SharedRead? {
             shared.values.first { $0.feed.partition == partition }
@@ -188,12 +206,14 @@ final class Lane {
         worker.beginEpoch(watermarks: planned, clock: plan.clock, changed: changed, hasStages: hasStages)
         for seed in plan.seeds { apply(seed) }
         correct()
-        let current = Running(plan)
-        for partition in plan.bounds.keys.filter({ owns($0.partition) }).sorted() {
-            guard let bound = plan.bounds[partition], let feed = feeds[partition] else { continue }
+        let current: Running = ended.take()?.restarted(with: plan) ?? Running(plan)
+        for (partition, bound) in plan.bounds where owns(partition.partition) {
+            if let feed: any SourceFeed = feeds[partition] { current.own.append((feed, bound, feed.bytesRead)) }
+        }
+        current.own.sort { $0.feed.partition < $1.feed.partition }
+        for (feed, bound, _) in current.own {
             current.unfinished.append(feed)
             current.bounds.append(bound)
-            current.bytesBefore[partition] = feed.bytesRead
         }
         if hasStages, workerCount > 1, plan.isSmall != true {
             current.shared = beginSharedReads(plan, from: reached, mailbox: fabric.mailbox(of: index))
@@ -207,13 +227,14 @@ final class Lane {
         looksForSlowAt = plan.viewTime.map { MonotonicClock.nanoseconds + $0 * 10 * limits.cpu() } ?? .max
         processorTime = (pthread_self(), ThreadClock.nanoseconds)
         outsideTime = 0
-        let messages = early
-        early = []
+        var messages = exchange(&early, with: [])
         isReceiving = true
         defer { isReceiving = false }
         for (sender, step, message, bytes) in messages {
             receive(message, step: step, bytes: bytes, from: sender)
         }
+        messages.removeAll(keepingCapacity: messages.count <= 256)
+        if early.isEmpty { early = messages }
         flush(isWhole: true)
     }
 
@@ -540,17 +561,22 @@ final class Lane {
         for (name, epoch) in plan.cuts ?? [:] { shards.sinks[name]?.assumeIsolated { $0.cut(upTo: epoch) } }
         var bytesRead: [TopicPartition: Int] = [:]
         var firstRead: [TopicPartition: ReadRecord] = [:]
-        for (partition, before) in running?.bytesBefore ?? [:] {
-            firstRead[partition] = (feeds[partition] as? StoredFeed)?.firstRead.take()
-            bytesRead[partition] = (feeds[partition]?.bytesRead ?? before) - before
-        }
+        var sources: [SourceReport] = []
         var failures = running?.failures ?? [:]
-        let isBrief: Bool = plan.isBrief == true && !plan.keepsState
-        let reported: [any SourceFeed] = (isBrief ? Array(plan.bounds.keys) : Array(feeds.keys)).sorted()
-            .compactMap { feeds[$0] }
-        for feed in reported where failures[feed.partition] == nil {
-            failures[feed.partition] = feed.failure.map { SourceFailure(message: $0, isShort: false) }
+        func note(_ feed: any SourceFeed) {
+            if sources.isEmpty { sources = feed.reports } else { sources += feed.reports }
+            guard let failure: String = feed.failure, failures[feed.partition] == nil else { return }
+            failures[feed.partition] = SourceFailure(message: failure, isShort: false)
         }
+        let isBrief: Bool = plan.isBrief == true && !plan.keepsState
+        for (feed, _, before) in running?.own ?? [] {
+            firstRead[feed.partition] = (feed as? StoredFeed)?.firstRead.take()
+            bytesRead[feed.partition] = feed.bytesRead - before
+            if isBrief { note(feed) }
+        }
+        for (_, feed) in isBrief ? [] : feeds.sorted(by: { $0.key < $1.key }) { note(feed) }
+        running?.end()
+        ended = running
         running = nil
         looksForSlowAt = .max
         watched.end()
@@ -558,7 +584,6 @@ final class Lane {
         finishedEpoch = plan.epoch
         if plan.isBrief != true { reached = Frontier() }
         for (partition, bound) in plan.bounds { reached[partition] = bound.end }
-        var sources = reported.flatMap { $0.reports }
         for (place, source) in sources.enumerated() where plan.keepsState {
             sources[place].map = (feeds[source.partition] as? StoredFeed)?.map(of: source.table)
         }

@@ -11,7 +11,7 @@ final class ShardClock: @unchecked Sendable {
     /// Set by a shard that has too many old rows to free them in one go.
     var isBehind: Bool = false
     /// The shards that keep changes.
-    private var changed: [ObjectIdentifier: Weak] = [:]
+    private var changed: [Weak] = []
 
     private struct Weak {
         weak var shard: ViewShard?
@@ -24,11 +24,18 @@ final class ShardClock: @unchecked Sendable {
 
     func catchUp() {
         isBehind = false
-        let done: [ObjectIdentifier] = changed.compactMap { id, entry in
-            entry.shard?.onOwnThread(with: ()) { shard, _ in shard.catchUp() } == true ? nil : id
+        for place in changed.indices.reversed() {
+            let keepsChanges: Bool? = changed[place].shard?.onOwnThread(with: ()) { shard, _ in
+                shard.isNoted = shard.catchUp()
+                return shard.isNoted
+            }
+            guard keepsChanges != true else { continue }
+            changed.swapAt(place, changed.count - 1)
+            changed.removeLast()
         }
-        for id in done { changed[id] = nil }
     }
 
-    func note(_ shard: ViewShard) { changed[ObjectIdentifier(shard)] = Weak(shard: shard) }
+    func note(_ shard: isolated ViewShard) {
+        if !exchange(&shard.isNoted, with: true) { changed.append(Weak(shard: shard)) }
+    }
 }

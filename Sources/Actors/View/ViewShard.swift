@@ -55,6 +55,9 @@ package actor ViewShard {
         }
     }
 
+    /// Whether its clock knows that it keeps changes.
+    var isNoted: Bool = false
+
     /// Whether a query has read it.
     private var wasRead: Bool = false
 
@@ -69,7 +72,7 @@ package actor ViewShard {
 
     /// From now on, the shard belongs to the lane with this clock.
     func follow(_ clock: ShardClock) {
-        self.clock = clock
+        if exchange(&self.clock, with: clock) !== clock { isNoted = false }
         if hasHistory { clock.note(self) }
         forEachFormer { $0.follow(clock) }
     }
