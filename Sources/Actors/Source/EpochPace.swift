@@ -4,6 +4,7 @@ internal import Synchronization
 /// earlier append would not show them sooner. Times are nanoseconds of the ``MonotonicClock``.
 package final class EpochPace: Sendable {
     private let state = Mutex<(began: Int64, interval: Int64)>((0, 0))
+    private let backlogs = Mutex<Set<String>>([])
 
     private let delayMax: Duration
 
@@ -18,6 +19,14 @@ package final class EpochPace: Sendable {
         let rest: Duration = began + batchInterval - .now
         if rest > .zero { await Doorbell().wait(atMost: rest) }
     }
+
+    /// Says whether the source of a topic has more records than it can append at once.
+    package func note(backlog: Bool, of topic: String) {
+        backlogs.withLock { if backlog { $0.insert(topic) } else { $0.remove(topic) } }
+    }
+
+    /// Whether a source on this node catches up with one of these topics.
+    package func hasBacklog(in topics: [String]) -> Bool { backlogs.withLock { topics.contains(where: $0.contains) } }
 
     package func begin(_ plan: StepPlan) {
         guard plan.lane == .main else { return }

@@ -70,11 +70,13 @@ final class KafkaCopy {
         var written: KafkaPosition = position
         let group = KafkaGroup(of: schema)
         var hadRecords: Bool = false
+        defer { writer.pace.note(backlog: false, of: schema.topic) }
         while !Task.isCancelled {
             let began: ContinuousClock.Instant = .now
             let looks: Bool = began >= nextLook
             let batches: [Batch] = looks ? try await look(&tombstones) : try await read()
             let hasBacklog: Bool = !behind.isEmpty
+            writer.pace.note(backlog: hasBacklog, of: schema.topic)
             let hasRecords: Bool = markIdlePartitions() || !batches.isEmpty
             if !looks { paceFetches(isSteady: exchange(&hadRecords, with: hasRecords) && hasRecords) }
             position.move(to: cursors, before: merge)

@@ -153,7 +153,8 @@ internal import Logging
             sink: sink.relation, input: sink.input, topics: run.topics, since: since, control: control,
             generation: generation,
             served: served,
-            group: part.group, bell: run.committed, isEarly: target.awaitsRecord)
+            group: part.group, bell: run.committed, isEarly: target.awaitsRecord,
+            pace: sink.isAppendOnly ? nil : context.pace)
         runs[sink.id]?.isEarly = feed.isEarly
         let task = SinkTask(
             sink, target: target, log: log, feed: feed, interval: context.connectors.interval(of: sink),
@@ -366,6 +367,11 @@ private struct CommittedChanges: SinkFeed {
     let bell: Doorbell
     /// Whether it also has the ``EpochDriver/finished`` epoch. The target must show nothing before the log has the batch.
     let isEarly: Bool
+    /// nil if its rows never change, so that a larger batch saves none.
+    let pace: EpochPace?
+
+    /// While a source catches up, most rows are outdated at once. So a batch gathers changes for this long.
+    private static let backlogInterval: Duration = .seconds(1)
 
     @NodeActor private func checkInput() throws(ConnectorError) {
         let epochs = generation.progress
@@ -398,6 +404,10 @@ private struct CommittedChanges: SinkFeed {
 
     /// Where the next batch ends.
     @NodeActor private func nextEnd() async throws(ConnectorError) -> SinkPoint {
+        let end: ContinuousClock.Instant = .now + Self.backlogInterval
+        while pace?.hasBacklog(in: topics) == true, .now < end, !Task.isCancelled {
+            await bell.wait(atMost: Self.backlogInterval / 10)
+        }
         while due == nil {
             guard !Task.isCancelled else { throw ConnectorError("the sink has stopped") }
             await bell.wait()
