@@ -87,6 +87,9 @@ package final class KafkaLog: EventLog {
     package init(_ settings: KafkaSettings, prefix: String, options: Options = Options()) async throws(LogError) {
         var writing = settings
         writing.properties.merge(["message.max.bytes": Self.recordBytesMax]) { given, _ in given }
+        if settings.properties["compression.codec"] == nil {
+            writing.properties.merge(["compression.type": "lz4"]) { given, _ in given }
+        }
         self.settings = writing
         self.prefix = prefix.isEmpty ? "" : prefix + "."
         self.options = options

@@ -111,6 +111,18 @@ def test_rows_go_out_beside_the_record_of_their_epoch_and_count_only_with_it(bar
     log.stop()
 
 
+def test_the_log_is_compressed_by_default(bare, folder):
+    log = kafka.Broker(str(folder / "log")).start()
+    relay = Relay(log.port)
+    bare.extra = ["--log", f"kafka://127.0.0.1:{relay.port}/packed"]
+    bare.start().sql("CREATE TABLE t (note text) WITH (partitions = 1)")
+    bare.append("t", [{"note": "again " * 100_000}])
+    shows(bare, "SELECT length(note) FROM t", [600_000])
+    assert 0 < max(len(frame) for _, frame in relay.requests if b"again" in frame) < 60_000
+    bare.kill()
+    log.stop()
+
+
 def test_a_sink_goes_between_events_and_other_rows_with_only_the_difference(bare, topics):
     topics.create("out")
     bare.start().sql("""CREATE TABLE a (id int); CREATE TABLE b (id int); INSERT INTO a VALUES (3), (1), (2); INSERT INTO b VALUES (5), (4), (2), (3), (5);
