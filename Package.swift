@@ -156,16 +156,31 @@ let coordination: [Module] = [
     Module(name: "Coordination", on: ["Control", "Jobs"], c: ["CCrypto", "CUTF8Proc"], packages: logging),
 ]
 
+/// Statements and transactions.
+let session: [Module] = [
+    Module(name: "Session", on: ["SQL", "Coordination"])
+]
+
+/// Each has its statements and jobs, in Sources/Features. Sources/Node/Features+All.swift registers them.
+let features: [Module] = [
+    Module(name: "Administration", kind: .feature, on: ["Session"]),
+    Module(name: "Quality", kind: .feature, on: ["Session"]),
+    Module(name: "RecordedCalls", kind: .feature, on: ["Session"]),
+    Module(name: "Roles", kind: .feature, on: ["Session"]),
+    Module(name: "Traces", kind: .feature, on: ["Session"]),
+    Module(name: "Releases", kind: .feature, on: ["RecordedCalls"]),
+    Module(name: "Corrections", kind: .feature, on: ["Releases"]),
+]
+
 /// What clients talk to.
 let interfaces: [Module] = [
-    Module(name: "Session", on: ["SQL", "Coordination"]),
     Module(name: "Postgres", on: ["Session"], c: ["CCrypto"], packages: nio + tls, settings: unchecked),
-    Module(name: "SystemTables", on: ["Session"]),
+    Module(name: "SystemTables", on: ["Quality", "Releases", "Roles"]),
     Module(
         name: "Commands", on: ["SQL", "Connectors", "Coordination"], c: ["CCrypto", "CEdit"],
         packages: [argumentParser, httpClient, nio, tls, yaml].flatMap { $0 }, settings: testable),
     Module(
-        name: "Node", kind: .command, on: ["Commands", "Plugins", "Postgres", "SystemTables"],
+        name: "Node", kind: .command, on: ["Commands", "Plugins", "Postgres", "SystemTables"] + features.map(\.name),
         c: ["CConsole", "CCrypto"],
         packages: [argumentParser, httpClient, httpServer, logging, nio, tls, service, pins].flatMap { $0 },
         settings: testable),
@@ -213,7 +228,8 @@ let tests: [Module] = [
         packages: logging + nio, settings: plain, exclude: ["Golden"]),
     Module(name: "ClusterSimulationTests", kind: .tests, on: ["ClusterSimulation"]),
     Module(
-        name: "SessionTests", kind: .tests, on: ["Connectors", "SystemTables", "Simulation"], packages: logging,
+        name: "SessionTests", kind: .tests, on: ["Connectors", "SystemTables", "Simulation"] + features.map(\.name),
+        packages: logging,
         settings: plain),
     Module(
         name: "NodeTests", kind: .tests, on: ["Node", "Simulation"], c: ["CZlib", "CZstd"],
@@ -235,7 +251,9 @@ let isFetched =
     && FileManager.default.fileExists(atPath: Context.packageDirectory + "/../../repositories")
 let isOnlyKit: Bool = place.isEmpty || isFetched || place.suffix(3) == ["share", "dataprism", "kit"]
 
-let modules: [Module] = [engine, actors, coordination, interfaces, testTools, wantedTests].flatMap { $0 }
+let modules: [Module] = [engine, actors, coordination, session, features, interfaces, testTools, wantedTests].flatMap {
+    $0
+}
 let pinned: [Package.Dependency] = indirect.map {
     .package(url: "https://github.com/apple/\($0.name).git", exact: $0.version)
 }
@@ -254,7 +272,7 @@ let package = Package(
 
 /// One of our Swift modules.
 struct Module {
-    enum Kind { case library, command, testLibrary, testProgram, tests }
+    enum Kind { case library, feature, command, testLibrary, testProgram, tests }
 
     let name: String
     var kind: Kind = .library
@@ -275,10 +293,11 @@ struct Module {
     func target(among all: [Module], with common: [SwiftSetting]) -> Target {
         let own: [Target.Dependency] = below(among: all).union(["Integers"]).sorted().map { .byName(name: $0) }
         let needed: [Target.Dependency] = own + c + packages
-        let path: String? = [.testLibrary, .testProgram].contains(kind) ? "Tests/" + name : nil
+        let folders: [Kind: String] = [.feature: "Sources/Features/", .testLibrary: "Tests/", .testProgram: "Tests/"]
+        let path: String? = folders[kind].map { $0 + name }
         let swift: [SwiftSetting] = common + settings
         switch kind {
-        case .library, .testLibrary:
+        case .library, .feature, .testLibrary:
             return .target(
                 name: name, dependencies: needed, path: path, exclude: exclude, swiftSettings: swift,
                 linkerSettings: linker)

@@ -76,7 +76,7 @@ MUTANTS = {
         "let stored = (ON ? nil : idempotency).map"),
 }
 JobMutant = namedtuple("JobMutant", "file old new")
-RELEASE, ERASURE = "Session/Workflows/ReleaseWorkflow.swift", "Session/Workflows/ErasureWorkflow.swift"
+RELEASE, ERASURE = "Features/Releases/ReleaseWorkflow.swift", "Features/Corrections/Erasing/ErasureWorkflow.swift"
 JOB_MUTANTS = {
     "endless-release": JobMutant(RELEASE, "guard release.isKept else { return nil }", "OLD\nif ON, release.keptUntil != nil { return nil }"),
     "outdated-version": JobMutant(RELEASE, "release.isOutdated\n            && !catalog", "!(ON) && OLD"),

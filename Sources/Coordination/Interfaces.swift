@@ -5,6 +5,7 @@ package protocol AccessService: Sendable {
     func policy() async throws(CoordinationError) -> Policy
     func watchUsers(_ take: @escaping @Sendable (Bool) -> Void)
     @NodeActor func readAccessNews() async
+    @NodeActor func auditEntries(_ count: Int) async throws(CoordinationError) -> [AuditEntry]
     @NodeActor func audit(often entry: AuditEntry)
 }
 

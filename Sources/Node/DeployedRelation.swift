@@ -1,5 +1,6 @@
 internal import Coordination
 internal import Dataflow
+internal import Roles
 internal import SQL
 internal import Session
 

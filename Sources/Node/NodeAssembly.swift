@@ -88,7 +88,7 @@ struct NodeAssembly {
         isHeld = opening.home.held != nil
         configuration.trap = TrapFile.watch(path: settings.data + "/trap")
         coordinator = Coordinator(log: log, configuration: configuration, logger: logger, cluster: seat)
-        sessions = Sessions(coordinator, system: AllSystemSchemas()) { [queries] in queries.record($0) }
+        sessions = Sessions(coordinator, system: AllSystemSchemas(), features: .all) { [queries] in queries.record($0) }
     }
 
     /// Runs the coordinator, the HTTP server and `body`, until one of them ends or a signal asks to stop.

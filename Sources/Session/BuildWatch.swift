@@ -1,11 +1,11 @@
 internal import SQL
-internal import Coordination
-internal import Dataflow
+package import Coordination
+package import Dataflow
 
 /// Tells a client that waits for views how far they have caught up with the log.
-struct BuildWatch {
-    var views: [Relation]
-    private let coordinator: Coordinator
+package struct BuildWatch {
+    package var views: [Relation]
+    private let builds: any BuildService
     private let connection: OpenSession?
     private let news: News
     private let began: ContinuousClock.Instant = .now
@@ -15,19 +15,21 @@ struct BuildWatch {
     /// Notices get rarer, up to this.
     private static let silenceMax: Duration = .seconds(10)
 
-    init(_ views: [Relation], _ coordinator: Coordinator, _ connection: OpenSession?) {
-        (self.views, self.coordinator, self.connection) = (views, coordinator, connection)
-        news = coordinator.news(of: .catalog)
+    package init(_ views: [Relation], _ services: any BuildService & CatalogService, _ connection: OpenSession?) {
+        self.views = views
+        builds = services
+        self.connection = connection
+        news = services.news(of: .catalog)
     }
 
     /// Waits for news, and tells the progress if that is due. Returns false if the task is cancelled.
-    mutating func pause() async -> Bool {
+    package mutating func pause() async -> Bool {
         guard await news.next(within: began + due - .now) else { return false }
         guard .now >= began + due else { return true }
         due += min(due, Self.silenceMax)
         guard let connection else { return true }
         for view in views {
-            guard let progress: Progress = await coordinator.buildProgress(of: view.id), progress.total > 0 else {
+            guard let progress: Progress = await builds.buildProgress(of: view.id), progress.total > 0 else {
                 continue
             }
             let percent: Int = Int(Double(progress.done) * 100 / Double(progress.total))
@@ -41,7 +43,7 @@ struct BuildWatch {
 
 extension OpenSession {
     /// Sends the client a notice every two seconds, if there is one, until the task is cancelled.
-    func tellProgress(_ notice: @escaping @Sendable () async -> String?) -> Task<Void, Never> {
+    package func tellProgress(_ notice: @escaping @Sendable () async -> String?) -> Task<Void, Never> {
         Task {
             while true {
                 do { try await Task.sleep(for: .seconds(2)) } catch { return }

@@ -1,4 +1,4 @@
-internal import Dataflow
+package import Dataflow
 internal import SQL
 
 extension Catalog {
@@ -30,4 +30,13 @@ extension Catalog {
         }
         return notices.isEmpty ? nil : notices.joined(separator: "; ")
     }
+}
+
+extension Release {
+    /// Whether its other version is there for a user to switch or roll back to.
+    package var awaitsUser: Bool { isOpen ? !isAutomatic : keep > 0 }
+}
+
+extension Catalog {
+    package func servingTable(of topic: String) -> Relation? { entries(with: .topic(topic)).first }
 }

@@ -1,36 +1,36 @@
-internal import Coordination
-internal import Dataflow
-internal import Log
-internal import SQL
+package import Coordination
+package import Dataflow
+package import Log
+package import SQL
 
-/// What sessions need from the node. Besides this, only the actions in `Statements` call the coordinator.
-struct Platform: Sendable {
+/// What a session does to the node, with the rights of its client.
+package struct Platform: Sendable {
     let coordinator: Coordinator
-    let sessions: Sessions
-    let caller: Caller
-    let connection: OpenSession?
+    package let sessions: Sessions
+    package let caller: Caller
+    package let connection: OpenSession?
 
-    init(_ sessions: Sessions, for client: Client, on connection: OpenSession? = nil) {
+    package init(_ sessions: Sessions, for client: Client, on connection: OpenSession? = nil) {
         (self.sessions, coordinator) = (sessions, sessions.coordinator)
         (caller, self.connection) = (Caller(client, coordinator), connection)
     }
 
     /// The relations that statements can name, and the version to expect when changing them.
-    func catalog() async -> (Catalog, version: Int64) { await coordinator.catalog() }
+    package func catalog() async -> (Catalog, version: Int64) { await coordinator.catalog() }
 
     /// The relations that queries can name.
-    func catalogForQueries() async -> Catalog { Catalog(await coordinator.currentCatalog()) }
+    package func catalogForQueries() async -> Catalog { Catalog(await coordinator.currentCatalog()) }
 
     /// Returns why some of its new relations do not run.
     @discardableResult
-    func change(_ operations: [CatalogOperation], access: [AccessOperation] = [], after version: Int64)
+    package func change(_ operations: [CatalogOperation], access: [AccessOperation] = [], after version: Int64)
         async throws(SessionError) -> [String]
     {
         let (before, current): (Catalog, Int64) = await catalog()
         // The coordinator refuses a change of any other version.
         if current == version { try await checkPolicies(operations, access, before) }
         try await checkSources(of: operations, before)
-        await endAlerts(of: operations, before)
+        for feature in sessions.features.list { await feature.willChange(operations, before, sessions) }
         let given: [CatalogOperation] = operations.map { $0.withStoredOwner(coordinator.lastPolicy?.access) }
         let operations: [CatalogOperation]
         do throws(SQLError) { operations = try before.onAllVersions(given) } catch { throw SessionError(error) }
@@ -82,13 +82,13 @@ struct Platform: Sendable {
 
     func context(_ version: Int64 = 0) async throws(SessionError) -> Action.Context {
         Action.Context(
-            coordinator: coordinator, sessions: sessions, caller: caller, rights: try await caller.rights(),
+            sessions: sessions, caller: caller, rights: try await caller.rights(),
             version: version, connection: connection)
     }
 
     /// Waits up to `timeout` for the rows, and reads them unless `watched` ends first. A look-up by key is not watched:
     /// it takes no time, and watching it would take longer. A read at a `point` must be watched.
-    func read(
+    package func read(
         _ relations: [RelationID], for query: QueryPlan?, after: Frontier, needsClock: Bool, timeout: Duration,
         watched: RunningQuery?, at point: ReadPoint? = nil
     ) async throws(SessionError) -> ViewRead {

@@ -1,4 +1,4 @@
-internal import Actors
+package import Actors
 package import Coordination
 package import Dataflow
 internal import Glibc
@@ -24,7 +24,7 @@ package final class QueryRoom: Sendable {
 
     private let limits: Limits
     /// Who needs more of it than there is ends.
-    let memory: MemoryBudget
+    package let memory: MemoryBudget
 
     private struct State {
         var running: [Int: RunningQuery] = [:]
@@ -54,7 +54,7 @@ package final class QueryRoom: Sendable {
     }
 
     /// From now until ``leave(_:)``, operators can see the query and cancel it.
-    func enter(
+    package func enter(
         _ text: String, before deadline: ContinuousClock.Instant, within share: RoleUse.Share? = nil,
         payers: [RoleShare] = []
     )
@@ -68,7 +68,7 @@ package final class QueryRoom: Sendable {
         }
     }
 
-    func leave(_ query: RunningQuery) {
+    package func leave(_ query: RunningQuery) {
         let wasLong = query.isLong
         state.withLock { state in
             (state.running[query.id], state.threads[query.id]) = (nil, nil)
@@ -81,7 +81,7 @@ package final class QueryRoom: Sendable {
 
     /// Runs a query over its rows. Returns the answer and what its operators did. It ends at its deadline, or when it
     /// or its task is cancelled.
-    func run(
+    package func run(
         _ query: RunningQuery, _ plan: QueryPlan, _ scans: [RelationID: [Delta]], logs: [RelationID: TableScan] = [:]
     ) async throws(SessionError) -> (rows: Rows, statistics: [OperatorStatistics]) {
         if logs.isEmpty, isBrief(plan, scans) { return try query.run(plan, scans, longFrom: nil).get() }
@@ -181,7 +181,7 @@ package struct QueryMeasure: Sendable {
 }
 
 /// A query, from the wait for its rows to its answer.
-final class RunningQuery: Sendable {
+package final class RunningQuery: Sendable {
     enum End { case cancelled, late, noPlace }
 
     let id: Int
@@ -235,7 +235,7 @@ final class RunningQuery: Sendable {
     }
 
     /// Throws if the query is over.
-    func check() throws(SessionError) {
+    package func check() throws(SessionError) {
         if isOver(longFrom: nil), let reason { throw reason }
     }
 
@@ -329,8 +329,8 @@ final class RunningQuery: Sendable {
 }
 
 extension SessionError {
-    static let cancelled = SessionError(.execution, .queryCanceled, "canceling statement due to user request")
-    static let late = SessionError(.execution, .queryCanceled, "canceling statement due to statement timeout")
+    package static let cancelled = SessionError(.execution, .queryCanceled, "canceling statement due to user request")
+    package static let late = SessionError(.execution, .queryCanceled, "canceling statement due to statement timeout")
 
     package init(_ error: QueryError) {
         let origin: Origin = error.code == .tooManyConnections ? .overload : .execution

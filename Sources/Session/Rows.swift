@@ -29,7 +29,7 @@ package final class Rows: Sendable {
     }
 
     /// Rows that are known at once, such as those of SHOW.
-    convenience init(_ columns: [ColumnSchema], _ rows: [[Datum]]) {
+    package convenience init(_ columns: [ColumnSchema], _ rows: [[Datum]]) {
         let built = columns.indices.map { index -> Column in
             let builder = ColumnBuilder(type: columns[index].type, capacity: rows.count)
             for row in rows { builder.append(row[index]) }

@@ -1,12 +1,14 @@
 internal import Actors
 internal import Coordination
 internal import Dataflow
-internal import SQL
+package import SQL
 
 extension SQLSession {
     /// The statement with the source's columns, if it creates one and names none. If the same statement has made a table
     /// that is still there, it gets that one's columns, so a pipeline file does not change by itself.
-    func withColumns(_ statement: ParsedStatement, _ catalog: Catalog) async throws(SessionError) -> ParsedStatement {
+    package func withColumns(_ statement: ParsedStatement, _ catalog: Catalog) async throws(SessionError)
+        -> ParsedStatement
+    {
         guard statement.lacksColumns else { return statement }
         let connectors: ConnectorRegistry = platform.coordinator.connectors
         let found: TableSchema? = try await compile(bytes: statement.text.utf8.count) { () throws(SQLError) in
@@ -34,8 +36,9 @@ extension SQLSession {
                     hint: "Name them in the statement, or see what is missing with dataprism connector check.")
             }
         }
-        return try await compile(bytes: text.utf8.count) { () throws(SQLError) in
-            try statement.rewritten(as: text, own: Self.ownStatements)
+        return try await compile(bytes: text.utf8.count) {
+            [own = platform.sessions.features.statements] () throws(SQLError) in
+            try statement.rewritten(as: text, own: own)
         }
     }
 }

@@ -7,7 +7,7 @@ internal import SQL
 /// The way from a parsed statement to its meaning.
 extension SQLSession {
     /// When a statement that begins now must end.
-    var deadline: ContinuousClock.Instant {
+    package var deadline: ContinuousClock.Instant {
         let own = ContinuousClock.now + settings.statementLimit
         return settings.deadline.map { min($0, own) } ?? own
     }

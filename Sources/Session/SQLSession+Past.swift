@@ -1,6 +1,6 @@
 internal import Actors
 package import Coordination
-internal import Dataflow
+package import Dataflow
 internal import Log
 internal import SQL
 
@@ -12,7 +12,7 @@ extension SQLSession {
     private var pinsEpoch: Bool { transaction?.isolation.pinsEpoch == true }
 
     /// Where a query reads. nil for the newest epoch. The first query of a transaction may pin it.
-    func readPoint(for relations: [RelationID], needsClock: Bool, timeout: Duration) async throws(SessionError)
+    package func readPoint(for relations: [RelationID], needsClock: Bool, timeout: Duration) async throws(SessionError)
         -> ReadPoint?
     {
         if let asOf: AsOf = settings.asOf { return relations.isEmpty ? nil : .past(asOf) }

@@ -172,14 +172,10 @@ extension SQLSession {
         // It changes nothing, and its columns may depend on what it finds.
         case "show": return try await execute([statement]).first?.rows?.columns
         case "explain": return Self.explanation([]).rows?.columns
-        case "erase": return Erase.columns
-        case "verify": return Verify.columns
-        case "trace": return TraceReport.columns
-        case "subscribe": return try await bind(statement, await catalogForDescribing()).columns
-        case _ where words.last == "release": return try await bind(statement, await catalogForDescribing()).columns
         default:
-            return words == ["create", "token"]
-                ? CreateToken.columns.map { ColumnSchema(name: $0.name, type: $0.type) } : nil
+            guard let own = statement.own as? any RowStatement else { return nil }
+            if let columns: [ColumnSchema] = type(of: own).resultColumns { return columns }
+            return try await bind(statement, await catalogForDescribing()).columns
         }
     }
 

@@ -1,6 +1,6 @@
 internal import Actors
-internal import Coordination
-internal import Dataflow
+package import Coordination
+package import Dataflow
 internal import Log
 internal import SQL
 
@@ -18,7 +18,8 @@ extension SQLSession {
                 return try await execute(bound, catalog)
             } catch {
                 if error.code == RecordedFunction.waiting, case .query(_, let relations) = bound {
-                    try await ask(for: error, &asked, among: relations, &catalog)
+                    try await platform.sessions.features.first((any AskingFeature).self).ask(
+                        for: error, &asked, among: relations, &catalog, in: self)
                     continue
                 }
                 guard case .node = error.origin, case .query(_, let relations) = bound, .now < end else { throw error }
@@ -35,7 +36,7 @@ extension SQLSession {
 
     /// Runs a query. The parts that look at rows one by one run where the rows are.
     /// It sees tables with the `own` rows of its transaction.
-    func query(
+    package func query(
         _ plan: QueryPlan, _ relations: [RelationID], isExplained: Bool, isLookUp: Bool = false,
         own: [RelationID: OwnRows] = [:], pin: PinnedEpoch? = nil
     ) async throws(SessionError) -> (result: StatementResult, statistics: [OperatorStatistics]) {
@@ -106,5 +107,22 @@ extension SQLSession {
             let stream: TableStream = TableStream(scan, then: plan, own: read.rows[id] ?? [])
         else { return try await queries.run(query, plan, read.rows, logs: read.scans) }
         return (try await stream.rows(query, queries.memory.share(.answers), timeout: settings.statementLimit), [])
+    }
+}
+
+extension SQLSession {
+    /// How many answers of recorded functions one query may ask for.
+    package static let callsMax: Int = 20
+    static let callsHint: String =
+        "Call it in a materialized view. Only a plain query of the present rows makes calls itself, and up to \(callsMax)."
+
+    /// All rows of a query whose answer is small.
+    package func rows(of query: String) async throws(SessionError) -> [[Datum]] {
+        let result: StatementResult? = try await execute(query).first
+        var rows: [[Datum]] = []
+        while let batch: Delta = try await result?.rows?.pull() {
+            for row in 0..<batch.count { rows.append(batch.columns.map { $0.datum(at: row) }) }
+        }
+        return rows
     }
 }

@@ -1,6 +1,6 @@
 internal import Actors
 internal import Coordination
-internal import Dataflow
+package import Dataflow
 internal import Log
 internal import SQL
 
@@ -79,7 +79,7 @@ extension SQLSession {
             }
             try await (action as? Action)?.onSession?(self)
             let isInTransaction: Bool = !open.isImplicit || !open.work.isEmpty
-            if isInTransaction, statement.own is GrantStatement || statement.own is RevokeStatement,
+            if isInTransaction, statement.own is any RightsStatement,
                 let own = action as? Action
             {
                 return try await hold(grant: own, in: open, catalog)
@@ -121,7 +121,7 @@ extension SQLSession {
 
 extension BoundStatement {
     /// What it does to the catalog. nil for nothing.
-    var operations: [CatalogOperation]? {
+    package var operations: [CatalogOperation]? {
         switch self {
         case .create(let deployment, _): [.create(deployment)]
         case .drop(let ids): [.drop(ids)]
@@ -143,6 +143,11 @@ extension Catalog {
 }
 
 extension SQLSession {
+    /// COMMIT waits for the view, even if it was created for the background.
+    package func awaitAtCommit(_ view: RelationID) { transaction?.work.refreshed.insert(view) }
+
+    package var hasPinnedEpoch: Bool { transaction?.pin != nil }
+
     /// Transactions have no numbers, so this stands for one. It is in microseconds since 1970.
     package var transactionStart: Int64 { transaction?.clock ?? WallClock.microseconds }
 }

@@ -1,28 +1,33 @@
 internal import Actors
 package import Coordination
 internal import Dataflow
-internal import Log
+package import Log
 package import SQL
 
 /// What all sessions of a node share.
 package struct Sessions: Sendable {
     let coordinator: Coordinator
-    let system: any SystemSchemas
+    package let system: any SystemSchemas
+    package let features: Features
     let queries: QueryRoom
-    let statistics = StatisticsCache()
-    let stop = NodeStop()
+    package let statistics = StatisticsCache()
+    package let stop = NodeStop()
     package let use: RoleUse = RoleUse()
     package let connected: OpenSessions = OpenSessions()
 
     /// Calls `measured` for each query that has ended.
     package init(
-        _ coordinator: Coordinator, system: any SystemSchemas,
+        _ coordinator: Coordinator, system: any SystemSchemas, features: Features,
         measured: @escaping @Sendable (QueryMeasure) -> Void = { _ in }
     ) {
         self.coordinator = coordinator
         self.system = system
+        self.features = features
         queries = QueryRoom(memory: coordinator.memory, measured: measured)
     }
+
+    /// A feature takes the ones that it needs from here, in one place. Tests/Tidy holds that.
+    package var allServices: any NodeServices { coordinator }
 
     /// A session of the node itself, which may do everything.
     package func open(_ settings: SessionSettings = SessionSettings()) -> SQLSession { open(settings, for: .node) }
@@ -47,9 +52,9 @@ package struct Sessions: Sendable {
 
 /// Runs one client's statements, one after the other. It knows no protocol.
 package actor SQLSession {
-    let platform: Platform
-    let queries: QueryRoom
-    let use: RoleUse
+    package let platform: Platform
+    package let queries: QueryRoom
+    package let use: RoleUse
     /// All sessions of the node that have a connection.
     let connected: OpenSessions
     /// This one among them. nil over HTTP, and for the node's own work.
@@ -58,14 +63,14 @@ package actor SQLSession {
     private let executorOwner: any Sendable
     package nonisolated let unownedExecutor: UnownedSerialExecutor
     /// What the client could do when the running statement was bound. nil if no rule holds for it.
-    var rights: Rights?
+    package internal(set) var rights: Rights?
     package var settings: SessionSettings {
         didSet { platform.caller.follow(settings.facts) }
     }
     /// What this session has written and seen. Later reads are never older.
-    var seen = Frontier()
+    package var seen = Frontier()
     /// The statement that is running.
-    var text = ""
+    package internal(set) var text = ""
     var transaction: Transaction?
     /// When the running statement began. nil if that is now().
     var statementClock: Int64?
@@ -126,8 +131,9 @@ package actor SQLSession {
         if text.utf8.count <= 100, let known: ParsedStatement = prepared.commands[text] {
             return StatementResults(session: self, rest: [known])
         }
+        let own: [any OwnStatement.Type] = platform.sessions.features.statements
         let statements = try await compile(bytes: text.utf8.count) { () throws(SQLError) in
-            try SQLCompiler.parse(text, arguments: arguments, own: Self.ownStatements)
+            try SQLCompiler.parse(text, arguments: arguments, own: own)
         }
         try admitTransfers(statements)
         prepared.note(statements, of: text)
@@ -181,7 +187,7 @@ package actor SQLSession {
         guard let transaction else {
             // Only a transaction reads temporary tables, and keeps writers out while it checks a new constraint.
             let checksRows: Bool =
-                first.own is AlterTable || first.own != nil && first.words(2) == ["create", "unique"]
+                first.own is any RowCheckingStatement || first.own != nil && first.words(2) == ["create", "unique"]
             if checksRows || first.createsTemporary || !temporary.isEmpty { return [try await writeAtOnce(first)] }
             let together: ArraySlice<ParsedStatement> =
                 first.isQuery || first.isWrite ? statements : statements.prefix { !$0.createsTemporary }

@@ -35,7 +35,7 @@ package struct SessionError: Error, Hashable, Sendable, CustomStringConvertible 
     package var routine: String?
     /// For a row that waits for a recorded function: its whole error. That has the arguments, which the client may
     /// have no right to read.
-    private(set) var question: String?
+    package private(set) var question: String?
 
     package init(_ origin: Origin, _ code: SQLState, _ message: String, hint: String? = nil) {
         self.origin = origin

@@ -31,7 +31,7 @@ package struct SessionSettings: Sendable {
     /// Whether a table that is dropped and created again leaves out its old records.
     package var emptiesNewTables: Bool = false
     /// Whether an amendment may build views again that lose what came of deleted records.
-    var acceptsLoss: Bool = false
+    package var acceptsLoss: Bool = false
     /// The modes with which transactions begin.
     var transactionModes: TransactionModes = TransactionModes()
     /// Those of the running transaction. Only ``SQLSession/shownSettings`` has them.
@@ -86,5 +86,14 @@ extension TextStyle {
             escapesBytes: escapesBytes ?? self.escapesBytes, hasISOIntervals: hasISOIntervals ?? self.hasISOIntervals,
             readsDayFirst: readsDayFirst ?? self.readsDayFirst)
         return style == .standard ? .standard : style
+    }
+}
+
+extension SessionSettings {
+    /// For the queries of work that takes as long as its table is large.
+    package static var patient: SessionSettings {
+        var settings: SessionSettings = SessionSettings()
+        settings.statementLimit = noLimit
+        return settings
     }
 }

@@ -37,7 +37,7 @@ package struct StatementResult: Sendable {
     /// Stopped tables that the rows depend on. The rows show their last known state.
     package var stoppedTables: [String] = []
 
-    init(_ effect: Effect, notice: String? = nil) {
+    package init(_ effect: Effect, notice: String? = nil) {
         self.effect = effect
         self.notice = notice
     }
@@ -64,5 +64,11 @@ extension Relation {
         case .alert, .recordedFunction, .expectation, .function, .type, .sequence:
             .session("CREATE \(kind.statementName)")
         }
+    }
+}
+
+extension StatementResult.Effect {
+    package static func shown(_ columns: [(name: String, type: DataType)], _ rows: [[Datum]]) -> Self {
+        .rows(Rows(columns.map { ColumnSchema(name: $0.name, type: $0.type) }, rows), of: .show)
     }
 }

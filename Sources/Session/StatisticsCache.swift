@@ -1,12 +1,12 @@
-internal import SQL
+package import SQL
 internal import Actors
-internal import Coordination
-internal import Dataflow
+package import Coordination
+package import Dataflow
 internal import Log
 internal import Synchronization
 
 /// The statistics that plans on this node have needed lately. They come from samples, so they cost ingest nothing.
-final class StatisticsCache: Sendable {
+package final class StatisticsCache: Sendable {
     private struct Entry {
         /// nil if the relation could not be read.
         let statistics: RowStatistics?
@@ -14,17 +14,17 @@ final class StatisticsCache: Sendable {
     }
 
     /// For one statement. It notes the relations whose statistics it lacks.
-    final class Use: Sendable {
+    package final class Use: Sendable {
         private let cache: StatisticsCache
         private let since: ContinuousClock.Instant
         private let missed = Mutex<Set<RelationID>>([])
 
-        init(_ cache: StatisticsCache, ageMax: Duration) {
+        package init(_ cache: StatisticsCache, ageMax: Duration) {
             self.cache = cache
             since = .now - ageMax
         }
 
-        func statistics(of id: RelationID) -> RowStatistics? {
+        package func statistics(of id: RelationID) -> RowStatistics? {
             if let entry: Entry = cache.entries.withLock({ $0[id] }), entry.time >= since { return entry.statistics }
             missed.withLock { _ = $0.insert(id) }
             return nil
@@ -42,10 +42,10 @@ final class StatisticsCache: Sendable {
     private let entries = Mutex<[RelationID: Entry]>([:])
 
     /// How old they may be for a query.
-    static let ageMax: Duration = .seconds(30)
+    package static let ageMax: Duration = .seconds(30)
     private static let bytesMax: Int = 32 << 20
 
-    func forget(_ isStale: (RelationID) -> Bool) { entries.withLock { $0 = $0.filter { !isStale($0.key) } } }
+    package func forget(_ isStale: (RelationID) -> Bool) { entries.withLock { $0 = $0.filter { !isStale($0.key) } } }
 
     func refresh(_ relation: Relation, _ coordinator: Coordinator) async -> RowStatistics? {
         var found: RowStatistics?
@@ -62,8 +62,10 @@ final class StatisticsCache: Sendable {
     }
 
     /// Of a table without a key, it has the first records of each partition.
-    static func sample(_ relation: Relation, _ coordinator: Coordinator) async throws -> RowStatistics {
-        guard await coordinator.catalog().0.olderNode == nil else {
+    package static func sample(_ relation: Relation, _ services: any CatalogService & RowService) async throws
+        -> RowStatistics
+    {
+        guard await services.catalog().0.olderNode == nil else {
             throw SessionError(.statement, .objectNotInPrerequisiteState, "statistics need all nodes to be upgraded")
         }
         let columns: [ColumnSchema] = relation.schema?.sourceColumns ?? relation.columns
@@ -72,7 +74,7 @@ final class StatisticsCache: Sendable {
         var plan = QueryPlan(graph: Graph(nodes: [node]), output: node.id, columns: columns)
         plan.isSample = true
         plan.scansLogs = true
-        let read: ViewRead = try await coordinator.read(
+        let read: ViewRead = try await services.read(
             [relation.id], for: plan, after: Frontier(), needsClock: false, timeout: .milliseconds(50))
         if let failure: QueryError = read.failure { throw failure }
         var parts: [Delta] = read.rows[relation.id] ?? []
@@ -85,5 +87,22 @@ final class StatisticsCache: Sendable {
         }
         let none = Delta(columns: node.types.map { Column(nulls: 0, of: $0) }, count: 0)
         return RowStatistics(rows: Double(count), sample: RowStatistics.sample(of: parts) ?? none)
+    }
+}
+
+extension StatisticsCache.Use {
+    /// The operators that the view would get now. nil if it has the same.
+    package func newPlan(of view: Relation, _ given: Catalog, _ sessions: Sessions)
+        async throws(SessionError) -> [GraphNode]?
+    {
+        @Sendable func plan() throws(SQLError) -> [GraphNode]? {
+            try ReleaseDraft(replanning: view, statistics: statistics).newOperators(
+                of: view, given, sessions.coordinator.connectors.descriptions)
+        }
+        do throws(SQLError) {
+            let first: [GraphNode]? = try await SQLCompiler.inBackground(bytes: view.statement.utf8.count, plan)
+            guard await sampleMissed(given, sessions.coordinator) else { return first }
+            return try await SQLCompiler.inBackground(bytes: view.statement.utf8.count, plan)
+        } catch { throw SessionError(error) }
     }
 }

@@ -97,3 +97,16 @@ struct TransactionWork {
         return catalog
     }
 }
+
+extension [CatalogOperation] {
+    /// The same, but none of these views is built in the background.
+    func awaiting(_ views: Set<RelationID>) -> [CatalogOperation] {
+        map { operation in
+            guard case .create(var deployment) = operation, views.contains(deployment.relation.id) else {
+                return operation
+            }
+            deployment.isBackground = nil
+            return .create(deployment)
+        }
+    }
+}

@@ -131,7 +131,7 @@ import Testing
         try await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask { try await coordinator.run() }
             guard await coordinator.waitUntilReady(atMost: .ample) else { return try await group.next() ?? () }
-            try await body(Sessions(coordinator, system: AllSystemSchemas()).open())
+            try await body(Sessions(coordinator, system: AllSystemSchemas(), features: .all).open())
             group.cancelAll()
         }
     }

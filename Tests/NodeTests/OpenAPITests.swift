@@ -19,7 +19,7 @@ import Testing
             log: MemoryLog(), configuration: CoordinatorConfiguration(workers: 1, connectors: .standard()),
             logger: Logger(label: "test"))
         let api = HTTPAPI(
-            sessions: Sessions(coordinator, system: AllSystemSchemas()), coordinator: coordinator,
+            sessions: Sessions(coordinator, system: AllSystemSchemas(), features: .all), coordinator: coordinator,
             settings: TestNode.settings("/nowhere"))
         return Set(api.router().routes.map { "\($0.method.rawValue) \($0.path.description)" })
     }

@@ -47,7 +47,7 @@ struct TestNode: Sendable {
         let coordinator = Coordinator(log: log, configuration: configuration, logger: logger)
         var settings = settings(directory)
         settings.allowedOrigins = allowedOrigins
-        let sessions = Sessions(coordinator, system: AllSystemSchemas())
+        let sessions = Sessions(coordinator, system: AllSystemSchemas(), features: .all)
         var api = HTTPAPI(sessions: sessions, coordinator: coordinator, settings: settings)
         api.bodies = BodyReader(bytesMax: bodyBytesMax, time: bodyTime)
         api.connections.headerTime = headerTime

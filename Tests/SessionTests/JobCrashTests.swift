@@ -92,7 +92,7 @@ import Testing
         }
         let outcome = await Rehearsal.$current.withValue(rehearsal) {
             let coordinator = Coordinator(log: log, configuration: configuration, logger: logger)
-            let sessions = Sessions(coordinator, system: AllSystemSchemas())
+            let sessions = Sessions(coordinator, system: AllSystemSchemas(), features: .all)
             return await withThrowingTaskGroup(of: Void.self) { group in
                 group.addTask { try await coordinator.run() }
                 #expect(await coordinator.waitUntilReady(atMost: .ample))

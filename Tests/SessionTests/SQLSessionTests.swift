@@ -28,7 +28,7 @@ import Testing
         try await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask { try await coordinator.run() }
             #expect(await coordinator.waitUntilReady(atMost: .ample))
-            let sessions = Sessions(coordinator, system: AllSystemSchemas())
+            let sessions = Sessions(coordinator, system: AllSystemSchemas(), features: .all)
             group.addTask { await sessions.runJobs() }
             try await sessions.open().execute(Self.tables)
             try await body(sessions)

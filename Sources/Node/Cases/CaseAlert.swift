@@ -1,6 +1,7 @@
 internal import Commands
 internal import Dataflow
 internal import Log
+internal import Quality
 internal import Reading
 internal import SQL
 internal import Session

@@ -51,7 +51,7 @@ struct CasePlan: Sendable {
         var catalog: Catalog = .forFiles
         catalog.state.numbersIDs = true
         do throws(SQLError) {
-            for parsed in try SQLCompiler.parse(text.text, own: SQLSession.ownStatements) {
+            for parsed in try SQLCompiler.parse(text.text, own: Features.all.statements) {
                 if source.isProject, try parsed.draft(catalog, ConnectorRegistry.shared.descriptions) != nil {
                     throw SQLError(
                         code: .invalidTableDefinition, message: "a test cannot ask a source for its columns",

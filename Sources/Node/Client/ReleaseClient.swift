@@ -3,6 +3,7 @@ internal import Commands
 internal import Coordination
 internal import Foundation
 internal import NIOCore
+internal import Releases
 internal import SQL
 internal import Session
 

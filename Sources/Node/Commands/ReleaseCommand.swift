@@ -1,5 +1,6 @@
 internal import ArgumentParser
 internal import Commands
+internal import Releases
 internal import SQL
 internal import Session
 

@@ -1,3 +1,4 @@
+internal import Releases
 internal import SQL
 internal import Commands
 internal import Coordination

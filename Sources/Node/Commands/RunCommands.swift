@@ -6,6 +6,7 @@ internal import Coordination
 internal import Dataflow
 internal import Foundation
 internal import Logging
+internal import RecordedCalls
 internal import SQL
 internal import Session
 

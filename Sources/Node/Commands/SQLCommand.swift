@@ -46,10 +46,10 @@ struct SQLCommand: AsyncParsableCommand {
         if let text {
             let client = SQLClient(try flags.client, json: flags.json, isInteractive: false)
             client.style = style
-            client.ownStatements = SQLSession.ownStatements
+            client.ownStatements = Features.all.statements
             isRight = try await client.executeAll(text)
         } else {
-            isRight = try await SQLConsole(flags, style: style, own: SQLSession.ownStatements).run()
+            isRight = try await SQLConsole(flags, style: style, own: Features.all.statements).run()
         }
         guard isRight else { throw ExitCode(1) }
     }

@@ -5,6 +5,7 @@ internal import Connectors
 internal import Coordination
 internal import Dataflow
 internal import Foundation
+internal import Releases
 internal import SQL
 internal import Session
 internal import SystemTables
@@ -31,7 +32,7 @@ struct Pipeline: Sendable {
         self.text = text
         var whole: Catalog?
         do throws(SQLError) {
-            draft = try ReleaseDraft(text: text.text, file: text.name, own: SQLSession.ownStatements)
+            draft = try ReleaseDraft(text: text.text, file: text.name, own: Features.all.statements)
             let connectors: [ConnectorDescription] = ConnectorRegistry.shared.descriptions
             var (catalog, checked): (Catalog, ReleaseDraft) = (.forFiles, draft)
             catalog.state.numbersIDs = true

@@ -2,6 +2,7 @@ internal import Commands
 internal import Coordination
 internal import Dataflow
 internal import Foundation
+internal import Releases
 internal import SQL
 internal import Session
 
@@ -136,7 +137,7 @@ struct PipelineText: Sendable {
         let variables: [String: String] = declared.merging(source.variables) { $1 }
         var unused: Set<String> = Set(source.variables.keys).subtracting(declared.keys)
         func parse(_ text: String, _ file: File) throws -> [Statement] {
-            try file.reading { () throws(SQLError) in try SQLCompiler.parse(text, own: SQLSession.ownStatements) }
+            try file.reading { () throws(SQLError) in try SQLCompiler.parse(text, own: Features.all.statements) }
                 .map { Statement(file: file, parsed: $0) }
         }
         func load(_ path: String) throws -> [Statement] {

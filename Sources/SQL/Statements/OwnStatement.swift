@@ -12,7 +12,7 @@ package protocol OwnStatement: Sendable {
 
     /// Checks the statement against the relations, and says what to do. It changes nothing, and may be called again.
     ///
-    /// - `.action(name) { context in … }`: runs on the node, which is `context.coordinator`. Only an action with
+    /// - `.action(name) { context in … }`: runs on the node, through `context.services`. Only an action with
     ///   `isReadOnly` may run in a transaction. Without `needs`, only administrators may run it.
     /// - `binder.query(…)`: answers with the rows of a query that `parser.query(before:)` has read.
     /// - `.show(ShowResult(columns: [ColumnSchema(name: "a", type: .text)], rows: [[.text("b")]]))`: answers with

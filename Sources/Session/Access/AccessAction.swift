@@ -7,7 +7,7 @@ internal import Synchronization
 /// What the statements about roles and rights share.
 extension Action.Context {
     /// The node's roles and rights, as far as it has read them.
-    var policy: Policy {
+    package var policy: Policy {
         get throws(SessionError) {
             guard let policy: Policy = rights?.policy ?? coordinator.lastPolicy else {
                 throw SessionError(CoordinationError(.notReady, "the node is starting"))
@@ -16,12 +16,12 @@ extension Action.Context {
         }
     }
 
-    var user: String { rights?.user ?? Access.admin }
+    package var user: String { rights?.user ?? Access.admin }
 
-    func allows(_ demand: Demand) -> Bool { rights?.allows(demand) != false }
+    package func allows(_ demand: Demand) -> Bool { rights?.allows(demand) != false }
 
     /// Makes the change if the client has what it `needs`. The notice says if log-ins are needed from now on, or no more.
-    func change(_ operations: [AccessOperation], needs: [Demand], tag: String) async throws -> StatementResult {
+    package func change(_ operations: [AccessOperation], needs: [Demand], tag: String) async throws -> StatementResult {
         if let held {
             held.change.withLock { $0 = (operations, needs) }
             return StatementResult(.session(tag))
@@ -57,7 +57,9 @@ extension Action.Context {
 extension BoundStatement {
     /// A statement that changes roles or rights. What it needs depends on who asks, so `body` names that in its call of
     /// `change`.
-    static func access(_ name: String, _ body: @escaping @Sendable (Action.Context) async throws -> StatementResult)
+    package static func access(
+        _ name: String, _ body: @escaping @Sendable (Action.Context) async throws -> StatementResult
+    )
         -> BoundStatement
     {
         .action(Action(name: name, needs: [.logIn], isReadOnly: false, auditsItself: true, body: body))
@@ -77,7 +79,7 @@ extension StatementParser {
     }
 
     /// Returns whether it is USER.
-    mutating func expectRoleOrUser() throws(Failure) -> Bool {
+    package mutating func expectRoleOrUser() throws(Failure) -> Bool {
         let isUser: Bool = take("USER")
         if !isUser, !take("GROUP") { try expect("ROLE") }
         guard ["CURRENT_USER", "CURRENT_ROLE", "SESSION_USER"].contains(where: sees) else { return isUser }

@@ -1,7 +1,7 @@
 internal import Synchronization
 package import SQL
 package import Coordination
-internal import Dataflow
+package import Dataflow
 internal import Log
 
 /// A client as the node's rules see it. It asks ``Rights`` before each act, and writes the audit log.
@@ -133,7 +133,7 @@ extension Catalog {
 
 extension StatementResult {
     /// Takes out what it tells of relations that the query has not read, or that the client may not see.
-    mutating func limit(to rights: Rights?, reading relations: [RelationID]) {
+    package mutating func limit(to rights: Rights?, reading relations: [RelationID]) {
         guard let rights, !rights.mayDoAll else { return }
         frontier = frontier.map { rights.part(of: $0, below: relations) }
         guard !stoppedTables.isEmpty else { return }

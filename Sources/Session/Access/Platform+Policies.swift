@@ -1,10 +1,10 @@
-internal import Coordination
-internal import Dataflow
-internal import SQL
+package import Coordination
+package import Dataflow
+package import SQL
 
 extension Platform {
     /// Refuses a change that would give a policy another meaning, unless `access` rewrites or drops that policy.
-    func checkPolicies(_ operations: [CatalogOperation], _ access: [AccessOperation], _ before: Catalog)
+    package func checkPolicies(_ operations: [CatalogOperation], _ access: [AccessOperation], _ before: Catalog)
         async throws(SessionError)
     {
         guard operations.contains(where: { $0.changesNames }) else { return }
@@ -51,5 +51,19 @@ extension CatalogOperation {
         case .create, .drop, .bind, .move, .standBy: true
         default: false
         }
+    }
+}
+
+extension RowPolicy {
+    package var kindText: String { isRestrictive ? "RESTRICTIVE" : "PERMISSIVE" }
+    package var commandText: String { command?.rawValue.uppercased() ?? "ALL" }
+
+    package func statement(on relation: String) -> String {
+        let head: String = "CREATE POLICY \(SQLText.identifier(name)) ON \(relation) AS \(kindText) FOR \(commandText)"
+        let parts: [String?] = [
+            head, "TO " + roles.map { SQLText.identifier($0) }.joined(separator: ", "),
+            using.map { "USING (\($0.presentText))" }, check.map { "WITH CHECK (\($0.presentText))" },
+        ]
+        return parts.compactMap { $0 }.joined(separator: " ")
     }
 }

@@ -1,16 +1,16 @@
-internal import Coordination
+package import Coordination
 internal import Dataflow
 internal import Log
 internal import SQL
-internal import Synchronization
+package import Synchronization
 
 /// Takes what a GRANT or a REVOKE would do, for its transaction.
-final class HeldGrant: Sendable {
-    let change: Mutex<(operations: [AccessOperation], needs: [Demand])> = Mutex(([], []))
+package final class HeldGrant: Sendable {
+    package let change: Mutex<(operations: [AccessOperation], needs: [Demand])> = Mutex(([], []))
     /// For a release: the rights as its earlier statements have left them.
-    let access: Access?
+    package let access: Access?
 
-    init(after access: Access? = nil) { self.access = access }
+    package init(after access: Access? = nil) { self.access = access }
 }
 
 /// In a transaction, GRANT and REVOKE are checked at once. COMMIT makes them behind its change of the catalog, and before its rows.

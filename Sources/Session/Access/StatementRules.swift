@@ -1,12 +1,12 @@
 internal import Actors
-internal import Coordination
-internal import Dataflow
+package import Coordination
+package import Dataflow
 package import SQL
 
 /// What each kind of statement needs. The binder has asked for the relations that it reads or inserts into.
 extension Caller {
     /// Refuses a statement that is not allowed. Returns it with the owners of what it creates, and what it has needed.
-    func permit(
+    package func permit(
         _ bound: BoundStatement, _ rights: Rights, _ catalog: Catalog, replacesRows: Bool
     ) async throws(SessionError) -> (BoundStatement, [Demand]) {
         var (bound, demands, action): (BoundStatement, [Demand], String) = (bound, [], "statement")
@@ -173,13 +173,13 @@ extension Caller {
     }
 
     /// An expectation that excludes or holds changes what others read. A target that the catalog lacks comes with the same release.
-    static func sway(of deployment: Deployment, _ catalog: Catalog) -> [Demand] {
+    package static func sway(of deployment: Deployment, _ catalog: Catalog) -> [Demand] {
         guard let own: Expectation = deployment.relation.expectation, own.action != .count else { return [] }
         return own.targets.filter { catalog[$0] != nil }.map(Demand.own)
     }
 
     /// What a table or a sink uses outside of Dataprism. `former` is the version whose place it takes.
-    func reach(of deployment: Deployment, after former: Relation? = nil) -> [Demand] {
+    package func reach(of deployment: Deployment, after former: Relation? = nil) -> [Demand] {
         var demands: [Demand] = []
         if let table: TableSchema = deployment.relation.schema {
             // Other columns would fetch other data from a source. They fetch nothing for pushes.
@@ -200,7 +200,7 @@ extension Caller {
 
     /// The one check of files, secrets and addresses: what a connector with these options needs. Require it before the
     /// node touches any of them.
-    func reach(_ connector: String, _ given: [String: String]) -> [Demand] {
+    package func reach(_ connector: String, _ given: [String: String]) -> [Demand] {
         guard let description: ConnectorDescription = description(of: connector) else { return [.right(.admin)] }
         // The address may be that of the Kafka which has the log.
         if description.connects, given.values.contains(where: { $0.contains(Coordinator.reservedPrefix) }) {

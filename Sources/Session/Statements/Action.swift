@@ -1,23 +1,24 @@
-internal import Coordination
-internal import Dataflow
-internal import SQL
+package import Coordination
+package import Dataflow
+package import SQL
 
 /// What one of our own statements does to the node.
-struct Action: StatementAction {
+package struct Action: StatementAction {
     /// What an action works with.
-    struct Context {
-        let coordinator: Coordinator
-        let sessions: Sessions
-        let caller: Caller
+    package struct Context {
+        package let sessions: Sessions
+        package let caller: Caller
         /// nil if no rule holds for the client.
-        let rights: Rights?
+        package let rights: Rights?
         /// The version of the catalog that the statement was checked against. A change that names it fails with a
         /// conflict if another came first. The statement is then checked and run again.
-        let version: Int64
+        package let version: Int64
         /// nil if the client has none of its own.
-        let connection: OpenSession?
+        package let connection: OpenSession?
         /// Set if a change of rights must wait for COMMIT.
-        var held: HeldGrant?
+        package var held: HeldGrant?
+
+        var coordinator: Coordinator { sessions.coordinator }
     }
 
     /// The statement, as errors name it.
@@ -26,12 +27,23 @@ struct Action: StatementAction {
     let needs: [Demand]
     /// Whether it changes nothing. Only then may it run inside a transaction, because ROLLBACK cannot take it back.
     let isReadOnly: Bool
-    var auditsItself: Bool = false
+    package var auditsItself: Bool
     /// The columns of its rows, for clients that ask before it runs.
-    var columns: [ColumnSchema]?
+    package var columns: [ColumnSchema]?
     /// What it does to the session or its transaction, before `body` runs.
-    var onSession: (@Sendable (isolated SQLSession) async throws(SessionError) -> Void)? = nil
+    package var onSession: (@Sendable (isolated SQLSession) async throws(SessionError) -> Void)? = nil
     let body: @Sendable (Context) async throws -> StatementResult
+
+    package init(
+        name: String, needs: [Demand], isReadOnly: Bool, auditsItself: Bool = false,
+        body: @escaping @Sendable (Context) async throws -> StatementResult
+    ) {
+        self.name = name
+        self.needs = needs
+        self.isReadOnly = isReadOnly
+        self.auditsItself = auditsItself
+        self.body = body
+    }
 
     /// For the audit log.
     func text(_ catalog: Catalog) -> String {
@@ -44,7 +56,7 @@ struct Action: StatementAction {
     }
 
     /// Runs what a statement was bound to.
-    static func run(
+    package static func run(
         _ action: any StatementAction, _ context: Context, _ catalog: Catalog, isInTransaction: Bool
     ) async throws(SessionError) -> StatementResult {
         guard let action = action as? Action else { preconditionFailure("\(action) is no Action") }
@@ -74,7 +86,7 @@ struct Action: StatementAction {
 extension BoundStatement {
     /// Runs `body` on the node. It may throw a `SessionError` or a `CoordinationError`. Unless it says what it
     /// `needs`, only administrators may run it.
-    static func action(
+    package static func action(
         _ name: String, needs: [Demand] = [.right(.admin)], isReadOnly: Bool = false,
         _ body: @escaping @Sendable (Action.Context) async throws -> StatementResult
     ) -> BoundStatement {
@@ -83,10 +95,17 @@ extension BoundStatement {
 }
 
 extension Action.Context {
-    /// For a job. No rule holds for it, and no client waits.
-    init(ofNode sessions: Sessions) {
+    /// For a change of rights that is only worked out.
+    package init(_ platform: Platform, rights: Rights?, holding held: HeldGrant) {
         self.init(
-            coordinator: sessions.coordinator, sessions: sessions, caller: Caller(.node, sessions.coordinator),
+            sessions: platform.sessions, caller: platform.caller, rights: rights, version: 0, connection: nil,
+            held: held)
+    }
+
+    /// For a job. No rule holds for it, and no client waits.
+    package init(ofNode sessions: Sessions) {
+        self.init(
+            sessions: sessions, caller: Caller(.node, sessions.coordinator),
             rights: nil, version: 0, connection: nil)
     }
 }

@@ -5,7 +5,7 @@ internal import SQL
 internal import Synchronization
 
 /// Answers with the rows of a view, and then with its changes, without an end.
-struct Subscribe: OwnStatement {
+struct Subscribe: RowStatement {
     static let form: String = "SUBSCRIBE [TO] name [AFTER 'token'] [WITH (rows = false, budget = '64MB')]"
     private let name: NameSyntax
     private let token: String?

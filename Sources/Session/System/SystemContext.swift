@@ -41,8 +41,7 @@ package struct SystemContext: Sendable {
 
     package func allows(_ demand: Demand) -> Bool { rights?.allows(demand, in: catalog) ?? true }
 
-    /// The releases that the client may see.
-    package func releases() async throws(SessionError) -> [ReleaseLine] { try await Releaser(session.platform).list() }
+    package var platform: Platform { session.platform }
 
     /// A session of the node that sees what the client has written.
     package func reader() async -> SQLSession {

@@ -1,4 +1,4 @@
-internal import Dataflow
+package import Dataflow
 internal import SQL
 
 /// The values that one write has met in a key.
@@ -52,5 +52,14 @@ final class KeyValues {
         let new: Delta = values.kept { slots[$0] >= 0 && exchange(&marks[Int(slots[$0])], with: .written) == .absent }
         if new.count > 0 { noted.append(new) }
         notedBytes += new.byteCount
+    }
+}
+
+extension TableSchema {
+    /// The primary key of a row, as text.
+    package func key(of rows: Delta, _ row: Int) -> [UInt8] {
+        var text: [UInt8] = []
+        RowText.append(primaryKey.map { rows.columns[$0] }, row: row, to: &text)
+        return text
     }
 }

@@ -1,7 +1,7 @@
 internal import Coordination
 internal import Dataflow
 internal import Log
-internal import Reading
+package import Reading
 
 /// What a transaction knows of one table. It all follows from the transaction's records and the committed rows, and is
 /// made only when a statement asks for it.
@@ -113,7 +113,7 @@ final class OwnTable {
 
 extension RecordSet {
     /// Lends the records to `body`, in batches of the size that decoders like.
-    func forEachBatch(from offset: Int64, appendTime: Int64, _ body: (RawRecords) -> Void) {
+    package func forEachBatch(from offset: Int64, appendTime: Int64, _ body: (RawRecords) -> Void) {
         lengths.withUnsafeBytes { sizes in
             bytes.withUnsafeBytes { content in
                 guard let sizeBase: UnsafeRawPointer = sizes.baseAddress else { return }

@@ -1,13 +1,13 @@
 internal import Coordination
-internal import Dataflow
+package import Dataflow
 internal import Glibc
-internal import Log
+package import Log
 internal import Reading
 
 /// Turns rows into the same records that a push would make.
-enum RecordEncoder {
+package enum RecordEncoder {
     /// - Parameter written: the columns that the records have. With `deletes`, these are the key's.
-    static func records(_ rows: Delta, of table: TableSchema, written: [Int], deletes: Bool) -> RecordSet {
+    package static func records(_ rows: Delta, of table: TableSchema, written: [Int], deletes: Bool) -> RecordSet {
         let columns: [Column] = written.map { rows.columns[$0].markingJSONNulls() }
         var lengths: [RecordSet.Lengths] = []
         lengths.reserveCapacity(rows.count)

@@ -3,7 +3,7 @@ internal import Dataflow
 internal import SQL
 
 /// What the writes of one statement share.
-final class RunningStatement {
+package final class RunningStatement {
     typealias Removal = (key: ForeignKey, action: String?, values: [Delta])
 
     let open: Transaction

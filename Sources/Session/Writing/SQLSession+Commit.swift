@@ -40,7 +40,8 @@ extension SQLSession {
         let pending: [PendingAmendment] = ended.work.amendments.filter {
             !$0.void.isEmpty && (ended.work.catalog ?? newest)[$0.table.id] != nil || newest[$0.table.id] == nil
         }
-        let amended: [AmendedTable] = try await context.prepare(pending, acceptsLoss: settings.acceptsLoss)
+        let amended: [AmendedTable] =
+            pending.isEmpty ? [] : try await amender.prepare(pending, acceptsLoss: settings.acceptsLoss, context)
         var (work, commit, notices): (TransactionWork, PendingCommit?, [String?]) = (ended.work, nil, [])
         if !work.operations.isEmpty || !amended.isEmpty && !work.topics.isEmpty {
             for new in work.created.values { notices.append(try await platform.unusedStart(of: new.relation)) }
@@ -48,7 +49,7 @@ extension SQLSession {
             let troubles: [String?] = try await changeCatalog(&work, amended, commit, ended.turn, context)
             notices += troubles
         } else if !amended.isEmpty {
-            notices.append(try await context.amend(amended, acceptsLoss: settings.acceptsLoss))
+            notices.append(try await amender.amend(amended, acceptsLoss: settings.acceptsLoss, context))
         }
         let lostGrants: SessionError? = await makeGrants(of: ended.work, done: work, context)
         if !work.topics.isEmpty {
@@ -91,7 +92,7 @@ extension SQLSession {
         return result
     }
 
-    static func concurrent(_ reason: String) -> SessionError {
+    package static func concurrent(_ reason: String) -> SessionError {
         SessionError(
             .node(.conflict), .serializationFailure, "could not serialize access: \(reason) meanwhile",
             hint: "Run the transaction again.")
@@ -186,14 +187,11 @@ extension SQLSession {
             else { throw Self.concurrent("\"\(own.table.name)\" was changed") }
             tables[place].table = present
         }
-        let (draft, told): (ReleaseDraft, String) = try await context.draft(
-            of: tables, catalog, narrows: false, acceptsLoss: settings.acceptsLoss)
-        let operations: [CatalogOperation]
-        do throws(SessionError) { operations = try await context.releaser.atOnce(draft, catalog) ?? [] } catch {
-            throw error.code == .objectInUse ? Self.concurrent("another change of its tables has begun") : error
-        }
-        guard case .release(let release)? = operations.last else { throw Self.concurrent("its tables were changed") }
-        return (operations, [told] + catalog.fates(ofRivalsOf: release))
+        return try await amender.operations(amending: tables, acceptsLoss: settings.acceptsLoss, catalog, context)
+    }
+
+    private var amender: any AmendingFeature {
+        get throws(SessionError) { try platform.sessions.features.first((any AmendingFeature).self) }
     }
 
     /// The same work for the newest catalog. Its rows are kept if their tables come out the same.

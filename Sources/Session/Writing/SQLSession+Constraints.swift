@@ -44,7 +44,7 @@ extension SQLSession {
     }
 
     /// SET CONSTRAINTS. No names stand for all.
-    func setConstraints(_ names: [String], areDeferred: Bool) async throws(SessionError) {
+    package func setConstraints(_ names: [String], areDeferred: Bool) async throws(SessionError) {
         guard let open: Transaction = transaction else { return }
         if names.isEmpty { open.work.deferrals = [nil: areDeferred] }
         for name in names { open.work.deferrals[name] = areDeferred }

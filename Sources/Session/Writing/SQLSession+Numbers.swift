@@ -1,4 +1,4 @@
-internal import Coordination
+package import Coordination
 package import Dataflow
 internal import SQL
 
@@ -52,7 +52,7 @@ extension SQLSession {
         open.work.numbers[new.relation.id] = numbers
     }
 
-    func draw(_ draw: NumberDraw) async throws(SessionError) -> Int64? {
+    package func draw(_ draw: NumberDraw) async throws(SessionError) -> Int64? {
         do throws(CoordinationError) {
             return try await platform.coordinator.draw(draw, until: min(deadline, .now + settings.waitLimit))
         } catch { throw SessionError(error) }

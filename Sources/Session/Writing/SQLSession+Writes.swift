@@ -175,7 +175,7 @@ extension SQLSession {
     }
 
     /// Runs one of a write's queries.
-    func rows(of source: WritePlan.Query, given: [Delta]? = nil, in statement: RunningStatement? = nil)
+    package func rows(of source: WritePlan.Query, given: [Delta]? = nil, in statement: RunningStatement? = nil)
         async throws(SessionError) -> Rows
     {
         var own: [RelationID: OwnRows] = statement?.before?.filter { source.relations.contains($0.key) } ?? [:]

@@ -1,6 +1,7 @@
 internal import Coordination
 internal import Dataflow
 internal import Log
+internal import Releases
 internal import SQL
 internal import Session
 
@@ -9,7 +10,7 @@ extension OwnState {
     static let releases: SystemTable = SystemTable(
         relation: SystemRelation(schema: "dataprism", name: "releases", columns: ReleaseLine.fields.map(\.column))
     ) { (context, _) async throws(SessionError) -> [[Datum]] in
-        try await context.releases().map { line in ReleaseLine.fields.map { $0.value(line) ?? .null }
+        try await Releaser(context.platform).list().map { line in ReleaseLine.fields.map { $0.value(line) ?? .null }
         }
     }
 

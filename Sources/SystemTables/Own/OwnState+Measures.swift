@@ -1,6 +1,7 @@
 internal import Actors
 internal import Coordination
 internal import Dataflow
+internal import Quality
 internal import SQL
 internal import Session
 

@@ -1,6 +1,7 @@
 internal import Actors
 internal import Coordination
 internal import Dataflow
+internal import Roles
 internal import SQL
 internal import Session
 

@@ -4,6 +4,7 @@ internal import Dataflow
 internal import Foundation
 internal import HTTPTypes
 internal import Hummingbird
+internal import Releases
 internal import Session
 
 /// The steps of releases. Each asks for the rights on the relations that it touches.
@@ -24,7 +25,8 @@ extension AdminRoutes {
             answer: "A line for each relation that changes."
         ) { releaser, call in
             try Response(
-                encoding: try await releaser.plan(try call.options.draft(call.text), measuring: call.options.measure))
+                encoding: try await releaser.plan(
+                    try call.options.draft(call.text, for: releaser), measuring: call.options.measure))
         },
         step(
             "stage", "Builds the changes of the file in the body beside what serves.",
@@ -34,7 +36,7 @@ extension AdminRoutes {
             let options: ReleaseOptions = call.options
             return try Response(
                 encoding: try await releaser.stage(
-                    try options.draft(call.text), replacing: options.replace, waits: options.wait))
+                    try options.draft(call.text, for: releaser), replacing: options.replace, waits: options.wait))
         },
         step(
             "apply", "Stages the file in the body, asks the gate, and switches.",
@@ -44,7 +46,7 @@ extension AdminRoutes {
             let options: ReleaseOptions = call.options
             return try verdict(
                 try await releaser.apply(
-                    try options.draft(call.text), replacing: options.replace, asksGate: options.gate))
+                    try options.draft(call.text, for: releaser), replacing: options.replace, asksGate: options.gate))
         },
         step(
             "diff", "Compares the two versions at one epoch, and asks the gate.", ["release", "samples"],

@@ -1,0 +1,33 @@
+package import Coordination
+internal import Dataflow
+package import SQL
+package import Session
+
+/// The statements that look after relations, connectors and topics.
+package struct AdministrationFeature: Feature {
+    package let statements: [any OwnStatement.Type] = [
+        ShowStatistics.self, ResumeView.self, Rename.self, ColumnAlteration.self, SetDeadLetters.self, OrderSink.self,
+        Verify.self, Vacuum.self, Analyze.self, Analyse.self, Checkpoint.self, RefreshView.self, SetSchema.self,
+        ShowCreate.self, SetConstraints.self, OrderSource.self, SetSourceOptions.self, ShowOffsets.self,
+        CheckConnector.self, ShowConnections.self, DropTopic.self, AdoptTopic.self, CreateExtension.self,
+        DropUnreadTopics.self, CreateSources.self, CreateSinks.self, CreateSequence.self, AlterSequence.self,
+        DropSequence.self,
+    ]
+
+    package init() {}
+
+    package func jobs(in catalog: Catalog, _ sessions: Sessions) -> [JobOrder] {
+        [JobOrder("new tables", NewTables(sessions))]
+    }
+}
+
+typealias AdministrationServices = any BuildService & CatalogService & RowService & SourceService & StatusService
+    & UpkeepService
+
+extension Sessions {
+    var services: AdministrationServices { allServices }
+}
+
+extension Action.Context {
+    var services: AdministrationServices { sessions.services }
+}

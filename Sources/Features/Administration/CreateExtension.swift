@@ -1,0 +1,19 @@
+internal import Dataflow
+internal import SQL
+internal import Session
+
+/// Applications begin with it. The type `vector` is always there.
+struct CreateExtension: OwnStatement {
+    static let form: String = "CREATE EXTENSION [IF NOT EXISTS] vector"
+
+    init(_ parser: inout StatementParser) throws(Failure) {
+        _ = parser.take("IF NOT EXISTS")
+        guard try parser.identifier() == "vector" else {
+            throw .unsupported("CREATE EXTENSION", at: nil, hint: "Only vector is built in. Plug-ins add functions.")
+        }
+    }
+
+    func bind(_ binder: StatementBinder) -> BoundStatement {
+        .nothing(notice: "extension \"vector\" already exists, skipping")
+    }
+}

@@ -1,0 +1,105 @@
+internal import Actors
+internal import Coordination
+internal import Dataflow
+internal import SQL
+internal import Session
+
+/// On the driver: gives the new tables of a database their sources and sinks, as their ``Family`` says.
+struct NewTables: Job {
+    private let sessions: Sessions
+    /// By the oldest source of each family.
+    private var looks: [RelationID: Look] = [:]
+
+    private struct Look {
+        /// What it has depended on.
+        let list: [UInt8]
+        let options: [String: String]
+        let problems: [String]
+        let time: ContinuousClock.Instant = .now
+    }
+
+    private static let retryInterval: Duration = .seconds(10)
+
+    init(_ sessions: Sessions) { self.sessions = sessions }
+
+    mutating func step() async -> Wake {
+        let services: AdministrationServices = sessions.services
+        var (before, seen): ([RelationID: Look], Set<String>) = (exchange(&looks, with: [:]), [])
+        let catalog: Catalog = await services.catalog().0
+        let isDue: Bool = await services.followsTables
+        for source in (isDue ? catalog.relations(with: .connector) : []).sorted(by: { $0.sequence < $1.sequence })
+        where source.standby == nil {
+            guard let text: String = source.schema?.options[TableFamily.option.name],
+                seen.insert("\(source.owner ?? "") \(text)").inserted,
+                let table: TableSchema = source.schema.map(catalog.state.connected),
+                let family: Family = Family(of: table.options),
+                let positions: [String: [UInt8]] = await services.positions(of: source.id),
+                let list: [UInt8] = positions[TableFamily.listPosition]
+            else { continue }
+            if let last: Look = before.removeValue(forKey: source.id), last.list == list, last.options == table.options,
+                last.problems.isEmpty || .now < last.time + Self.retryInterval
+            {
+                looks[source.id] = last
+            } else {
+                looks[source.id] = Look(
+                    list: list, options: table.options, problems: await add(to: family, of: source, table, positions))
+            }
+        }
+        await services.show(newTables: looks.values.flatMap(\.problems))
+        return .on(.log, after: .seconds(1))
+    }
+
+    /// It acts as the owner of the family's oldest source, and in that one's schema. Returns what has failed.
+    private func add(to family: Family, of source: Relation, _ own: TableSchema, _ positions: [String: [UInt8]]) async
+        -> [String]
+    {
+        let services: AdministrationServices = sessions.services
+        let schema: String = source.schemaName
+        let listed: [ListedTable]
+        do {
+            listed = try await services.connectors.tables(like: family.patterns, except: family.except, for: own)
+        } catch {
+            return [
+                "the new tables of connection \"\(own.options[Connection.option] ?? "")\" cannot be listed: \(error)"
+            ]
+        }
+        let catalog: Catalog = await services.catalog().0
+        let sinks: [(relation: Relation, connector: String, options: [String: String])] = catalog.ordered.compactMap {
+            relation in
+            SinkDefinition(relation, catalog.state).map { (relation, $0.connector, $0.options) }
+        }
+        // A source of a sink's table could get a sink in turn, without end. A server has many names, so that is not compared.
+        let written: Set<String> = Set(
+            sinks.filter {
+                $0.connector == own.connector
+                    && ($0.options["database"] == own.options["database"] || own.connector == "mysql")
+            }.compactMap {
+                $0.options["table"].map(Self.plain)
+            })
+        let families: [Family] = sinks.filter { $0.relation.schemaName == schema && $0.relation.owner == source.owner }
+            .compactMap { Family(of: $0.options) }
+        var problems: [String] = []
+        for table in family.unread(listed, in: schema, catalog)
+        where positions[TableFamily.takenPrefix + table.spellings[0]] == nil
+            && written.isDisjoint(with: table.spellings.map(Self.plain))
+        {
+            var names: Set<String> = []
+            let takers: [Family] = families.filter {
+                $0.takes(table.name) && names.insert($0.sinkName(for: table.name)).inserted
+            }
+            do {
+                try await sessions.run(
+                    [family.source(for: table, in: schema)]
+                        + takers.map { try $0.sink(for: table.name, in: schema) },
+                    as: source.owner.map { Client(.owner($0), address: "") } ?? .node)
+            } catch {
+                problems.append(
+                    "the new table \(table.spellings[0]) has no source: \((error as? SessionError)?.message ?? "\(error)"). To leave it out, name it in the connection's option skip_tables"
+                )
+            }
+        }
+        return problems
+    }
+
+    private static func plain(_ name: String) -> String { name.filter { $0 != "\"" && $0 != "`" } }
+}

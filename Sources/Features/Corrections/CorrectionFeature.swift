@@ -1,0 +1,63 @@
+package import Coordination
+package import Dataflow
+internal import Releases
+package import SQL
+package import Session
+
+/// Amends, replays and erases what the log has.
+package struct CorrectionFeature: AmendingFeature {
+    package let statements: [any OwnStatement.Type] = [
+        Replay.self, Backfill.self, RetryLetters.self, CorrectLetters.self, DismissLetters.self, UndoAmendment.self,
+        Erase.self, AlterTable.self,
+    ]
+
+    package init() {}
+
+    package func jobs(in catalog: Catalog, _ sessions: Sessions) -> [JobOrder] {
+        catalog.releases.all.compactMap { release in
+            if release.erasure != nil {
+                return ErasureWorkflow(sessions: sessions, number: release.number).order("erasure", for: release)
+            }
+            guard release.state == .replaying else { return nil }
+            return ReplayWorkflow(sessions: sessions, number: release.number).order("replay", for: release)
+        }
+    }
+
+    package func prepare(_ all: [PendingAmendment], acceptsLoss: Bool, _ context: Action.Context)
+        async throws(SessionError) -> [AmendedTable]
+    {
+        try await context.prepare(all, acceptsLoss: acceptsLoss)
+    }
+
+    package func amend(_ tables: [AmendedTable], acceptsLoss: Bool, _ context: Action.Context)
+        async throws(SessionError) -> String
+    {
+        try await context.amend(tables, acceptsLoss: acceptsLoss)
+    }
+
+    package func operations(
+        amending tables: [AmendedTable], acceptsLoss: Bool, _ catalog: Catalog, _ context: Action.Context
+    ) async throws(SessionError) -> ([CatalogOperation], notices: [String]) {
+        let (draft, told): (ReleaseDraft, String) = try await context.draft(
+            of: tables, catalog, narrows: false, acceptsLoss: acceptsLoss)
+        let operations: [CatalogOperation]
+        do throws(SessionError) { operations = try await context.releaser.atOnce(draft, catalog) ?? [] } catch {
+            throw error.code == .objectInUse ? SQLSession.concurrent("another change of its tables has begun") : error
+        }
+        guard case .release(let release)? = operations.last else {
+            throw SQLSession.concurrent("its tables were changed")
+        }
+        return (operations, [told] + catalog.fates(ofRivalsOf: release))
+    }
+}
+
+typealias CorrectionServices = any AppendService & CatalogService & ErasureService & ReplayService & RowService
+    & SnapshotService & StatusService
+
+extension Sessions {
+    var services: CorrectionServices { allServices }
+}
+
+extension Action.Context {
+    var services: CorrectionServices { sessions.services }
+}

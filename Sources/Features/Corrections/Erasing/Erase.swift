@@ -1,0 +1,54 @@
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import SQL
+internal import Session
+
+/// Removes records for good. Without `CONFIRM`, it only counts them. Its condition is kept nowhere.
+struct Erase: RowStatement {
+    static let form: String = "ERASE FROM table WHERE condition [CONFIRM [ACCEPT LOSS]]"
+    static var resultColumns: [ColumnSchema]? { columns }
+    private let name: NameSyntax
+    private let condition: ExpressionSyntax
+    private let isConfirmed: Bool
+    private let acceptsLoss: Bool
+
+    static let columns: [ColumnSchema] = [
+        ColumnSchema(name: "what", type: .text), ColumnSchema(name: "count", type: .bigint),
+        ColumnSchema(name: "place", type: .text),
+    ]
+
+    init(_ parser: inout StatementParser) throws(Failure) {
+        name = try parser.name()
+        try parser.expect("WHERE")
+        condition = try parser.expression(before: "CONFIRM")
+        isConfirmed = parser.take("CONFIRM")
+        acceptsLoss = isConfirmed && parser.take("ACCEPT LOSS")
+    }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        _ = try binder.readable(name)
+        let table: Relation = try binder.relation(name, "table") { $0.schema != nil }
+        let columns: [String] = (table.columns + TableSchema.metadataColumns).map(\.name)
+        let bound: BoundStatement = try binder.query(RowQuery.syntax(columns, from: name, where: condition))
+        guard let schema: TableSchema = table.schema, case .query(let plan, let read) = bound, plan.readsSystem != true,
+            read.allSatisfy({ $0 == table.id }),
+            plan.graph.nodes.count(where: { if case .scan = $0.kind { true } else { false } }) <= 1
+        else { throw .unsupported("ERASE with a sub-query or with EXPLAIN", at: nil, hint: "Name the values.") }
+        let search: RecordSearch = RecordSearch(table: schema, plan: plan.at(clock: WallClock.microseconds))
+        // It deletes the snapshots of all relations.
+        var action: Action = Action(name: "ERASE", needs: [.right(.admin), .own(table.id)], isReadOnly: !isConfirmed) {
+            context in
+            let erasure: Erasure = Erasure(table: table, search: search, acceptsLoss: acceptsLoss, context: context)
+            do {
+                let rows: [[Datum]] = isConfirmed ? try await erasure.run() : try await erasure.preview()
+                return StatementResult(.rows(Rows(Self.columns, rows), of: .show))
+            } catch let error as QueryError {
+                // The message may quote a value.
+                throw SessionError(.execution, error.code, "the condition fails for a record; nothing was erased")
+            }
+        }
+        action.columns = Self.columns
+        return .action(action)
+    }
+}

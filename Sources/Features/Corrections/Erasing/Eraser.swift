@@ -1,0 +1,164 @@
+internal import Actors
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import Releases
+internal import SQL
+internal import Session
+
+/// Takes one step of an ``ErasureWorkflow``, on the driver.
+struct Eraser: Sendable {
+    private let release: Release
+    private let erasure: Release.Erasure
+    private let catalog: Catalog
+    private let version: Int64
+    private let sessions: Sessions
+
+    private var services: CorrectionServices { sessions.services }
+    /// nil if it was dropped since.
+    private var table: Relation? { catalog.servingTable(of: erasure.topic) }
+    /// How long it waits for sinks to write the deletions.
+    private static let waitLimit: Duration = .seconds(15)
+
+    init(_ release: Release, _ erasure: Release.Erasure, _ catalog: Catalog, _ version: Int64, _ sessions: Sessions) {
+        self.release = release
+        self.erasure = erasure
+        self.catalog = catalog
+        self.version = version
+        self.sessions = sessions
+    }
+
+    func take(_ step: ErasureWorkflow.Step, _ attempt: inout ErasureWorkflow.Attempt) async throws {
+        switch step {
+        case .deleteRows: try await find(&attempt)
+        case .rebuild(let records):
+            guard let table else { return }
+            let amendment: Amendment = Amendment(.erase, void: records, user: release.staged.user)
+            _ = try await context.amend(
+                [try await context.numbered(amendment, of: table)], acceptsLoss: erasure.acceptsLoss)
+        case .makeWay(let operations): try await context.releaser.drop(operations, after: version)
+        case .amend(let kind, let records):
+            guard let table else { return }
+            try await services.checkErasable(table, rebuilds: false)
+            let amendment: Amendment = Amendment(kind, void: records, user: release.staged.user)
+            try await services.change(
+                [.dismiss(table.id, try await context.numbered(amendment, of: table).changed)], after: version)
+        case .replaceSnapshots: try await replaceSnapshots(&attempt)
+        case .overwrite: try await overwrite(&attempt)
+        }
+    }
+
+    private func find(_ attempt: inout ErasureWorkflow.Attempt) async throws {
+        guard let table, let schema: TableSchema = table.schema else {
+            return attempt.found = (erasure.records, OffsetSet(), OffsetSet())
+        }
+        try await services.checkErasable(table, rebuilds: false)
+        var texts: Set<String> = []
+        let records: OffsetSet = OffsetSet(joining: [erasure.records, try await deleteRows(of: table, &texts)])
+        try await services.catchUp(with: schema)
+        var rows: [Int: [Int64]] = try await services.erasedElsewhere(schema)
+        var tombstones: [Int: [Int64]] = [:]
+        try await services.forEachRow(of: table.id, at: records) { found in
+            texts.formUnion(found.texts)
+            for (row, (partition, offset)) in found.places(at: schema.columns.count).enumerated() {
+                if found.weight(at: row) < 0 {
+                    tombstones[partition, default: []].append(offset)
+                } else {
+                    rows[partition, default: []].append(offset)
+                }
+            }
+        }
+        attempt.found = (records, OffsetSet(offsets: rows), OffsetSet(offsets: tombstones))
+        attempt.texts = texts
+    }
+
+    private func replaceSnapshots(_ attempt: inout ErasureWorkflow.Attempt) async throws {
+        // With it the amendment has taken effect, so the sinks have got its deletions.
+        if !catalog.sinks(over: erasure.topic).isEmpty { try await services.settleChanges() }
+        attempt.reasons += await laggingSinks().map { "sink \"\($0)\" has not written the deletions" }
+        for sink in catalog.sinks(over: erasure.topic) {
+            // Nothing says which record a sink's dead letter came of, so its text decides.
+            _ = try await services.eraseDeadLetters(of: sink) { [texts = attempt.texts] letter in
+                let lower: String = letter.lowercased()
+                return texts.contains { lower.contains($0) }
+            }
+        }
+        if try await !services.replaceSnapshots() {
+            attempt.reasons.append("a backup or a query still reads old snapshots")
+        }
+        attempt.hasReplacedSnapshots = true
+    }
+
+    private func overwrite(_ attempt: inout ErasureWorkflow.Attempt) async throws {
+        let schema: TableSchema? = table?.schema
+        var unread: [String: OffsetSet] = erasure.unreadRecords ?? [:]
+        if let former: String = schema?.formerTopic { unread[former] = erasure.formerRecords }
+        for (topic, records) in unread where await services.tables(of: topic).isEmpty {
+            try await services.overwrite(records, of: topic, readBy: nil)
+        }
+        let own: OffsetSet = schema?.erased ?? attempt.found?.all ?? erasure.records
+        try await services.overwrite(own, of: erasure.topic, readBy: schema)
+        if try await !services.emptyJournal(sparesReplays: false) {
+            attempt.reasons.append("a transaction is being committed")
+        }
+        try await services.scrubLog()
+        attempt.reasons += try await sessions.eraseAnswers(
+            after: release, of: erasure.topic, texts: attempt.texts, catalog)
+    }
+
+    private var context: Action.Context { Action.Context(ofNode: sessions) }
+
+    /// Deletes the rows of a table with a key that came of the records. Returns where their tombstones are.
+    private func deleteRows(of table: Relation, _ texts: inout Set<String>) async throws -> OffsetSet {
+        guard let schema: TableSchema = table.schema, !schema.primaryKey.isEmpty else { return OffsetSet() }
+        let name: String = "erasure-\(release.number)-\(release.staged.time)"
+        if let known: OffsetSet = try await services.tombstones(named: name, in: schema.topic) { return known }
+        var query: RowQuery = RowQuery(relation: table.name)
+        query.columns = (table.columns + TableSchema.metadataColumns).map(\.name)
+        query.ranges = erasure.records.ranges.map { partition, all in
+            let span: ClosedRange<Int64> = all[0].lowerBound...all[all.count - 1].upperBound
+            return [(query.columns[table.columns.count], Int64(partition)...Int64(partition)), ("_offset", span)]
+        }
+        guard !query.ranges.isEmpty else { return OffsetSet() }
+        var sets: [Int: RecordSet] = [:]
+        let all: Rows = try await sessions.open(.patient).execute(query).rows
+        while let rows: Delta = try await all.pull() {
+            guard rows.count > 0 else { continue }
+            let places: [(partition: Int, offset: Int64)] = rows.places(at: table.columns.count)
+            for partition in Set(places.map(\.partition)) {
+                let own: Delta = rows.kept {
+                    places[$0].partition == partition && erasure.records.contains(places[$0].offset, in: partition)
+                }
+                guard own.count > 0 else { continue }
+                texts.formUnion(own.texts)
+                sets[partition, default: RecordSet()].append(
+                    contentsOf: RecordEncoder.records(own, of: schema, written: schema.primaryKey, deletes: true))
+            }
+        }
+        return try await services.append(tombstones: sets, named: name, to: schema.topic)
+    }
+
+    /// What a sink has not written is in snapshots too. Waits for a while, and returns those that stay behind.
+    private func laggingSinks() async -> [String] {
+        let sinks: [SinkDefinition] = catalog.sinks(over: erasure.topic)
+        guard let interval: Duration = sinks.map({ services.connectors.interval(of: $0) }).max() else { return [] }
+        var open: [String] = sinks.map { catalog.name(of: $0.relation) }
+        let epoch: Epoch = await services.status(isBrief: false).committedEpoch
+        // A busy sink always has a backlog. It has written the deletions with this batch, and forgets them with the next.
+        var reached: [String: Epoch] = [:]
+        for limit in [Self.waitLimit, interval] {
+            await services.statusNews().wait(atMost: limit) {
+                let status: PipelineStatus = await services.status(isBrief: false)
+                let written: [String: Epoch] = await services.writtenEpochs().filter { $0.value >= epoch }
+                reached.merge(written) { first, _ in first }
+                open.removeAll { name in
+                    let rows: Int = status.backlogs?[name]?.rows ?? 0
+                    return rows == 0 || written[name] != nil && written[name] != reached[name]
+                }
+                return open.isEmpty
+            }
+            if open.isEmpty || open.contains(where: { reached[$0] == nil }) { break }
+        }
+        return open
+    }
+}

@@ -1,0 +1,89 @@
+internal import Actors
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import RecordedCalls
+internal import SQL
+internal import Session
+
+extension Catalog {
+    /// The recorded functions that may have got arguments from a topic's records.
+    func recordedFunctions(over topic: String) -> [Relation] {
+        let tables: [Relation] = relations(with: .topic(topic))
+        guard tables.allSatisfy({ $0.recorded == nil }) else { return [] }
+        let behind: Set<RelationID> = state.dependents(of: Set(tables.map(\.id)))
+        return relations(with: .recorded).filter { !behind.isDisjoint(with: readers(of: $0.id)) }
+    }
+
+    /// What an erasure from a table cannot remove.
+    func remainingAnswers(after table: Relation) -> [String] {
+        let reached: Set<RelationID> = Set(recordedFunctions(over: table.schema?.topic ?? "").map(\.id))
+        return entries(with: .recorded).filter { _ in table.recorded == nil }.flatMap { own in
+            let isReached: Bool = reached.contains(own.id)
+            let sent: String = "what function \"\(own.name)\" has sent to its service"
+            let kept: String =
+                "perhaps in the answers of \"\(own.name)\"; ERASE FROM \(SQLText.typed(own)) removes them"
+            return (isReached && own.recorded?.code == nil ? [sent] : [])
+                + (isReached && replaysCalls(of: own) ? [] : [kept])
+        }
+    }
+}
+
+extension Sessions {
+    /// Nothing says which record an argument came of. So once an erasure has removed its rows, all answers go that no row
+    /// uses. Each function gets an erasure of its own. Returns why these are not finished.
+    func eraseAnswers(after release: Release, of topic: String, texts: Set<String>, _ catalog: Catalog) async throws
+        -> [String]
+    {
+        var (reasons, topics): ([String], Set<String>) = ([], [])
+        let (began, functions): (Int64, [Relation]) = (WallClock.microseconds, catalog.recordedFunctions(over: topic))
+        guard !functions.isEmpty else { return [] }
+        let isQuiet: Bool = await services.news(of: .status).wait(atMost: .seconds(15)) {
+            await services.measures().calls?.contains { calls in
+                calls.clearedUpTo < began && functions.contains { $0.id == calls.function }
+            } != true
+        }
+        if !isQuiet { reasons.append("a call of a recorded function is still under way") }
+        for table in functions.filter({ $0.standby == nil }) + functions {
+            guard let own = Recording(table, catalog, self), topics.insert(own.schema.topic).inserted
+            else { continue }
+            var erasing: Release? = catalog.releases.all.first { $0.erasure?.topic == own.schema.topic }
+            if erasing != nil { reasons.append("answers of \"\(table.name)\" were being erased already") }
+            if erasing == nil, case let records = try await unused(own, texts, catalog), !records.isEmpty {
+                erasing = try await services.store { releases in
+                    var new: Release = Release(
+                        number: releases.nextNumber, source: "ERASE \(table.name)", staged: release.staged)
+                    new.staged.time = WallClock.microseconds
+                    (new.state, new.isKept) = (.erasing, false)
+                    new.erasure = Release.Erasure(topic: own.schema.topic, acceptsLoss: false)
+                    new.erasure?.records = records
+                    return new
+                }
+            }
+            guard let erasing, let note: String = try await Erasure.wait(for: erasing.number, services).note else {
+                continue
+            }
+            reasons.append("answers of \"\(table.name)\": \(note)")
+        }
+        return reasons
+    }
+
+    /// If a replay cannot tell all that is used, only arguments with one of the erased `texts` go.
+    private func unused(_ own: Recording, _ texts: Set<String>, _ catalog: Catalog) async throws -> OffsetSet {
+        let end: Int64 = try await services.end(of: own.schema).offsets.values.max() ?? 0
+        try await services.catchUp(with: own.schema)
+        let used: Set<Question> = try await own.questionsInUse(catalog)
+        let isSure: Bool = catalog.replaysCalls(of: own.table)
+        var offsets: [Int64] = []
+        try await services.forEachRow(of: own.table.id, at: OffsetSet([0: [0..<end]]).subtracting(own.schema.erased)) {
+            rows in
+            for (row, place) in rows.places(at: own.table.columns.count).enumerated() {
+                let arguments: [Datum] = own.table.parameters.indices.map { rows.columns[$0].datum(at: row) }
+                guard !used.contains(Question(arguments, of: own.table.columns)) else { continue }
+                let text: String = arguments.map { TextFormat.string($0).lowercased() }.joined(separator: "\n")
+                if isSure || texts.contains(where: { text.contains($0) }) { offsets.append(place.offset) }
+            }
+        }
+        return OffsetSet(offsets: [0: offsets])
+    }
+}

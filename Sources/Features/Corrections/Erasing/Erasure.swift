@@ -1,0 +1,212 @@
+internal import Actors
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import Releases
+internal import SQL
+internal import Session
+
+/// One run of ``Erase``. It finds the records, and writes their offsets down. The driver's ``ErasureWorkflow`` does the rest.
+struct Erasure: Sendable {
+    let table: Relation
+    let search: RecordSearch
+    let acceptsLoss: Bool
+    let context: Action.Context
+
+    private var services: CorrectionServices { context.services }
+    private var schema: TableSchema { search.table }
+
+    /// Also returns the rows of a table with a key that go.
+    private func find() async throws -> (RecordSearch.Found, [Delta]) {
+        try await services.checkErasable(table, rebuilds: false)
+        try await services.catchUp(with: schema)
+        guard !schema.primaryKey.isEmpty else { return (try await search.run(services, live: [], below: nil), []) }
+        let result: StatementResult = try await context.sessions.open(.patient).query(
+            search.plan, [table.id], isExplained: false
+        ).result
+        let rows: [Delta] = (result.rows?.all() ?? []).filter { $0.count > 0 }
+        return (try await search.run(services, live: rows, below: result.frontier), rows)
+    }
+
+    func preview() async throws -> [[Datum]] {
+        let (found, rows): (RecordSearch.Found, [Delta]) = try await find()
+        let catalog: Catalog = await services.catalog().0
+        let lost: [Release] = catalog.releases(over: schema.topic).filter { catalog.obstacle(toRebuilding: $0) != nil }
+        let old: [Relation] = lost.flatMap(\.ids).compactMap { catalog[$0] }.filter { $0.standby != nil }
+        let unread: [String: OffsetSet] = try await findUnread()
+        return try await counts("would erase", found, rows, unread) + emptiedArchives("would empty", unread)
+            + old.map { [.text("would drop the old version"), .null, .text($0.name)] }
+    }
+
+    private func counts(_ verb: String, _ found: RecordSearch.Found, _ rows: [Delta], _ unread: [String: OffsetSet])
+        -> [[Datum]]
+    {
+        let count: Int64 = rows.reduce(0) { $0 + Int64($1.count) }
+        return [[.text("\(verb) records"), .bigint(found.all.count), .text(table.name)]]
+            + (schema.primaryKey.isEmpty ? [] : [[.text("\(verb) rows"), .bigint(count), .text(table.name)]])
+            + unread.sorted { $0.key < $1.key }.map {
+                [.text("\(verb) records"), .bigint($0.value.count), .text("topic \"\($0.key)\", which no table reads")]
+            }
+    }
+
+    /// Only a table can say which rows the other records of a file are.
+    private func emptiedArchives(_ verb: String, _ unread: [String: OffsetSet]) async throws -> [[Datum]] {
+        guard !unread.isEmpty else { return [] }
+        return try await services.archiveLines().filter { unread[$0.topic] != nil }.map {
+            [
+                .text(verb), .null,
+                .text(
+                    "the Iceberg table of the archive of \"\($0.topic)\"; its other rows return when a table reads that topic again"
+                ),
+            ]
+        }
+    }
+
+    /// The records of dropped tables that have the condition's columns and texts.
+    private func findUnread() async throws -> [String: OffsetSet] {
+        guard search.namesText, await services.canOverwrite else { return [:] }
+        var found: [String: OffsetSet] = [:]
+        for topic in try await services.unreadTopicsWithRecords() where topic != schema.formerTopic {
+            let records: OffsetSet = try await search.run(services, inUnread: topic)
+            if !records.isEmpty { found[topic] = records }
+        }
+        return found
+    }
+
+    /// An open transaction that has read the rows could write them again. So it ends first, and later ones wait.
+    private func lock() async throws -> TableTurn {
+        let turn: TableTurn = services.makeTurn()
+        guard !schema.primaryKey.isEmpty else { return turn }
+        var patience: Duration = .seconds(1)
+        while true {
+            if case .taken = try await turn.take(schema.topic, waits: true, until: .now + patience) { return turn }
+            if Task.isCancelled { throw SessionError.cancelled }
+            patience = .seconds(10)
+            context.connection?.ask(.notice("ERASE waits for a transaction that changes \"\(table.name)\""))
+        }
+    }
+
+    func run() async throws -> [[Datum]] {
+        let turn: TableTurn = try await lock()
+        defer { withExtendedLifetime(turn) {} }
+        let (found, rows): (RecordSearch.Found, [Delta]) = try await find()
+        let unread: [String: OffsetSet] = try await findUnread()
+        var answer: [[Datum]] = try await counts("erased", found, rows, unread) + emptiedArchives("emptied", unread)
+        var copies: [String] = try await unsearched(found)
+        let catalog: Catalog = await services.catalog().0
+        // What an earlier erasure or a retention has removed from the log may still be elsewhere.
+        if !found.all.isEmpty || !unread.isEmpty || !schema.erased.isEmpty || table.cut != nil {
+            let counted: OffsetSet = OffsetSet(offsets: found.rows).inOwnTopic.subtracting(schema.erased)
+            let mayLose: Bool = catalog.rebuildsToErase(table) && !counted.isEmpty && !acceptsLoss
+            try await services.checkErasable(table, rebuilds: mayLose)
+            // The workflow's amendment must not be refused either.
+            try context.checkLosses(below: [table.id], catalog, accepted: !mayLose)
+            var erasure: Release.Erasure = Release.Erasure(topic: schema.topic, acceptsLoss: acceptsLoss)
+            (erasure.records, erasure.formerRecords) = (withReplaced(found.all.inOwnTopic), found.all.inFormerTopic)
+            erasure.unreadRecords = unread.isEmpty ? nil : unread
+            _ = try await context.numbered(Amendment(.erase, void: erasure.records), of: table)
+            for sink in catalog.sinks(over: schema.topic) {
+                _ = try await services.eraseDeadLetters(of: sink, where: search.isNamed)
+            }
+            let release: Release = try await Self.wait(for: try await record(erasure), services)
+            if let note: String = release.note {
+                answer.append([
+                    .text("unfinished"), .null, .text("release \(release.number) goes on by itself: \(note)"),
+                ])
+            }
+            copies += await otherCopies(catalog, embedded: await services.canOverwrite)
+        }
+        return answer + copies.map { [.text("copies remain"), .null, .text($0)] }
+    }
+
+    private func record(_ erasure: Release.Erasure) async throws -> Int {
+        let act: Release.Act = try await context.releaser.act()
+        return try await services.store { releases in
+            var new: Release = Release(number: releases.nextNumber, source: "ERASE \(table.name)", staged: act)
+            (new.state, new.isKept, new.erasure) = (.erasing, false, erasure)
+            return new
+        }.number
+    }
+
+    /// Until it is finished, or the driver says what holds it up.
+    static func wait(for number: Int, _ services: CorrectionServices) async throws(SessionError) -> Release {
+        let news: News = services.news(of: .catalog)
+        while true {
+            if let release: Release = await services.catalog().0.releases[number],
+                release.erasure == nil || release.note != nil
+            {
+                return release
+            }
+            try await news.wait()
+        }
+    }
+
+    /// Adds the former versions of updated rows. Nothing says which record a row has replaced, so all go that its
+    /// amendment has made void. They could never count again: with an erased row, the amendment cannot be undone.
+    private func withReplaced(_ found: OffsetSet) -> OffsetSet {
+        (schema.amendments ?? []).reversed().reduce(found) { all, amendment in
+            amendment.admitted.overlaps(all) ? OffsetSet(joining: [all, amendment.void]) : all
+        }
+    }
+
+    /// Where the condition cannot be asked.
+    private func unsearched(_ found: RecordSearch.Found) async throws -> [String] {
+        var copies: [String] = []
+        if case let count:Int = found.undecided.values.reduce(0, { $0 + $1.count }), count > 0 {
+            copies.append(
+                "perhaps in \(count) refused records that cannot be decoded; a condition must name a text in them")
+        }
+        let topics: [String] = try await services.unreadTopicsWithRecords().filter { $0 != schema.formerTopic }
+        if !topics.isEmpty {
+            let names: String = topics.prefix(10).joined(separator: ", ") + (topics.count > 10 ? ", …" : "")
+            copies.append(
+                "perhaps in topics that no table reads any more (\(names)); DROP TOPIC deletes them")
+        }
+        for reader in await services.tables(of: schema.formerTopic ?? "") {
+            copies.append("table \"\(reader.name)\", which reads the topic that this one was copied from")
+        }
+        return copies
+    }
+
+    private func otherCopies(_ catalog: Catalog, embedded: Bool) async -> [String] {
+        var copies: [String] = []
+        for topic in embedded ? [] : [schema.topic, schema.formerTopic].compactMap({ $0 }) {
+            let remedy: String =
+                await services.reasonToKeep(topic: topic)
+                ?? (topic == schema.topic
+                    ? "To delete them now, start the nodes with --archive, give the table archive = true, and erase again"
+                    : "DROP TOPIC deletes them")
+            copies.append(
+                await services.erasesByArchiving(topic)
+                    ? "the brokers' files of topic \"\(topic)\", until its segment.ms has passed; no client can read them"
+                    : "topic \"\(topic)\" of the log in Kafka, until its retention; no table reads them. \(remedy)")
+        }
+        let sinks: [SinkDefinition] = catalog.sinks(over: schema.topic)
+        for sink in sinks {
+            let name: String = catalog.name(of: sink.relation)
+            copies.append(
+                sink.connector == "iceberg"
+                    ? "the files that sink \"\(name)\" has written, until they are compacted and their snapshots have expired"
+                    : "what sink \"\(name)\" has written, unless its target applies deletions; files and topics do not")
+            if !embedded { copies.append("the dead letters of sink \"\(name)\", in Kafka") }
+        }
+        if table.lostRows != nil {
+            copies.append("rows of views that were made of records which the retention has deleted")
+        }
+        if table.cut != nil, table.dropsDeadLetters != true {
+            copies.append("the dead letters of \"\(table.name)\" whose records the retention has deleted")
+        }
+        for alert in catalog.alerts(over: schema.topic) {
+            copies.append(
+                "the labels and annotations of alert \"\(alert.name)\"; ERASE FROM \(SQLText.typed(alert)) removes them"
+            )
+        }
+        copies += catalog.remainingAnswers(after: table)
+        let hasSource: Bool = services.connectors.hasTask(schema)
+        if hasSource { copies.append("the source of the \(schema.connector) connector") }
+        if hasSource || !sinks.isEmpty {
+            copies.append("the output of nodes, if an error of a connector has quoted a row")
+        }
+        return copies + ["backups and exported snapshots from before now", "what clients and subscribers have read"]
+    }
+}

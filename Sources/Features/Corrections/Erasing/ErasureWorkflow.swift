@@ -1,0 +1,133 @@
+internal import Actors
+internal import Coordination
+package import Dataflow
+internal import Log
+internal import Releases
+package import SQL
+internal import Session
+
+/// An erasure, once its records are found. It knows only offsets, and each step can be repeated. So after a crash it begins
+/// again, and passes what the catalog has. docs/decisions/0040-erasing.md has the reasons for the order.
+struct ErasureWorkflow: Workflow {
+    enum Step: Equatable, Sendable {
+        /// Deletes the rows of a table with a key, and finds out what the records are.
+        case deleteRows
+        /// Builds the table and its readers again, without these records.
+        case rebuild(OffsetSet)
+        /// Drops other versions that have the rows. Releases build theirs again afterwards.
+        case makeWay([CatalogOperation])
+        /// Adds an amendment that changes no row.
+        case amend(Amendment.Kind, OffsetSet)
+        case replaceSnapshots
+        /// Overwrites the records in the log, and ends the erasure.
+        case overwrite
+    }
+
+    /// What one attempt has done and found.
+    struct Attempt: Sendable {
+        /// The erasure's records, by what they are. The tombstones that it has written are among them.
+        var found: (all: OffsetSet, rows: OffsetSet, tombstones: OffsetSet)?
+        var hasReplacedSnapshots: Bool = false
+        /// The texts in the rows.
+        var texts: Set<String> = []
+        /// Why it must run again.
+        var reasons: [String] = []
+    }
+
+    /// nil while an amendment or another change of the table is under way.
+    static func step(of release: Release, in catalog: Catalog, _ attempt: Attempt) -> Step? {
+        guard let topic: String = release.erasure?.topic else { return nil }
+        let over: [Release] = catalog.releases(over: topic)
+        guard !over.contains(where: \.isRunning) else { return nil }
+        guard let (all, rows, tombstones) = attempt.found else { return .deleteRows }
+        let table: Relation? = catalog.servingTable(of: topic)
+        let counted: OffsetSet = table?.schema.map { rows.subtracting($0.erased) } ?? OffsetSet()
+        if let table, !counted.isEmpty, catalog.rebuildsToErase(table) { return .rebuild(counted) }
+        let left: OffsetSet = table?.schema.map { all.subtracting($0.erased) } ?? all
+        // Another version of the table may have taken records that this one has refused.
+        let others: [Release] = over.filter { other in
+            other.onlyRebuilds
+                || !left.isEmpty
+                    && other.ids.contains { catalog.standsBy($0) && catalog[$0]?.schema?.topic == topic }
+        }
+        let way: [CatalogOperation] = catalog.giving(
+            wayTo: "release \(release.number) (\(release.source))", others.filter(\.isKept), keeps: table != nil)
+        guard way.isEmpty else { return .makeWay(way) }
+        // Tombstones must count until the snapshots are replaced.
+        let counting: OffsetSet = table?.schema.map { all.subtracting(tombstones).subtracting($0.void) } ?? OffsetSet()
+        guard counting.isEmpty else { return .amend(.dismiss, counting) }
+        guard attempt.hasReplacedSnapshots else { return .replaceSnapshots }
+        return table == nil || left.isEmpty ? .overwrite : .amend(.erase, left)
+    }
+
+    let sessions: Sessions
+    let number: Int
+    var attempt = Attempt()
+    /// Each attempt makes snapshots.
+    var pauseMax: Duration { .seconds(600) }
+
+    /// So long, in microseconds, the client is not told what holds it up. Readers of snapshots are mostly soon done.
+    private static let patience: Int64 = 14_000_000
+
+    mutating func advance(_ release: Release, _ catalog: Catalog, _ version: Int64) async throws(SessionError) -> Wake {
+        guard let erasure: Release.Erasure = release.erasure,
+            let step: Step = Self.step(of: release, in: catalog, attempt)
+        else { return .on(.catalog) }
+        var next: Release = release
+        do {
+            let eraser: Eraser = Eraser(release, erasure, catalog, version, sessions)
+            try await eraser.take(step, &attempt)
+            guard step == .overwrite else { return .now }
+            next.note = attempt.reasons.isEmpty ? nil : attempt.reasons.joined(separator: "; ")
+        } catch {
+            let failure: SessionError = SessionError(any: error)
+            if failure.origin == .node(.conflict) || Task.isCancelled { return .on(.catalog, within: .seconds(1)) }
+            next.note = failure.message
+        }
+        attempt = Attempt()
+        if next.note == nil {
+            next.state = .erased
+            next.erasure = nil
+            next.switched = Release.Act(user: release.staged.user, time: WallClock.microseconds)
+        } else if WallClock.microseconds - release.staged.time < Self.patience {
+            return .after(.seconds(1))
+        }
+        // If this fails, the erasure runs again.
+        do { if next != release { try await sessions.services.store { [next] _ in next } } } catch {
+            throw SessionError(any: error)
+        }
+        if let note: String = next.note { throw Releaser.refusal(note) }
+        return .on(.catalog)
+    }
+}
+
+extension Catalog {
+    /// The tables of a topic, and all that reads them.
+    private func readers(of topic: String) -> [Relation] {
+        let tables: [Relation] = relations(with: .topic(topic))
+        return relations(among: Set((tables + tables.flatMap { dependents(of: $0.id) }).map(\.id)))
+    }
+
+    /// The releases that are not over, and have a version of one of them.
+    package func releases(over topic: String) -> [Release] {
+        let ids: Set<RelationID> = Set(readers(of: topic).map(\.id))
+        return releases.all.filter { ($0.isKept || $0.isRunning) && !ids.isDisjoint(with: $0.ids) }
+    }
+
+    func sinks(over topic: String) -> [SinkDefinition] { readers(of: topic).compactMap { SinkDefinition($0, state) } }
+
+    func alerts(over topic: String) -> [Relation] {
+        let names: Set<String> = Set(readers(of: topic).flatMap { [$0.id.label, $0.firstName, $0.name] })
+        return relations(with: .alert).filter { alert in
+            alert.standby == nil
+                && alert.alert?.inputs.values.contains {
+                    names.contains($0.ownerOfDeadLetters.map { RelationID($0).label } ?? $0.label)
+                } == true
+        }
+    }
+
+    /// Tombstones do not take back rows without a key, nor a key's former versions.
+    func rebuildsToErase(_ table: Relation) -> Bool {
+        table.key.isEmpty || nodes.contains { $0.kind == .records(table: table.id) }
+    }
+}

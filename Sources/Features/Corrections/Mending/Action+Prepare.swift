@@ -1,0 +1,57 @@
+internal import Actors
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import Reading
+internal import Releases
+internal import SQL
+internal import Session
+
+extension Action.Context {
+    /// Checks all that can refuse the amendments, and then appends their new rows. These count for nobody yet.
+    func prepare(_ all: [PendingAmendment], acceptsLoss: Bool) async throws(SessionError) -> [AmendedTable] {
+        let catalog: Catalog = await services.catalog().0
+        let emptied: [RelationID] = all.filter { $0.kind == .truncate }.map(\.table.id)
+        for own in all {
+            // A version that is gone has no owner.
+            guard catalog[own.table.id] != nil else {
+                throw Self.changedMeanwhile("\"\(own.table.name)\"")
+            }
+            try await caller.require([.own(own.table.id)], rights, in: catalog, for: "amend \(own.table.name)")
+            try checkLosses(below: [own.table.id], catalog, accepted: acceptsLoss, emptied: emptied)
+            _ = try await numbered(Amendment(own.kind, void: own.void), of: own.table)
+        }
+        var tables: [AmendedTable] = []
+        for own in all {
+            guard let schema: TableSchema = own.table.schema else { continue }
+            let admitted: OffsetSet
+            do {
+                admitted = try await services.append(replacements: try await own.records(services), to: schema)
+            } catch { throw SessionError(any: error) }
+            let amendment: Amendment = Amendment(own.kind, void: own.void, admitted: admitted, earliest: own.earliest)
+            tables.append(try await numbered(amendment, of: own.table))
+        }
+        return tables
+    }
+}
+
+extension PendingAmendment {
+    /// The new rows. After an UPDATE, they have the fields of the former records that no column reads.
+    fileprivate func records(_ services: CorrectionServices) async throws -> [Int: [[UInt8]]] {
+        var records: [Int: [[UInt8]]] = replacements.mapValues { $0.map(\.record) }
+        guard kind == .update, let schema: TableSchema = version ?? table.schema, schema.format == .json else {
+            return records
+        }
+        let places: [Int: [Int64: Int]] = replacements.mapValues { Dictionary(zip($0.map(\.former), 0...)) { $1 } }
+        try await services.forEachBatch(of: schema.topic, at: void) { batch, partition in
+            for (offset, (key, value)) in zip(batch.firstOffset..., batch.records.records) {
+                guard let place: Int = places[partition]?[offset], let new: [UInt8] = records[partition]?[place] else {
+                    continue
+                }
+                let former: [UInt8]? = value ?? key?.withUnsafeBytes { Replacement.row(in: $0).map { Array($0) } }
+                records[partition]?[place] = schema.adding(from: former, to: new)
+            }
+        }
+        return records
+    }
+}

@@ -1,0 +1,187 @@
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import Releases
+internal import SQL
+internal import Session
+
+/// Computes a view again, or a slice of it. Queries get the old rows meanwhile.
+struct Replay: OwnStatement {
+    static let form: String = "REPLAY view [FROM time] [TO time] [WHERE condition]"
+    private let name: NameSyntax
+    private var from: ExpressionSyntax?
+    private var to: ExpressionSyntax?
+    private var condition: ExpressionSyntax?
+
+    private static let columns: [ColumnSchema] =
+        [ColumnSchema(name: "replayed", type: .text)]
+        + ["records_read", "records", "entries_built", "entries", "rows_removed", "rows_added"].map {
+            ColumnSchema(name: $0, type: .bigint)
+        }
+
+    init(_ parser: inout StatementParser) throws(Failure) {
+        _ = parser.take("MATERIALIZED VIEW")
+        name = try parser.name()
+        if parser.take("FROM") { from = try parser.expression(before: "TO", "WHERE") }
+        if parser.take("TO") { to = try parser.expression(before: "WHERE") }
+        if parser.take("WHERE") { condition = try parser.expression() }
+    }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        let view: Relation = try binder.relation(name, "materialized view") { $0.isQueryable && $0.standby == nil }
+        _ = try binder.readable(name)
+        let wishes: [SlicePlan.Wish]? = try binder.wishes(for: view, where: condition, from: from, to: to)
+        let plan: SlicePlan = SlicePlan(replaying: view, wishes ?? [], binder.catalog)
+        let reasons: [String] = wishes == nil ? ["\"\(view.name)\" has no column of time"] : plan.reasons
+        let readers: [RelationID]? = binder.catalog.readers(ofServing: view.id)
+        var action: Action = Action(name: "REPLAY", needs: [.steer(view.id)], isReadOnly: false) { context in
+            var row: [Datum] = [.text("whole")] + Array(repeating: .null, count: Self.columns.count - 1)
+            var notes: [String] = reasons.map { "The replay was widened: \($0)." }
+            if let splice: Splice = plan.splice {
+                let work = SliceWork(splice: splice, whole: plan.whole)
+                var made: SpliceReport = try await Self.run(work, of: view, plan.narrowed, readers, context, &notes)
+                if made.checksum == 0, made.rowsRemoved == made.rowsAdded {
+                    made.rowsRemoved = 0
+                    made.rowsAdded = 0
+                }
+                let counts: [Int64] = [
+                    made.recordsRead, made.records, Int64(made.entriesBuilt), Int64(made.entries), made.rowsRemoved,
+                    made.rowsAdded,
+                ]
+                row = [.text("slice")] + counts.map(Datum.bigint)
+            }
+            notes += try await context.replay(whole: plan.splice == nil ? [view.id] : plan.whole, "REPLAY \(view.name)")
+            return StatementResult(
+                .rows(Rows(Self.columns, [row]), of: .show), notice: notes.isEmpty ? nil : notes.joined(separator: " "))
+        }
+        action.columns = Self.columns
+        return .action(action)
+    }
+
+    /// Runs `step` on the newest catalog, as long as the view has the readers that the replay was planned for.
+    private static func planned<Value>(
+        _ view: Relation, _ readers: [RelationID]?, _ context: Action.Context,
+        _ step: (Catalog, Int64) async throws -> Value
+    ) async throws -> Value {
+        while true {
+            let (catalog, version): (Catalog, Int64) = await context.services.catalog()
+            guard catalog.readers(ofServing: view.id) == readers else {
+                throw Action.Context.changedMeanwhile("\"\(view.name)\" or what reads it")
+            }
+            do { return try await step(catalog, version) } catch {
+                guard (error as? CoordinationError)?.code == .conflict else { throw error }
+            }
+            try await context.services.readControlLog()
+        }
+    }
+
+    /// The list of releases has it, so that no release of these views runs meanwhile.
+    private static func begin(
+        _ view: Relation, _ views: [RelationID], _ context: Action.Context, _ catalog: Catalog, _ version: Int64
+    )
+        async throws -> Release
+    {
+        var release: Release = Release(
+            number: catalog.releases.nextNumber, source: "REPLAY \(view.name)", staged: try await context.releaser.act()
+        )
+        (release.state, release.isKept, release.isAutomatic) = (.replaying, false, true)
+        release.members = views.compactMap { catalog[$0] }.map {
+            Release.Member(.rebuilt, old: nil, new: Release.Version($0, kind: "MATERIALIZED VIEW", statement: ""))
+        }
+        if let open: Release = catalog.releases.open.first(where: { release.overlaps($0, catalog) }) {
+            guard open.isAutomatic else { throw Releaser.busy(with: open) }
+            try await context.releaser.awaitEnd(of: open)
+            throw CoordinationError(.conflict, "release \(open.number) came first")
+        }
+        try await context.services.change([.release(release)], after: version)
+        try await context.services.readControlLog()
+        return release
+    }
+
+    private static func run(
+        _ work: SliceWork, of view: Relation, _ views: [RelationID], _ readers: [RelationID]?,
+        _ context: Action.Context,
+        _ notes: inout [String]
+    ) async throws -> SpliceReport {
+        let release: Release = try await planned(view, readers, context) {
+            try await begin(view, views, context, $0, $1)
+        }
+        let watch: Task<Void, Never>? = context.connection?.tellProgress {
+            await context.services.replayProgress(of: view.id).map {
+                "\"\(view.name)\" is being replayed: \($0.done) of \($0.total) records"
+            }
+        }
+        defer { watch?.cancel() }
+        // Only the end of its record stops the driver. Until then, the slice may take effect.
+        let steps: Task<(SpliceReport, [String]), any Error> = Task {
+            try await context.end(release) {
+                try await context.services.journal(work, of: release)
+                return try await planned(view, readers, context) {
+                    try await context.replay(work.splice, of: release, $0, after: $1)
+                }
+            }
+        }
+        let (report, more): (SpliceReport, [String]) = try await withTaskCancellationHandler {
+            try await steps.value
+        } onCancel: { [sessions = context.sessions] in
+            guard !sessions.stop.hasBegun else { return }
+            Task { try await sessions.services.discardReplay(release.number, note: "it was cancelled") }
+        }
+        notes += more
+        return report
+    }
+}
+
+/// The steps that a replay's session takes, or ``ReplayWorkflow`` in its place.
+extension Action.Context {
+    /// Asks the driver once. Another replay of the same views may have begun since this one was discarded.
+    func replay(_ splice: Splice, of release: Release, _ catalog: Catalog, after version: Int64) async throws
+        -> SpliceReport
+    {
+        guard catalog.releases[release.number]?.state == .replaying else { throw PartialReplays.discarded }
+        return try await services.replay(splice, after: version)
+    }
+
+    /// Runs the replay of a slice, and ends its record. Returns also what the client should know.
+    func end(_ given: Release, after replay: () async throws -> SpliceReport) async throws -> (SpliceReport, [String]) {
+        var release: Release = given
+        let report: SpliceReport
+        // If the record is not ended here, the driver's job takes the steps again.
+        do { report = try await replay() } catch {
+            let note: String? = (error as? CoordinationError)?.message
+            if !sessions.stop.hasBegun {
+                _ = await Task { try await services.discardReplay(given.number, note: note) }.result
+            }
+            throw error
+        }
+        release.state = .replayed
+        release.switched = Release.Act(user: release.staged.user, time: WallClock.microseconds)
+        _ = await Task { [release] in try await services.store { _ in release } }.result
+        // A start from an earlier snapshot would bring the former state back.
+        guard await services.keepsSnapshots else { return (report, []) }
+        do throws(CoordinationError) {
+            _ = try await services.makeSnapshot()
+            return (report, [])
+        } catch {
+            return (report, ["No snapshot has the replayed state yet, so a restart may undo it: \(error.message)."])
+        }
+    }
+
+    /// Computes all rows of these views again. Returns what becomes of other releases.
+    func replay(whole views: [RelationID], _ source: String) async throws -> [String] {
+        guard !views.isEmpty else { return [] }
+        var draft = ReleaseDraft(source: source, tag: "REPLAY")
+        draft.rebuilt = Set(views)
+        draft.prepare = { _, catalog in catalog.sharing = .nothing }
+        draft.keep = 0
+        try checkLosses(below: draft.rebuilt, await services.catalog().0, accepted: false)
+        return try await rebuild(draft)
+    }
+}
+
+extension Catalog {
+    /// What reads a view and serves. nil unless the view serves itself.
+    fileprivate func readers(ofServing id: RelationID) -> [RelationID]? {
+        entry(id) == nil ? nil : dependents(of: id).filter { $0.standby == nil }.map(\.id)
+    }
+}

@@ -1,0 +1,31 @@
+package import Coordination
+package import Dataflow
+package import SQL
+package import Session
+
+/// Alerts, and the answers to "why is it slow?" and "what stops if this stops?".
+package struct QualityFeature: Feature {
+    package let statements: [any OwnStatement.Type] = [ExplainWhy.self, ExplainStop.self]
+
+    package init() {}
+
+    package func jobs(in catalog: Catalog, _ sessions: Sessions) -> [JobOrder] {
+        catalog.entries(with: .alert).map {
+            JobOrder("alert", of: $0.name, key: $0.id.rawValue, AlertWatch(sessions: sessions, id: $0.id))
+        }
+    }
+
+    package func willChange(_ operations: [CatalogOperation], _ catalog: Catalog, _ sessions: Sessions) async {
+        await sessions.endAlerts(of: operations, catalog)
+    }
+}
+
+package typealias QualityServices = any CatalogService & SnapshotService & StatusService
+
+extension Sessions {
+    var services: QualityServices { allServices }
+}
+
+extension Action.Context {
+    var services: QualityServices { sessions.services }
+}

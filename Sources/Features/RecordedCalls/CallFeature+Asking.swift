@@ -1,0 +1,86 @@
+internal import Actors
+internal import Coordination
+package import Dataflow
+internal import Log
+package import SQL
+package import Session
+
+/// A query that lacks an answer makes the call itself, and runs again. That is for trying a function, one argument at a time.
+extension CallFeature: AskingFeature {
+    package func ask(
+        for error: SessionError, _ asked: inout Set<[UInt8]>, among read: [RelationID], _ catalog: inout Catalog,
+        in session: isolated SQLSession
+    )
+        async throws(SessionError)
+    {
+        let all: [Recording] = read.compactMap { catalog[$0] }.compactMap {
+            Recording($0, catalog, session.platform.sessions)
+        }
+        guard session.settings.asOf == nil, !session.hasPinnedEpoch, asked.count < SQLSession.callsMax,
+            let message: String = error.question, asked.insert(Array(message.utf8)).inserted,
+            let own: Recording = all.first(where: { $0.question(in: message) != nil }),
+            let question: Question = own.question(in: message)
+        else { throw error }
+        do {
+            guard own.options.isOn("record_queries") else {
+                let turn: TableTurn? = own.spacing > .zero ? try await turn(for: question, own, session) : nil
+                defer { withExtendedLifetime(turn) {} }
+                return catalog.answers[own.table.id, default: []].append(
+                    (question.arguments, try await result(of: question, own)))
+            }
+            try await answer(question, message, own, catalog, session)
+            session.seen = session.seen.merging(try await session.platform.sessions.services.end(of: own.schema))
+        } catch let failure as CallFailure {
+            let isShown: Bool = session.rights?.allows(.read(own.table.id)) != false
+            let reason: String = isShown ? failure.message : RecordedFunction.hiddenFailure
+            throw SessionError(.execution, .externalRoutineException, "\(own.table.name): \(reason)")
+        } catch {
+            throw SessionError(any: error)
+        }
+    }
+
+    /// There are `concurrency` locks in the whole cluster, or one with a rate limit. Equal questions need the same one.
+    ///  What a view asks already is left to the driver.
+    private func answer(
+        _ question: Question, _ message: String, _ own: Recording, _ catalog: Catalog, _ session: isolated SQLSession
+    ) async throws {
+        let sessions: Sessions = session.platform.sessions
+        let services: CallServices = sessions.services
+        for caller in catalog.callers(of: own.table.id) where await !services.isSuspended(caller.id) {
+            let query: String =
+                "SELECT 1 FROM \(caller.waitingRows) WHERE message = \(SQLText.literal(message)) LIMIT 1"
+            let news: News = services.news(of: .epochs)
+            while try await !services.isBeingBuilt(caller.id), try await !sessions.open().rows(of: query).isEmpty {
+                guard .now < session.deadline else { throw SessionError.late }
+                try await news.wait(within: min(session.deadline - .now, .seconds(1)))
+            }
+        }
+        let turn: TableTurn = try await turn(for: question, own, session)
+        defer { withExtendedLifetime(turn) {} }
+        try await services.catchUp(with: own.schema)
+        guard try await !own.hasAnswer(to: question, sessions) else { return }
+        if let most: Int = own.dailyCalls, try await own.callsToday(sessions) >= most { throw own.spent }
+        do { try await own.record([(question, .success(try await result(of: question, own)))]) } catch let failure
+            as CallFailure where failure.kind == .lasting && own.dailyCalls != nil
+        {
+            try await own.record([(question, .failure(failure))])
+        }
+    }
+
+    private func turn(for question: Question, _ own: Recording, _ session: isolated SQLSession) async throws
+        -> TableTurn
+    {
+        let lock: String = "\(own.schema.topic) \(question.slot(among: own.spacing > .zero ? 1 : own.concurrency))"
+        let turn: TableTurn = session.platform.sessions.services.makeTurn()
+        guard case .taken = try await turn.take(lock, waits: true, until: min(session.deadline, .now + .seconds(600)))
+        else {
+            throw SessionError.late
+        }
+        return turn
+    }
+
+    private func result(of question: Question, _ own: Recording) async throws -> Datum {
+        try await Task.sleep(for: own.spacing)
+        return try await own.call([question])[0].get()
+    }
+}

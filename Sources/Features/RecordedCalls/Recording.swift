@@ -1,0 +1,214 @@
+internal import Actors
+package import Coordination
+package import Dataflow
+internal import Log
+internal import Reading
+package import SQL
+package import Session
+
+/// The arguments of one call.
+package struct Question: Hashable, Sendable {
+    let arguments: [Datum]
+    /// Equal values may be written in several ways, such as 1.0 and 1.00.
+    private let key: [UInt64]
+
+    package init(_ arguments: [Datum], of parameters: [ColumnSchema]) {
+        self.arguments = arguments
+        key = zip(arguments, parameters).map { value, own in
+            KeyEncoder(types: [own.type], equality: .sql).encode(
+                [.repeating(value, type: own.type, count: 1)], count: 1
+            ).hash(at: 0)
+        }
+    }
+
+    /// One of so many numbers, the same on all nodes.
+    func slot(among count: Int) -> Int { Int(key.reduce(0) { $0 &* 31 &+ $1 } % UInt64(count)) }
+
+    package static func == (first: Question, second: Question) -> Bool { first.key == second.key }
+
+    package func hash(into hasher: inout Hasher) { hasher.combine(key) }
+}
+
+/// One version of a recorded function: how it is asked, and where its answers go.
+package struct Recording: Sendable {
+    typealias Outcome = Result<Datum, CallFailure>
+
+    package let table: Relation
+    package let schema: TableSchema
+    let function: RecordedFunction
+    let options: OptionValues
+    private let prefix: String
+    private let sessions: Sessions
+    private let service: (any Answerer)?
+
+    package init?(_ table: Relation, _ catalog: Catalog, _ sessions: Sessions) {
+        guard let function: RecordedFunction = table.recorded, let schema: TableSchema = table.schema else {
+            return nil
+        }
+        self.table = table
+        self.schema = schema
+        self.function = function
+        self.sessions = sessions
+        prefix = table.questionPrefix
+        options = OptionValues(
+            table.name, catalog.state.connected(function.options).merging(["max_bytes": "\(16 << 20)"]) { $1 },
+            RecordedFunction.commonOptions + RecordedFunction.serviceOptions)
+        service = (sessions.services.connectors.kind(named: RecordedFunction.connector) as? any ServiceConnector)?
+            .answerer(parameters: table.parameters.map(\.name), result: table.resultType, options)
+    }
+
+    package var batch: Int { options.text("batch").flatMap { Int($0) } ?? 1 }
+    var retries: Int { options.text("retries").flatMap { Int($0) } ?? 0 }
+    var concurrency: Int { options.text("concurrency").flatMap { Int($0) } ?? (function.code == nil ? 8 : 1) }
+    var dailyCalls: Int? { options.text("daily_calls").flatMap { Int($0) } }
+    /// Between two calls.
+    var spacing: Duration { options.text("rate_limit").flatMap { Double($0) }.map { .seconds(1 / $0) } ?? .zero }
+    /// In microseconds.
+    var maxAge: Int64? { options.text("max_age").flatMap(OptionType.microseconds) }
+
+    /// What the error of a waiting row asks. nil if it asks another function.
+    package func question(in message: String) -> Question? {
+        guard message.utf8.starts(with: prefix.utf8) else { return nil }
+        do throws(RowError) {
+            let list: String = String(decoding: message.utf8.dropFirst(prefix.utf8.count), as: UTF8.self)
+            guard case .array(let texts, _, _) = try TextFormat.parse(list, as: .array(of: .text)),
+                texts.count == table.parameters.count
+            else { return nil }
+            return Question(
+                try zip(texts, table.columns).map { text, column throws(RowError) in
+                    try TextFormat.parse(TextFormat.string(text), as: column.type)
+                }, of: table.columns)
+        } catch {
+            return nil
+        }
+    }
+
+    func call(_ questions: [Question]) async throws(CallFailure) -> [Outcome] {
+        guard await !sessions.services.isDrill else { throw CallFailure(.outage, "a test restore makes no calls") }
+        let code: (any Answerer)? = function.code.flatMap { PluginRegistry.entry(key: $0)?.body as? any Answerer }
+        guard let answerer: any Answerer = function.code == nil ? service : code else {
+            throw CallFailure(
+                .outage,
+                "the node that makes the calls lacks \(PluginSignature.titles(table.plugins ?? [])); start all nodes with the plug-in"
+            )
+        }
+        let modifier: TypeModifier? = table.columns[table.parameters.count].modifier
+        return try await answerer.answer(columns(of: questions.map(\.arguments))).map { outcome in
+            outcome.flatMap { value in
+                Result { () throws(RowFailure) in try modifier?.applied(to: value, isExplicit: false) ?? value }
+                    .mapError { CallFailure(.lasting, $0.message) }
+            }
+        }
+    }
+
+    private func columns(of rows: [[Datum]]) -> [Column] {
+        rows[0].indices.map { place in
+            let builder: ColumnBuilder = ColumnBuilder(type: table.columns[place].type)
+            for row in rows { builder.append(row[place]) }
+            return builder.finish()
+        }
+    }
+
+    /// Returns when they are durable. With `deleting`, it removes the answers to these questions instead.
+    func record(_ answers: [(Question, Outcome)], deleting: Bool = false) async throws(CoordinationError) {
+        guard !answers.isEmpty else { return }
+        let rest: [Datum] = [.timestamptz(WallClock.microseconds), .integer(Int32(function.version))]
+        let rows: [[Datum]] = answers.map { question, outcome in
+            switch outcome {
+            case .success(let result): question.arguments + [result, .null] + rest
+            case .failure(let failure):
+                question.arguments + [.null, .text(failure.message.filter { $0 != "\0" })] + rest
+            }
+        }
+        let records: RecordSet = RecordEncoder.records(
+            Delta(columns: columns(of: rows), count: rows.count), of: schema,
+            written: deleting ? schema.primaryKey : Array(table.columns.indices), deletes: deleting)
+        do throws(CoordinationError) {
+            // The log would take it, but the table would not.
+            if let size: Int = records.lengths.map({ Int($0.value) }).max(), size > SourceDecoder.recordBytesMax {
+                throw CoordinationError(
+                    .tooLarge, "it has \(size) bytes with its arguments; the limit is \(SourceDecoder.recordBytesMax)")
+            }
+            _ = try await sessions.services.append(
+                topic: schema.topic, records: records, requests: [], idempotency: nil)
+        } catch {
+            guard error.code == .tooLarge else { throw error }
+            guard answers.count == 1 else {
+                try await record(Array(answers[..<(answers.count / 2)]), deleting: deleting)
+                return try await record(Array(answers[(answers.count / 2)...]), deleting: deleting)
+            }
+            guard case .success = answers[0].1, !deleting else { throw error }
+            try await record([
+                (answers[0].0, .failure(CallFailure(.lasting, "the answer is too large: \(error.message)")))
+            ])
+        }
+    }
+
+    private func select(_ list: String, _ rest: String, _ sessions: Sessions) async throws(SessionError) -> [Datum]? {
+        let name: String = SQLText.typed(await sessions.services.catalogForQueries()[table.id] ?? table)
+        return try await sessions.open().rows(of: "SELECT \(list) FROM \(name) WHERE \(rest)").first
+    }
+
+    /// One that has got an answer.
+    func goodQuestion(_ sessions: Sessions) async throws(SessionError) -> Question? {
+        let list: String = table.parameters.map { SQLText.typed($0.name) }.joined(separator: ", ")
+        return try await select(
+            list, "error IS NULL AND asked_at IS NOT NULL AND version = \(function.version) LIMIT 1", sessions
+        ).map { Question($0, of: table.columns) }
+    }
+
+    static var today: Int64 { WallClock.microseconds / 86_400_000_000 * 86_400_000_000 }
+
+    /// The least number of calls that today's answers have taken.
+    func callsToday(_ sessions: Sessions) async throws(SessionError) -> Int {
+        try await select(
+            "greatest(count(DISTINCT asked_at), (count(*) + \(batch - 1)) / \(batch))",
+            "asked_at >= '\(TextFormat.string(.timestamptz(Self.today)))'", sessions
+        )
+        .flatMap { Int(TextFormat.string($0[0])) } ?? 0
+    }
+
+    var spent: CallFailure {
+        CallFailure(
+            .outage, "today's \(dailyCalls ?? 0) calls are used up; raise daily_calls, or wait for midnight of UTC")
+    }
+
+    /// Whether the table has an answer, at the epoch that queries see.
+    func hasAnswer(to question: Question, _ sessions: Sessions) async throws(SessionError) -> Bool {
+        try await answer(to: question, sessions) != nil
+    }
+
+    func answer(to question: Question, _ sessions: Sessions) async throws(SessionError) -> Outcome? {
+        let tests: [String] = zip(table.columns, question.arguments).map {
+            "\(SQLText.typed($0.name)) = \(SQLText.literal(TextFormat.string($1))) AND "
+        }
+        return try await select("result, error", "\(tests.joined()) version = \(function.version)", sessions).map {
+            $0[1].isNull ? .success($0[0]) : .failure(CallFailure(.lasting, TextFormat.string($0[1])))
+        }
+    }
+
+    /// The arguments that views and sinks have now, for any version. A replay finds them.
+    package func questionsInUse(_ catalog: Catalog) async throws(CoordinationError) -> Set<Question> {
+        let versions: [Recording] = catalog.relations(with: .topic(schema.topic)).compactMap {
+            Recording($0, catalog, sessions)
+        }
+        let graph: [GraphNode] = catalog.questionGraph(
+            of: versions.flatMap { catalog.callers(of: $0.table.id) }, withAnswered: true)
+        let messages: [String] = try await sessions.services.questions(of: graph, in: catalog.state)
+        return Set(versions.flatMap { messages.compactMap($0.question) })
+    }
+}
+
+extension Catalog {
+    /// Whether a replay finds all arguments of a recorded function. It misses the rows of records that were deleted.
+    package func replaysCalls(of function: Relation) -> Bool {
+        nodes(upTo: Set(callers(of: function.id).compactMap(\.node))).allSatisfy { self[$0.owner]?.lostRows == nil }
+    }
+}
+
+extension Relation {
+    /// The name in SQL of its rows that wait for answers.
+    package var waitingRows: String {
+        "\(SQLText.identifier(schemaName)).\(SQLText.identifier(localName + ".waiting"))"
+    }
+}

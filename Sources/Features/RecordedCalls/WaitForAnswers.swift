@@ -1,0 +1,41 @@
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import SQL
+internal import Session
+
+/// Waits until the rows that wait now have their answers. Later queries of the session see these.
+struct WaitForAnswers: OwnStatement {
+    static let form: String = "WAIT FOR ANSWERS OF view"
+    private let name: NameSyntax
+
+    init(_ parser: inout StatementParser) throws(Failure) { name = try parser.name() }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        let view: Relation = try binder.relation(name, "materialized view") { $0.isQueryable }
+        let callers: [Relation] = binder.catalog.calls(below: view)
+        var action = Action(name: "WAIT FOR ANSWERS", needs: [.see(view.id)], isReadOnly: true) { _ in
+            StatementResult(.session("WAIT"))
+        }
+        action.onSession = { session throws(SessionError) in try await Self.awaitAnswers(of: callers, in: session) }
+        return .action(action)
+    }
+
+    private static func awaitAnswers(of callers: [Relation], in session: isolated SQLSession) async throws(SessionError)
+    {
+        var own = SessionSettings()
+        own.after = session.settings.after.merging(session.seen)
+        let reader: SQLSession = session.platform.sessions.open(own)
+        let news: News = session.platform.sessions.services.news(of: .epochs)
+        for caller in callers {
+            let query: String = "SELECT DISTINCT md5(message) FROM \(caller.waitingRows)"
+            var open = Set(try await reader.rows(of: query))
+            while !open.isEmpty {
+                guard .now < session.deadline else { throw .late }
+                try await news.wait(within: min(session.deadline - .now, .seconds(1)))
+                open.formIntersection(try await reader.rows(of: query))
+            }
+        }
+        session.seen = session.seen.merging(await reader.seen)
+    }
+}

@@ -1,0 +1,31 @@
+internal import Coordination
+internal import Dataflow
+package import SQL
+package import Session
+
+extension Action.Context {
+    package var releaser: Releaser { Releaser(Platform(sessions, for: caller.client, on: connection)) }
+
+    /// Releases new versions that are computed from the log. Returns what becomes of other releases.
+    package func rebuild(_ draft: ReleaseDraft) async throws(SessionError) -> [String] {
+        let (own, notes): (Release?, [String]) = try await releaser.runWithNotes(draft)
+        guard let own else { throw Self.changedMeanwhile("what it builds") }
+        // The client's next statement finds their versions again, unless they wait for something else.
+        let news: News = services.news(of: .catalog)
+        while case let catalog = await services.catalog().0,
+            catalog.rivals(of: own).contains(where: {
+                $0.isOutdated && catalog.releases[own.number]?.isKept == true
+                    || ReleaseWorkflow.isDue(toRebuild: $0, in: catalog)
+            })
+        {
+            guard await news.next() else { break }
+        }
+        return notes
+    }
+
+    package static func changedMeanwhile(_ what: String) -> SessionError {
+        SessionError(
+            .node(.conflict), .serializationFailure, "could not serialize access: \(what) was changed meanwhile",
+            hint: "Run the statement again.")
+    }
+}

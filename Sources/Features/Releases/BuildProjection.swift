@@ -1,0 +1,76 @@
+internal import Coordination
+internal import Dataflow
+internal import Glibc
+internal import Session
+
+/// What operators will take for all records, projected from a trial with some of them.
+struct BuildProjection {
+    /// Of one operator, or of several. The time is that of one thread.
+    struct Cost {
+        var seconds: Double = 0
+        var bytes: Double = 0
+        /// What it took in the trial.
+        var bytesTried: Double = 0
+    }
+
+    /// It lacks the nodes that the trial says nothing about.
+    private var costs: [OperatorID: Cost] = [:]
+
+    init() {}
+
+    /// - Parameters:
+    ///   - entries: the true size of nodes that are running.
+    ///   - empty: sources that have no records yet.
+    init(_ trial: BuildTrial, _ graph: [GraphNode], entries: [OperatorID: Int], empty: Set<OperatorID>) {
+        // How many times the rows of the trial a node gives, and how many times the records it is behind.
+        var factors: [OperatorID: (rows: Double, records: Double)] = [:]
+        for node in graph {
+            let inputs: [(rows: Double, records: Double)] = node.inputs.compactMap { factors[$0] }
+            guard let tried: BuildTrial.Figures = trial.nodes[node.id], inputs.count == node.inputs.count else {
+                continue
+            }
+            var (given, records): (Double, Double) = (inputs.map(\.rows).max() ?? 1, inputs.map(\.records).max() ?? 1)
+            if case .source = node.kind {
+                guard let all: Int64 = trial.records[node.id] ?? (empty.contains(node.id) ? 0 : nil) else { continue }
+                given = max(Double(all) / Double(max(tried.entries, 1)), 1)
+                records = given
+            }
+            var growth: Double = min(given, Self.growth(of: tried, times: max(given, records)))
+            let known: Int? = entries[node.id].flatMap { $0 > 0 ? $0 : nil }
+            if let known {
+                // Its rows came of records that are gone.
+                guard tried.entries > 0 else { continue }
+                growth = Double(known) / Double(tried.entries)
+            }
+            let bytes: Double = Double(tried.bytes)
+            costs[node.id] = Cost(seconds: tried.seconds * given, bytes: bytes * growth, bytesTried: bytes)
+            switch node.kind {
+            case .aggregate, .upsert, .topN: factors[node.id] = (growth, records)
+            case .view where known != nil: factors[node.id] = (max(growth, 1), records)
+            default: factors[node.id] = (given, records)
+            }
+        }
+    }
+
+    /// How many times as large a state gets with so many times the records.
+    ///
+    /// The second half of the trial has added a share of what the first half had. Each further half is taken to add that
+    /// share of the one before. That is exact for keys that are all new, and for those that come by chance from a fixed set.
+    private static func growth(of tried: BuildTrial.Figures, times scale: Double) -> Double {
+        guard tried.entries > tried.entriesBefore else { return 1 }
+        let share: Double = Double(tried.entries - tried.entriesBefore) / Double(tried.entriesBefore)
+        return share >= 0.999 ? scale : (1 - pow(share, 2 * scale)) / (1 - share * share)
+    }
+
+    /// nil unless the trial tells about all of them.
+    func cost(of nodes: some Sequence<OperatorID>) -> Cost? {
+        var sum: Cost = Cost()
+        for id in nodes {
+            guard let own: Cost = costs[id] else { return nil }
+            sum.seconds += own.seconds
+            sum.bytes += own.bytes
+            sum.bytesTried += own.bytesTried
+        }
+        return sum
+    }
+}

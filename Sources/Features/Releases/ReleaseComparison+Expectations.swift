@@ -1,0 +1,32 @@
+internal import Dataflow
+internal import SQL
+internal import Session
+
+extension Release.Rule {
+    /// What a gate's rule about expectations finds, in the versions that would serve after the switch.
+    func violations(
+        after release: Release, _ catalog: Catalog, _ session: SQLSession
+    ) async throws(SessionError) -> [(text: String, holds: Bool)] {
+        let replaced: Set<RelationID> = Set(release.members.compactMap(\.old?.id))
+        var all: [(name: String, Relation)] = catalog.entries.map { ($0.name, $0) }
+        let own: [(name: String, Relation)] = release.members.compactMap { member in
+            member.new?.id.flatMap { catalog[$0] }.map { (member.name, $0) }
+        }
+        // Without a name, it is about those of the release and of its file.
+        all =
+            own
+            + all.filter { name, other in
+                !replaced.contains(other.id) && !own.contains { $0.1.id == other.id }
+                    && (relation != nil || release.file?.relations.contains(name) == true)
+            }
+        var findings: [(text: String, holds: Bool)] = []
+        for (name, view) in all where view.expectation != nil && (relation ?? name) == name {
+            let rows: [[Datum]] = try await session.rows(of: "SELECT count(*) FROM \(SQLText.typed(view))")
+            guard case .bigint(let count)? = rows.first?.first else { preconditionFailure("a count is a bigint") }
+            findings.append(
+                ("\"\(name)\" has \(count) \(count == 1 ? "violation" : "violations")", Double(count) <= limit))
+        }
+        if let relation, findings.isEmpty { return [("there is no expectation \"\(relation)\"", false)] }
+        return findings
+    }
+}

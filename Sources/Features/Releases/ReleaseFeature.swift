@@ -1,0 +1,43 @@
+package import Coordination
+package import Dataflow
+package import SQL
+package import Session
+
+/// New versions of relations: planning, comparing, switching and rolling back.
+package struct ReleaseFeature: DraftFeature {
+    package let statements: [any OwnStatement.Type] = [
+        PlanRelease.self, StageRelease.self, ApplyRelease.self, DiffRelease.self, SwitchRelease.self,
+        RollbackRelease.self, DiscardRelease.self, FinishRelease.self, ShowReleases.self, Replan.self,
+    ]
+
+    package init() {}
+
+    package func jobs(in catalog: Catalog, _ sessions: Sessions) -> [JobOrder] {
+        catalog.releases.all.filter(\.isKept).map {
+            ReleaseWorkflow(sessions: sessions, number: $0.number).order("release", for: $0)
+        }
+            + [JobOrder("new columns", NewColumns(sessions: sessions))]
+    }
+
+    package func operations(of draft: ReleaseDraft, _ catalog: Catalog, _ platform: Platform) async throws(SessionError)
+        -> [CatalogOperation]?
+    {
+        try await Releaser(platform).atOnce(draft, catalog)
+    }
+
+    package func run(_ draft: ReleaseDraft, _ context: Action.Context) async throws(SessionError) -> [String]? {
+        let (release, notes): (Release?, [String]) = try await context.releaser.runWithNotes(draft)
+        return release == nil ? nil : notes
+    }
+}
+
+typealias ReleaseServices = any AccessService & BuildService & CatalogService & ReplayService & SnapshotService
+    & SourceService & StatusService
+
+extension Sessions {
+    var services: ReleaseServices { allServices }
+}
+
+extension Action.Context {
+    var services: ReleaseServices { sessions.services }
+}

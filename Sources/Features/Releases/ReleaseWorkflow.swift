@@ -1,0 +1,148 @@
+package import Coordination
+package import Dataflow
+internal import Log
+package import SQL
+package import Session
+
+/// A release, an amendment or a whole replay, from its staging until its other version is gone.
+///
+/// Each step is one change of the catalog. It is made for one version of the catalog, and the fold refuses it for any
+/// other. So after a crash a step has happened wholly or not at all, and the record says which:
+///
+/// | the record | what is there | the next step |
+/// | --- | --- | --- |
+/// | none | nothing: one change creates the new versions and the record | the client asks again |
+/// | staged | the new versions, which every generation builds | ``Step/makeWay``, once they have their rows |
+/// | staged, without rivals | the same | ``Step/switchOver``, or a user's `SWITCH` if it is not automatic |
+/// | blocked by the gate | the same | a user's `SWITCH` or `DISCARD` |
+/// | switched, rolled back | both versions | ``Step/end``, when the time is over |
+/// | any of these, with a dropped relation | its other versions | ``Step/end`` |
+/// | any of these, outdated | only the version that serves | ``Step/rebuild`` |
+///
+/// The gate is its expectations and rules. Rivals are releases of the same file or relations. Rows need no care: a new
+/// generation restores or backfills all that the catalog has. After a crash at the switch, queries keep the old versions
+/// until the new ones have their rows again.
+///
+/// If a new version cannot be built, the release is discarded, and its record keeps the error.
+package struct ReleaseWorkflow: Workflow {
+    enum Step: Sendable {
+        /// Ends the releases that overlap with it, or drops their other versions for the moment.
+        case makeWay
+        /// The new versions take the names of the old ones.
+        case switchOver
+        /// Creates its other version again, after an amendment or an erasure.
+        case rebuild
+        /// Drops the version that does not serve.
+        case end
+    }
+
+    /// What the control log does not say.
+    struct Facts: Sendable {
+        /// In microseconds since 1970.
+        var now: Int64
+        /// Whether the new versions have their rows.
+        var isBuilt: Bool
+        /// Whether queries get the versions that serve. Until then, these may need the state of the others.
+        var isInEffect: Bool
+    }
+
+    /// nil if nothing is due.
+    static func step(of release: Release, in catalog: Catalog, _ facts: Facts) -> Step? {
+        guard release.isKept else { return nil }
+        if let until: Int64 = release.keptUntil {
+            let newer: Int = catalog.releases.all.count { $0.keptUntil != nil && $0.number > release.number }
+            if until <= facts.now || newer >= Catalog.keptReleasesMax { return facts.isInEffect ? .end : nil }
+        }
+        if loss(of: release, in: catalog) != nil { return release.isOpen || facts.isInEffect ? .end : nil }
+        if release.isOutdated { return isDue(toRebuild: release, in: catalog) ? .rebuild : nil }
+        guard release.isRunning, facts.isBuilt else { return nil }
+        return catalog.makingWay(for: release).isEmpty ? .switchOver : .makeWay
+    }
+
+    /// The other versions of a relation go with it. nil unless a relation that the release changes was dropped.
+    private static func loss(of release: Release, in catalog: Catalog) -> String? {
+        guard release.awaitsUser else { return nil }
+        let serving: [Release.Version] = release.members.filter { $0.change != .follows }.compactMap {
+            release.sides(of: $0).serving
+        }
+        guard let gone: Release.Version = serving.first(where: { $0.id.map { catalog[$0] == nil } == true }) else {
+            return nil
+        }
+        let next: Release? = catalog.releases.all.first { other in
+            other.number > release.number && other.state == .switched
+                && other.members.contains { $0.old?.id == gone.id && $0.new != nil && $0.change != .renamed }
+        }
+        return "\"\(gone.name)\" was " + (next.map { "changed again by release \($0.number)" } ?? "dropped meanwhile")
+    }
+
+    /// The version that is built must have what amendments and erasures are about to do. An erasure with a note may take days.
+    static func isDue(toRebuild release: Release, in catalog: Catalog) -> Bool {
+        release.isOutdated
+            && !catalog.releases.all.contains {
+                ($0.isRunning || $0.isKept && $0.onlyRebuilds) && $0.overlaps(release, catalog)
+                    || $0.erasure != nil && $0.note == nil
+            }
+    }
+
+    package let sessions: Sessions
+    package let number: Int
+    private var releaser: Releaser { Releaser(sessions, for: .node) }
+
+    package func advance(_ release: Release, _ catalog: Catalog, _ version: Int64) async throws(SessionError) -> Wake {
+        guard release.isKept else { return .on(.catalog) }
+        do throws(SessionError) {
+            switch Self.step(of: release, in: catalog, try await facts(of: release, catalog)) {
+            case nil: return wake(for: release, catalog)
+            case .makeWay: try await releaser.makeWay(for: release, toNew: true, catalog, version)
+            case .switchOver: _ = try await releaser.exchange(release.number, toNew: true)
+            case .rebuild: try await rebuild(release, catalog, version)
+            case .end: try await releaser.end(release.number, note: Self.loss(of: release, in: catalog))
+            }
+        } catch {
+            guard error.isFinal, release.isOpen || release.isOutdated else { throw error }
+            let reason: String = release.isOutdated ? "its other version cannot be built again: " : ""
+            try await releaser.end(
+                release.number, ifOpen: release.isOpen, note: reason + error.message, failure: error.failure)
+        }
+        return .now
+    }
+
+    private func wake(for release: Release, _ catalog: Catalog) -> Wake {
+        if release.isRunning, !releaser.callers(in: release, catalog).isEmpty {
+            return .on(.catalog, within: .milliseconds(500))
+        }
+        // A source's position says when its copy is complete.
+        let awaitsCopy: Bool = release.isRunning && !releaser.copiedTables(of: release, catalog).isEmpty
+        let rest: Int64 = (release.keptUntil ?? 0) - WallClock.microseconds
+        return awaitsCopy
+            ? .on(.log, after: .milliseconds(25))
+            : .on(.catalog, within: rest > 0 ? .microseconds(rest) : Wake.silenceMax)
+    }
+
+    /// - Throws: if a new version will get no rows. Only the driver knows all builds that have failed.
+    private func facts(of release: Release, _ catalog: Catalog) async throws(SessionError) -> Facts {
+        var facts: Facts = Facts(now: WallClock.microseconds, isBuilt: false, isInEffect: false)
+        if release.isOpen {
+            guard try await releaser.progress(of: release) == nil, release.isAutomatic else { return facts }
+            facts.isBuilt = await releaser.awaitedCopy(of: release, catalog) == nil
+            if try await releaser.awaitedAnswers(of: release, catalog) != nil { facts.isBuilt = false }
+        } else if await !releaser.services.isSwitching {
+            let shown: Catalog = await releaser.services.catalogForQueries()
+            facts.isInEffect = release.ids.compactMap { catalog[$0] }.allSatisfy {
+                $0.standby != nil || shown[named: $0.name]?.id == $0.id
+            }
+        }
+        return facts
+    }
+
+    private func rebuild(_ release: Release, _ catalog: Catalog, _ version: Int64) async throws(SessionError) {
+        let other: OtherVersion = OtherVersion(of: release)
+        guard
+            let operations: [CatalogOperation] = other.restoring(
+                try await releaser.compile(other.draft(catalog), catalog))
+        else {
+            throw Releaser.refusal("its relations have changed since")
+        }
+        try await releaser.change(operations, after: version)
+    }
+}

@@ -1,0 +1,160 @@
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import SQL
+internal import Session
+internal import Synchronization
+
+/// One change of the control log, and all that it does. Every command shows this, and carries out nothing else.
+struct ReleaseStep: Sendable {
+    var exchange: ReleaseExchange
+    var access: [AccessOperation] = []
+    var effects: [ReleaseEffect] = []
+}
+
+extension Releaser {
+    /// Adds the rights to a switch or a rollback, and judges it.
+    ///
+    /// - Parameter written: the statements about rights, if they come from the client's text.
+    func step(_ exchange: ReleaseExchange, written: [ParsedStatement]? = nil) async throws(SessionError) -> ReleaseStep
+    {
+        var step = ReleaseStep(exchange: exchange)
+        await services.readAccessNews()
+        let rights: Rights? = try await rights(toExchange: exchange.release)
+        step.effects = exchange.effects { rights?.allows(.see($0), in: exchange.before) != false }
+        if let terms: Release.Terms = exchange.release.terms, let before: Access = services.lastPolicy?.access {
+            var access: Access = before
+            access.follow(exchange.operations, exchange.before.state)
+            let former: Set<RightsFact> = RightsFact.all(access, exchange.catalog)
+            try await run(terms, written, in: &step, on: &access, rights)
+            let present: Set<RightsFact> = RightsFact.all(access, exchange.catalog)
+            if present == former { step.access = [] }
+            for (facts, holds) in [(former.subtracting(present), false), (present.subtracting(former), true)] {
+                step.effects += facts.compactMap { $0.effect(holds: holds, after: former, exchange.catalog) }.sorted {
+                    $0.text < $1.text
+                }
+            }
+            step.effects += Self.shownColumns(exchange, present.intersection(former))
+            if exchange.release.state == .switched {
+                step.exchange.set(formerRights: Self.undoing(exchange, from: access, to: before))
+            }
+        }
+        step.effects = judged(step.effects, exchange.release)
+        return step
+    }
+
+    func judged(_ effects: [ReleaseEffect], _ release: Release) -> [ReleaseEffect] {
+        var terms: Release.Terms = release.terms ?? Release.Terms()
+        terms.accepted += accepted
+        terms.isForced = isForced || terms.isForced && release.rolledBack == nil
+        return effects.map { $0.judged(by: terms) }
+    }
+
+    static func check(_ effects: [ReleaseEffect]) throws(SessionError) {
+        let open: [ReleaseEffect] = effects.filter { $0.verdict == .blocked }
+        guard !open.isEmpty else { return }
+        throw refusal(
+            "nothing has changed, because this was not accepted: " + open.map(\.text).joined(separator: "; "),
+            hint: open.consentHint)
+    }
+
+    private func run(
+        _ terms: Release.Terms, _ written: [ParsedStatement]?, in step: inout ReleaseStep, on access: inout Access,
+        _ rights: Rights?
+    ) async throws(SessionError) {
+        let catalog: Catalog = step.exchange.catalog
+        let toNew: Bool = step.exchange.release.state == .switched
+        func take(_ operations: [AccessOperation]) throws(SessionError) {
+            var next: Access = access
+            do { try next.apply(operations, catalog.state, time: 0) } catch { throw SessionError(error) }
+            if Swift.exchange(&access, with: next) != next { step.access += operations }
+        }
+        if toNew, terms.hasAllRights {
+            let ids: [RelationID] = (step.exchange.release.file?.relations ?? []).compactMap { catalog[named: $0]?.id }
+            try await platform.caller.require(ids.map(Demand.own), rights, in: catalog, for: "revoke")
+            try take(access.clearing(Set(ids.map(\.rawValue))))
+        }
+        for (place, text) in (toNew ? terms.rights : terms.formerRights).enumerated() {
+            do throws(SessionError) {
+                try take(try await operations(of: text, catalog, access, rights) + (toNew ? [] : [.cascade]))
+            } catch  where !toNew && [.undefinedObject, .undefinedTable, .undefinedColumn].contains(error.code) {
+                step.effects.append(ReleaseEffect("skip:\(place + 1)", "left out, because \(error.message): \(text)"))
+            } catch {
+                var failure: SessionError = error
+                failure.position = written.map { $0[place].position + (error.position ?? 1) - 1 }
+                if written == nil { failure.message = "\(text): \(error.message)" }
+                throw failure
+            }
+        }
+    }
+
+    /// What one statement about rights does, if the client may run it.
+    private func operations(of text: String, _ catalog: Catalog, _ access: Access, _ rights: Rights?)
+        async throws(SessionError) -> [AccessOperation]
+    {
+        let bound: BoundStatement
+        do throws(SQLError) {
+            bound = try await SQLCompiler.inBackground(bytes: text.utf8.count) { () throws(SQLError) in
+                try SQLCompiler.bind(
+                    try SQLCompiler.parse(text, own: platform.sessions.features.statements)[0],
+                    catalog: catalog.limited(to: rights))
+            }
+        } catch { throw SessionError(error) }
+        guard case .action(let action) = bound else { return [] }
+        let held = HeldGrant(after: access)
+        let context = Action.Context(platform, rights: rights, holding: held)
+        _ = try await Action.run(action, context, catalog, isInTransaction: false)
+        let (operations, needs) = held.change.withLock { $0 }
+        // Only administrators create roles. If none has done so, a grant to the role fails.
+        if case .createRole(let name)? = operations.first, access[role: name] != nil || !context.allows(.right(.admin))
+        {
+            return []
+        }
+        try await platform.caller.require(needs, rights, in: catalog, for: text)
+        return operations
+    }
+
+    /// A grant on a whole relation also opens its new columns.
+    private static func shownColumns(_ exchange: ReleaseExchange, _ kept: Set<RightsFact>) -> [ReleaseEffect] {
+        var readers: [RelationID: [String]] = [:]
+        for case .grant(let grant, let role) in kept where grant == Grant(.select, on: grant.object) {
+            readers[RelationID(grant.object ?? ""), default: []].append(role)
+        }
+        var effects: [ReleaseEffect] = []
+        for case (_, let old?, let new?) in exchange.versions {
+            guard let roles: String = readers[new.id]?.sorted().joined(separator: ", ") else { continue }
+            if case let tables = exchange.newTables(of: new, after: old), !tables.isEmpty {
+                effects.append(
+                    ReleaseEffect(
+                        "show:\(new.name)", "\"\(new.name)\" shows \(roles) what comes of \(tables)", .warning))
+            }
+            let known: [String: String] = new.columnNames(in: old)
+            for name in new.columns.map(\.name) where known[name] == nil {
+                effects.append(
+                    ReleaseEffect(
+                        "show:\(new.name).\(name)", "column \"\(name)\" of \"\(new.name)\" is shown to \(roles)",
+                        .warning))
+            }
+        }
+        return effects
+    }
+
+    /// The statements that give the old versions their rights back. They leave alone what others grant or revoke meanwhile.
+    private static func undoing(_ exchange: ReleaseExchange, from access: Access, to before: Access) -> [String] {
+        var back: Access = access
+        back.follow(
+            exchange.operations.handovers.map { .standBy($0.to, Standby(.staged, serving: $0.from)) },
+            exchange.catalog.state)
+        let found: Set<RightsFact> = RightsFact.all(back, exchange.before)
+        let wanted: Set<RightsFact> = RightsFact.all(before, exchange.before)
+        let extra: Set<RightsFact> = found.subtracting(wanted)
+        // To revoke a right also takes it from single columns.
+        let missing: Set<RightsFact> = wanted.filter { fact in
+            guard found.contains(fact) else { return true }
+            guard case .grant(let grant, let role) = fact else { return false }
+            return extra.contains(.grant(Grant(grant.right, on: grant.object), to: role))
+        }
+        return extra.compactMap { $0.statement(holds: false, exchange.before) }.sorted()
+            + missing.compactMap { $0.statement(holds: true, exchange.before) }.sorted()
+    }
+}

@@ -1,0 +1,119 @@
+internal import Actors
+internal import Coordination
+package import Dataflow
+internal import Log
+package import SQL
+package import Session
+
+/// From a draft to its plan. Nothing here changes the catalog.
+extension Releaser {
+    /// Asks the sources of tables that name no columns.
+    private func withColumns(_ given: ReleaseDraft, _ catalog: Catalog) async throws(SessionError) -> ReleaseDraft {
+        var draft: ReleaseDraft = given
+        guard !given.lackingColumns.isEmpty else { return draft }
+        // The sources may use connections of the same file.
+        var prelude: [CatalogOperation] = given.prelude(catalog, services.connectors.descriptions)
+        if let rights: Rights = try await platform.caller.rights() {
+            prelude =
+                try await platform.caller.permit(.change(prelude, tag: ""), rights, catalog, replacesRows: false).0
+                .operations ?? []
+        }
+        var known: Catalog = catalog
+        for operation in prelude { known.apply(operation) }
+        for (place, statement) in given.lackingColumns {
+            let session: SQLSession = platform.sessions.open(SessionSettings(), for: platform.caller.client)
+            draft.statements[place].text = try await session.withColumns(statement, known).text
+        }
+        return draft
+    }
+
+    func compile(_ given: ReleaseDraft, _ catalog: Catalog) async throws(SessionError) -> ReleasePlan {
+        let draft: ReleaseDraft = try await withColumns(given, catalog)
+        let (rights, act): (Rights?, Release.Act) = (try await platform.caller.rights(), try await act())
+        let connectors: [ConnectorDescription] = services.connectors.descriptions
+        var whole: Catalog = catalog.with(platform.sessions.system.objects)
+        whole.refusal = nil
+        let bytes: Int = draft.statements.reduce(0) { $0 + $1.text.utf8.count }
+        // A node must start, and finish what it has accepted, whatever queries hold.
+        let budget: MemoryBudget? = platform.caller.client.identity == .node ? nil : services.memory
+        do throws(SQLError) {
+            return try await SQLCompiler.inBackground(bytes: bytes, budget: budget) {
+                [whole, draft] () throws(SQLError) in
+                let own: ReleaseDraft =
+                    try draft.copySchema.map { schema throws(SQLError) in try draft.copy(in: schema, whole, connectors)
+                    } ?? draft
+                return try ReleasePlan(own, whole, connectors, by: act, owner: rights?.owner) { $0.limited(to: rights) }
+            }
+        } catch { throw SessionError(error) }
+    }
+
+    /// The plan, if the client may release it. Its prelude comes back with the owners of what it creates.
+    func permitted(
+        _ draft: ReleaseDraft, _ given: Catalog
+    ) async throws(SessionError) -> (plan: ReleasePlan, prelude: [CatalogOperation]) {
+        var catalog: Catalog = given
+        let plan: ReleasePlan = try await compile(draft, catalog)
+        guard let rights: Rights = try await platform.caller.rights() else { return (plan, plan.prelude) }
+        func permit(_ operations: [CatalogOperation], _ catalog: Catalog) async throws(SessionError) -> BoundStatement {
+            try await platform.caller.permit(.change(operations, tag: ""), rights, catalog, replacesRows: false).0
+        }
+        let prelude: [CatalogOperation] = try await permit(plan.prelude, catalog).operations ?? []
+        for operation in prelude { catalog.apply(operation) }
+        // As with CASCADE, what others have built on a relation follows it.
+        let touched: [Release.Member] = plan.release.members.filter { $0.change != .follows }
+        let owned: [Demand] = touched.compactMap { $0.old.flatMap { catalog[named: $0.name] } }.map { .own($0.id) }
+        try await platform.caller.require(owned, rights, in: catalog, for: "release \(draft.source)")
+        for version in plan.versions where version.change == .added || version.change == .changed {
+            var own: Catalog = catalog
+            // Another topic needs the rights of a new table.
+            if let old: Relation = version.old, let topic: String = version.new.relation.schema?.topic,
+                topic != old.schema?.topic
+            {
+                own.apply(.drop([old.id]))
+            }
+            // A renamed table keeps its topic, and needs no rights for that.
+            if let old: Relation = version.old, own[old.id] != nil, old.name != version.new.relation.name {
+                own.apply(.bind(old.id, name: version.new.relation.name, statement: old.statement))
+            }
+            _ = try await permit([.create(version.new)], own)
+        }
+        _ = try await permit(plan.additions, plan.after)
+        return (plan, prelude)
+    }
+
+    /// The switch that a plan comes to. nil for a single statement.
+    func step(of plan: ReleasePlan, _ draft: ReleaseDraft) async throws(SessionError) -> ReleaseStep? {
+        guard draft.terms != nil else { return nil }
+        let exchange: ReleaseExchange
+        do throws(SQLError) {
+            exchange = try await SQLCompiler.inBackground(bytes: 0) { () throws(SQLError) in try plan.exchange() }
+        } catch { throw SessionError(error) }
+        return try await step(exchange, written: draft.rights)
+    }
+
+    /// Staging and switch as one change, for a transaction. nil if nothing changes.
+    package func atOnce(_ draft: ReleaseDraft, _ catalog: Catalog) async throws(SessionError) -> [CatalogOperation]? {
+        var plan: ReleasePlan = try await compile(draft, catalog)
+        guard !plan.isEmpty else { return nil }
+        if let running: Release = plan.after.running(beside: plan.release) { throw Self.busy(with: running) }
+        // The change drops the other versions of its rivals, so the new ones must not share their operators.
+        let way: [CatalogOperation] = catalog.makingWay(for: plan.release)
+        if !way.isEmpty {
+            var rest: Catalog = catalog
+            for operation in way { rest.apply(operation) }
+            plan = try await compile(draft, rest)
+        }
+        try checkLosses(of: plan.release, plan.after, accepted: draft.acceptsLoss)
+        do throws(SQLError) { return try way + plan.atOnce() } catch { throw SessionError(error) }
+    }
+
+    func checkLosses(of release: Release, _ catalog: Catalog, accepted: Bool) throws(SessionError) {
+        let lost: [String] = release.losses(in: catalog).filter {
+            !(self.accepted + (release.terms?.accepted ?? [])).contains("history:\($0)")
+        }.map { "\"\($0)\"" }
+        guard !accepted, !lost.isEmpty else { return }
+        throw Self.refusal(
+            "\(lost.joined(separator: ", ")) cannot be computed again, because records were deleted",
+            hint: "To begin with the records that are left, add --force, or use APPLY RELEASE '…' WITH (force = true).")
+    }
+}

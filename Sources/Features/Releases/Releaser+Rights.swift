@@ -1,0 +1,97 @@
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import SQL
+internal import Session
+
+/// What the steps of a release need after it was staged. Each is judged by the rights of its own moment.
+extension Releaser {
+    /// Whoever owns what a release changes may compare, discard or finish it.
+    func require(_ release: Release, _ catalog: Catalog) async throws(SessionError) {
+        guard let rights: Rights = try await platform.caller.rights() else { return }
+        try await platform.caller.require(
+            Self.ownership(of: release, rights, catalog), rights, in: catalog, for: "release \(release.number)")
+    }
+
+    private static func ownership(of release: Release, _ rights: Rights, _ catalog: Catalog) -> [Demand] {
+        let own: [Demand] = release.ownership(in: catalog.state)
+        return own.isEmpty && rights.user != release.staged.user ? [.right(.admin)] : own
+    }
+
+    /// A switch or a rollback also needs what the statements of the versions that begin to serve would need now.
+    func require(_ exchange: ReleaseExchange, of release: Release, toNew: Bool, _ catalog: Catalog)
+        async throws(SessionError)
+    {
+        await services.readAccessNews()
+        guard let rights: Rights = try await rights(toExchange: release), !rights.mayDoAll else { return }
+        var demands: [Demand] = Self.ownership(of: release, rights, catalog)
+        let changed: [Release.Member] = release.members.filter { $0.change != .follows }
+        let own: Set<RelationID> = Set(changed.flatMap { [$0.old?.id, $0.new?.id] }.compactMap { $0 })
+        for member in changed where member.change != .rebuilt {
+            guard let to: Release.Version = toNew ? member.new : member.old else { continue }
+            let from: Release.Version? = toNew ? member.old : member.new
+            if from?.schema != to.schema { demands.append(.create(schema: to.schema)) }
+            let standing: Relation? = to.id.flatMap { catalog[$0] }
+            guard member.change != .renamed,
+                let new: Deployment = standing.map({ Deployment(relation: $0, graph: Graph(nodes: [])) })
+                    ?? exchange.operations.deployments.first(where: { $0.relation.name == to.name })
+            else { continue }
+            demands += platform.caller.reach(of: new, after: from?.id.flatMap { catalog[$0] })
+            demands += Caller.sway(of: new, catalog) + Self.reading(of: new, besides: own, catalog)
+        }
+        for case .connection(let name, let own?) in exchange.operations {
+            demands += [.ownConnection(name)] + platform.caller.reach(own.connector, own.options)
+        }
+        for addition in exchange.additions {
+            switch addition {
+            case .index(let id, _, _), .comment(let id, _, _): if catalog[id] != nil { demands.append(.own(id)) }
+            case .setSchema(let namespace): demands.append(.ownSchema(namespace.name))
+            default: demands.append(.right(.admin))
+            }
+        }
+        if isGuessing(for: release), !demands.allSatisfy({ rights.allows($0, in: catalog) }) {
+            throw SessionError(CoordinationError(.notReady, "release \(release.number) waits for its client"))
+        }
+        try await platform.caller.require(demands, rights, in: catalog, for: "release \(release.number)")
+    }
+
+    private static func reading(of new: Deployment, besides own: Set<RelationID>, _ catalog: Catalog) -> [Demand] {
+        // A function reads with its caller's rights.
+        guard new.relation.function == nil else { return [] }
+        let inputs: [RelationID] = catalog.state.inputs(of: new.relation)
+        var demands: [Demand] = inputs.filter { !own.contains($0) }.map {
+            new.relation.onlyCalls == true && catalog[$0]?.recorded != nil
+                ? .call(catalog.serving(for: $0)) : .read(catalog.serving(for: $0))
+        }
+        for node in new.graph.nodes {
+            guard case .sink(let sink) = node.kind, sink.deadLetters != nil,
+                let last: Relation = catalog.ordered.last(where: { inputs.contains($0.id) })
+            else { continue }
+            demands.append(.readDeadLetters(own.contains(last.id) ? last.id : catalog.serving(for: last.id)))
+        }
+        return demands
+    }
+
+    /// Only the client knows the roles of an identity provider's user. The driver takes the one that owns the release.
+    private func isGuessing(for release: Release) -> Bool {
+        platform.caller.client.identity == .node && release.staged.user.contains(":")
+    }
+
+    /// The driver switches with the rights of the user who has staged the release. nil if no rule holds.
+    func rights(toExchange release: Release) async throws(SessionError) -> Rights? {
+        let user: String = release.staged.user
+        guard platform.caller.client.identity == .node, user != Access.admin else {
+            return try await platform.caller.rights()
+        }
+        let policy: Policy
+        do throws(CoordinationError) { policy = try await services.policy() } catch { throw SessionError(error) }
+        let owner: String? = release.members.first { $0.change != .follows }.flatMap { ($0.new ?? $0.old)?.owner }
+        let identity: Identity = isGuessing(for: release) ? .owner(owner ?? Access.everybody) : .user(user)
+        guard let rights: Rights = policy.rights(of: identity, now: WallClock.microseconds) else {
+            throw SessionError(
+                .statement, .insufficientPrivilege,
+                "permission denied: \"\(user)\" has staged release \(release.number), and can no longer log in")
+        }
+        return rights
+    }
+}

@@ -1,0 +1,224 @@
+internal import Actors
+internal import Coordination
+package import Dataflow
+internal import Log
+internal import SQL
+internal import Session
+
+/// The change that begins a release.
+extension Releaser {
+    /// Begins to build the new versions. Returns no release if the draft changes nothing.
+    ///
+    /// - Parameters:
+    ///   - isAutomatic: whether it switches by itself. If it only adds relations, it has switched on return.
+    ///   - replacing: whether it takes the place of a release that is staged.
+    func begin(
+        _ draft: ReleaseDraft, isAutomatic: Bool, replacing: Bool = false
+    ) async throws(SessionError) -> (release: Release?, notes: [String]) {
+        var draft: ReleaseDraft = draft
+        if !isAutomatic { draft.addsAtOnce = false }
+        let user: String = try await act().user
+        return try await retrying { catalog, version async throws(SessionError) in
+            // Its client has lost the connection, and asks again.
+            if let same: Release = catalog.releases.open.last(where: {
+                $0.digest == draft.digest && $0.staged.user == user && $0.isAutomatic == isAutomatic
+                    && $0.isOf(draft) && $0.agrees(with: draft)
+            }), !draft.statements.isEmpty, draft.rebuilt.isEmpty, draft.operations.isEmpty, !replacing {
+                return (same, [])
+            }
+            try draft.checkVersions(in: catalog)
+            let (planned, prelude) = try await permitted(draft, catalog)
+            var plan: ReleasePlan = planned
+            let step: ReleaseStep? = try await step(of: plan, draft)
+            let access: [AccessOperation] = step?.access ?? []
+            let warnings: [String] = isAutomatic ? step?.effects.warnings ?? [] : []
+            if catalog.olderNode != nil, access.isEmpty, plan.release.terms?.connections == [] {
+                if draft.terms?.needsConsent == true { try Self.check(step?.effects ?? []) }
+                plan.dropTerms()
+            }
+            guard !plan.isEmpty || !access.isEmpty else {
+                let open: [Release] = catalog.releases.open.filter {
+                    $0.isOf(draft) && $0.formerFile?.name == plan.release.formerFile?.name
+                }
+                // The file was mended by taking its change back.
+                if !isAutomatic, let own: Release = open.last(where: { $0.state == .blocked && $0.staged.user == user })
+                {
+                    try await end(own.number)
+                    return nil
+                }
+                if plan.changesFile, open.isEmpty { try await record(plan, after: version) }
+                return (nil, [])
+            }
+            if isAutomatic, await services.pluginPause != nil {
+                try checkLosses(of: plan.release, plan.after, accepted: draft.acceptsLoss)
+                do throws(CoordinationError) {
+                    let replaced: Set<RelationID> = Set(plan.release.members.compactMap(\.old?.id))
+                    if try await services.giveUp(withoutPlugins: replaced) { return nil }
+                } catch { throw SessionError(error) }
+            }
+            if isAutomatic {
+                try checkLosses(of: plan.release, plan.after, accepted: draft.acceptsLoss)
+                try Self.check(step?.effects ?? [])
+            }
+            if let running: Release = plan.after.running(beside: plan.release), !replacing || !running.isOpen {
+                try await awaitEnd(of: running)
+                return nil
+            }
+            if let other: Release = replaced(by: plan, replacing: replacing, catalog) {
+                if other.state == .staged, replacing { try await require(other, catalog) }
+                if other.state == .rolledBack, !draft.acceptsLoss { try Self.checkReturn(after: other, plan, catalog) }
+                try await drop(catalog.ending(other), after: version)
+                return nil
+            }
+            if plan.isDirect {
+                try await checkingRows(of: plan.release, plan.additions, catalog) { () async throws(SessionError) in
+                    try await add(plan, prelude, draft, after: version)
+                }
+                return (await platform.catalog().0.releases[plan.release.number] ?? plan.release, plan.notes + warnings)
+            }
+
+            let fates: [String] =
+                isAutomatic ? catalog.fates(ofRivalsOf: plan.release) : [plan.schemaNote].compactMap { $0 }
+            try checkLimits(isAutomatic: isAutomatic, catalog)
+            try await stage(plan, prelude, isAutomatic: isAutomatic, after: version)
+            return (
+                await platform.catalog().0.releases[plan.release.number] ?? plan.release, plan.notes + warnings + fates
+            )
+        }
+    }
+
+    /// A release that must end before this plan is staged.
+    private func replaced(by plan: ReleasePlan, replacing: Bool, _ catalog: Catalog) -> Release? {
+        let new: Release = plan.release
+        return catalog.releases.kept.last { other in
+            let isRival: Bool = new.overlaps(other, plan.after)
+            let isOwn: Bool = other.staged.user == new.staged.user && !other.isAutomatic
+            switch other.state {
+            case .switched: return false
+            case .rolledBack: return isRival && !new.onlyRebuilds
+            case .blocked: return !new.onlyRebuilds && (isRival || isOwn && new.file == other.file)
+            default: return replacing && (isRival || isOwn)
+            }
+        }
+    }
+
+    private func checkLimits(isAutomatic: Bool, _ catalog: Catalog) throws(SessionError) {
+        guard !isAutomatic, catalog.releases.open.count >= Catalog.keptReleasesMax else { return }
+        throw SessionError(
+            .statement, .programLimitExceeded, "\(Catalog.keptReleasesMax) releases are staged already",
+            hint: "SHOW RELEASES lists them. DISCARD RELEASE ends one.")
+    }
+
+    /// If the driver fails before it answers, the control log says whether the release is staged.
+    private func stage(_ plan: ReleasePlan, _ prelude: [CatalogOperation], isAutomatic: Bool, after version: Int64)
+        async throws(SessionError)
+    {
+        do throws(SessionError) {
+            try await change(prelude + plan.staging(isAutomatic: isAutomatic).dropFirst(prelude.count), after: version)
+        } catch {
+            guard [.node(.indefinite), .node(.stopped)].contains(error.origin) else { throw error }
+            let failure: SessionError = error
+            do throws(CoordinationError) { try await services.readControlLog() } catch { throw failure }
+            guard await platform.catalog().0.releases[plan.release.number]?.staged == plan.release.staged else {
+                throw failure
+            }
+        }
+    }
+
+    /// Creates relations under their own names, as their statements would.
+    private func add(_ plan: ReleasePlan, _ prelude: [CatalogOperation], _ draft: ReleaseDraft, after version: Int64)
+        async throws(SessionError)
+    {
+        var steps: [[CatalogOperation]] = [prelude]
+        for (place, own) in plan.versions.enumerated() {
+            // They wait together, or return at once together.
+            if place == 0 || own.new.isBackground != plan.versions[place - 1].new.isBackground { steps.append([]) }
+            steps[steps.count - 1].append(.create(own.new))
+        }
+        var version: Int64 = version
+        for step in steps + [plan.additions] where !step.isEmpty {
+            try await change(step, after: version)
+            version = await platform.catalog().version
+        }
+        // Sinks have got other ids than in the plan's switch.
+        let rest: ReleaseStep? =
+            draft.copySchema != nil || draft.rights.isEmpty && draft.terms?.hasAllRights != true
+            ? nil
+            : try await step(of: try await compile(draft, await platform.catalog().0), draft)
+        try await record(plan, access: rest?.access ?? [], after: version)
+    }
+
+    /// Notes a release that needed no staging.
+    private func record(_ plan: ReleasePlan, access: [AccessOperation] = [], after version: Int64)
+        async throws(SessionError)
+    {
+        var release: Release = plan.release.stored
+        (release.state, release.switched, release.isKept) = (.switched, release.staged, false)
+        release.members = release.members.prefix(Release.keptMax).map { member in
+            var member: Release.Member = member
+            member.new?.statement = ""
+            return member
+        }
+        // With terms, no older node takes it without its rights.
+        release.terms = access.isEmpty ? nil : Release.Terms()
+        try await change([.release(release)], access: access, after: version)
+    }
+
+    /// A table that was added and rolled back may have rows whose records are gone. Added again, it would lack them.
+    private static func checkReturn(after other: Release, _ plan: ReleasePlan, _ catalog: Catalog) throws(SessionError)
+    {
+        let topics: [String] = plan.versions.filter { $0.old == nil }.compactMap(\.new.relation.schema?.topic)
+        for member in other.members where member.change == .added {
+            guard let table: Relation = member.new?.id.flatMap({ catalog[$0] }), table.cut != nil, !table.key.isEmpty,
+                let topic: String = table.schema?.topic, topics.contains(topic)
+            else { continue }
+            throw refusal(
+                "\"\(member.name)\" would lack rows that it had in release \(other.number), because records were deleted",
+                hint:
+                    "SWITCH RELEASE \(other.number) brings it back with its rows. FINISH RELEASE \(other.number) drops them."
+            )
+        }
+    }
+}
+
+extension Release {
+    /// Whether both have the same rights, and say the same of renames.
+    fileprivate func agrees(with draft: ReleaseDraft) -> Bool {
+        guard let own: Terms = terms, let other: Terms = draft.terms else { return true }
+        return own.rights == other.rights && own.hasAllRights == other.hasAllRights
+            && own.needsConsent == other.needsConsent
+            && Set(own.accepted).isSuperset(of: other.accepted)
+            && own.accepted.allSatisfy { other.accepted.contains($0) || $0.hasPrefix("rename:") }
+    }
+
+    /// Whether its file has the draft's name, in whichever folder.
+    fileprivate func isOf(_ draft: ReleaseDraft) -> Bool {
+        file.map { PipelineName(stored: $0.name).name } == draft.file.map { PipelineName(stored: $0).name }
+    }
+}
+
+extension ReleaseDraft {
+    /// Checks that the versions for which it was bound still serve.
+    func checkVersions(in catalog: Catalog) throws(SessionError) {
+        let ids: [RelationID] = statements.compactMap(\.replaces) + rebuilt.sorted()
+        guard let id: RelationID = ids.first(where: { catalog.entry($0) == nil }) else {
+            return
+        }
+        throw Action.Context.changedMeanwhile("\"\(id.label)\"")
+    }
+}
+
+extension Catalog {
+    /// What to tell the client about the releases that give way to its own.
+    package func fates(ofRivalsOf release: Release) -> [String] {
+        rivals(of: release).filter { !$0.onlyRebuilds }.compactMap { other in
+            let loss: String = other.state == .switched ? "can no longer be rolled back" : "must be staged again"
+            guard release.onlyRebuilds else { return other.isOpen ? "release \(other.number) \(loss)" : nil }
+            if let obstacle: String = obstacle(toRebuilding: other) {
+                return "Release \(other.number) \(loss): \(obstacle)."
+            }
+            let stands: Bool = other.isOutdated || other.ids.contains { standsBy($0) }
+            return stands ? "The other version of release \(other.number) is being built again." : nil
+        }
+    }
+}

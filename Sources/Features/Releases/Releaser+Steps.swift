@@ -1,0 +1,281 @@
+package import Coordination
+internal import Dataflow
+internal import Log
+package import SQL
+package import Session
+
+/// A release as lists show it. Times are microseconds since 1970.
+package struct ReleaseLine: Sendable, Codable {
+    package var number: Int
+    /// `building`, or a ``Release/State``.
+    package var state: String
+    package var source: String
+    /// Such as `changed revenue`.
+    package var changes: [String]
+    package var stagedBy: String
+    package var stagedAt: Int64
+    package var switchedBy: String?
+    package var switchedAt: Int64?
+    package var rolledBackBy: String?
+    package var rolledBackAt: Int64?
+    /// Until then, the other version runs.
+    package var keptUntil: Int64?
+    /// In records, while it is building.
+    package var progress: Progress?
+    package var note: String?
+
+    init(_ release: Release, progress: Progress? = nil) {
+        (number, source, note, self.progress) = (release.number, release.source, release.note, progress)
+
+        state = progress == nil ? release.state.rawValue : "building"
+        changes = release.members.map { member in
+            let former: String? = member.old.flatMap { $0.name == member.name ? nil : " (was \($0.name))" }
+            return "\(member.change.rawValue) \(member.name)\(former ?? "")"
+        }
+        (stagedBy, stagedAt, keptUntil) = (release.staged.user, release.staged.time, release.keptUntil)
+        (switchedBy, switchedAt) = (release.switched?.user, release.switched?.time)
+        (rolledBackBy, rolledBackAt) = (release.rolledBack?.user, release.rolledBack?.time)
+    }
+}
+
+/// What came of a step.
+package struct ReleaseOutcome: Sendable, Codable {
+    /// The release's state, or `unchanged` or `finished`.
+    package var result: String
+    package var message: String
+    /// Only if it is blocked, as in other errors.
+    package var code: String?
+    package var release: ReleaseLine?
+    package var notes: [String] = []
+    /// What the gate has found, if it was asked.
+    package var diff: ReleaseDiff?
+    /// What the step has done, or what a switch would do.
+    package var effects: [ReleaseEffect]?
+
+    package var isBlocked: Bool { result == Release.State.blocked.rawValue }
+}
+
+/// The steps as users take them. `number` names the release that they mean; without it, it must be clear which fits.
+extension Releaser {
+    private static let nothingChanges: ReleaseOutcome = ReleaseOutcome(result: "unchanged", message: "nothing changes")
+
+    private func outcome(_ number: Int, notes: [String] = []) async throws(SessionError) -> ReleaseOutcome {
+        guard let line: ReleaseLine = try await list().last(where: { $0.number == number }) else {
+            return ReleaseOutcome(result: "switched", message: "the release is switched", notes: notes)
+        }
+        let reason: String = line.note.map { ": \($0)" } ?? ""
+        return ReleaseOutcome(
+            result: line.state, message: "release \(number) is \(line.state)\(reason)", release: line, notes: notes)
+    }
+
+    /// The releases that the client may see, the newest last.
+    package func list() async throws(SessionError) -> [ReleaseLine] {
+        let (rights, catalog): (Rights?, Catalog) = (try await platform.caller.rights(), await platform.catalog().0)
+        var lines: [ReleaseLine] = []
+        for release in catalog.releases.all {
+            let names: [String] = release.members.map(\.name)
+            guard let rights, rights.user != release.staged.user, !rights.allows(.right(.monitor)),
+                names.isEmpty || !names.allSatisfy({ catalog[named: $0].map { rights.allows(.own($0.id)) } == true })
+            else {
+                var line: ReleaseLine = ReleaseLine(release)
+                do throws(SessionError) {
+                    if release.isOpen { line = ReleaseLine(release, progress: try await progress(of: release)) }
+                    if await awaitedCopy(of: release, catalog) != nil { line.state = "building" }
+                    if line.state != "building", try await awaitedAnswers(of: release, catalog) != nil {
+                        line.state = "building"
+                    }
+                } catch { line.note = error.message }
+                for id in release.ids.sorted() where release.state == .replaying && line.progress == nil {
+                    line.progress = await services.replayProgress(of: id)
+                }
+                lines.append(line)
+                continue
+            }
+        }
+        return lines
+    }
+
+    /// The release with a version that stands by, if the client may take its steps.
+    private func kept(
+        _ number: Int?, lack: String, where fits: (Release) -> Bool
+    ) async throws(SessionError) -> (Release, Catalog) {
+        let catalog: Catalog = await platform.catalog().0
+        var all: [Release] = catalog.releases.all.filter { number == nil || $0.number == number }
+        if number == nil, let project {
+            let own: [Release] = all.filter { $0.source == PipelineName(project: project, folder: nil).name }
+            all =
+                own.isEmpty
+                ? all.filter { $0.isOpen && !PipelineName($0.source).isProject && !PipelineName($0.source).isCopy }
+                : own
+        }
+        guard let release: Release = try await meant(among: all, where: fits) else {
+            guard let last: Release = all.last(where: { $0.keep > 0 }) ?? all.last,
+                try await list().contains(where: { $0.number == last.number })
+            else {
+                throw Self.refusal(lack)
+            }
+            guard last.state != .replaying else {
+                throw Self.refusal(
+                    "\(lack): release \(last.number) is a partial replay",
+                    hint: "DISCARD RELEASE \(last.number) stops it.")
+            }
+            let gone: Bool = !last.isKept && last.state != .discarded
+            throw Self.refusal(
+                "\(lack): release \(last.number) is \(last.state.rawValue)\(gone ? ", and its other version is no longer kept" : "")"
+                    + (last.note.map { " (\($0))" } ?? ""),
+                hint: gone ? "Release the file that you want to serve." : nil)
+        }
+        try await require(release, catalog)
+        return (release, catalog)
+    }
+
+    /// An open release comes first, and the client's own before those of others. Of the rest, only the one counts that has
+    /// changed names last. So a step that is sent twice never reaches an older release.
+    private func meant(among all: [Release], where fits: (Release) -> Bool) async throws(SessionError) -> Release? {
+        guard all.count > 1 else { return all.first { $0.isKept && fits($0) } }
+        let user: String = try await act().user
+        var open: [Release] = all.filter { $0.isOpen && !$0.onlyRebuilds && fits($0) }
+        if open.contains(where: { $0.staged.user == user }) { open.removeAll { $0.staged.user != user } }
+        guard open.count <= 1 else {
+            let names: String = open.map { "\($0.number) (\($0.source))" }.joined(separator: ", ")
+            throw Self.refusal("several releases are staged: \(names)", hint: "Give the number of one.")
+        }
+        func time(_ release: Release) -> Int64 { max(release.switched?.time ?? 0, release.rolledBack?.time ?? 0) }
+        let exchanged: [Release] = all.filter {
+            $0.keep > 0 && $0.switched != nil && ($0.isKept || $0.switched != $0.staged)
+        }
+        return open.first ?? exchanged.max { time($0) < time($1) }.flatMap { $0.isKept && fits($0) ? $0 : nil }
+    }
+
+    package func stage(_ draft: ReleaseDraft, replacing: Bool, waits: Bool) async throws(SessionError) -> ReleaseOutcome
+    {
+        let (release, notes): (Release?, [String]) = try await begin(draft, isAutomatic: false, replacing: replacing)
+        guard let release else { return Self.nothingChanges }
+        if waits { try await wait(for: release.number) }
+        return try await outcome(release.number, notes: notes)
+    }
+
+    /// Without `asksGate`, it goes on by itself once it is staged.
+    package func apply(_ draft: ReleaseDraft, replacing: Bool, asksGate: Bool) async throws(SessionError)
+        -> ReleaseOutcome
+    {
+        let (release, notes): (Release?, [String]) =
+            asksGate ? try await begin(draft, isAutomatic: false, replacing: replacing) : try await runWithNotes(draft)
+        guard let release else { return Self.nothingChanges }
+        guard asksGate else { return try await outcome(release.number, notes: notes) }
+        var outcome: ReleaseOutcome = try await switchOver(release.number)
+        outcome.notes = notes + outcome.notes
+        return outcome
+    }
+
+    /// Compares the two versions. The gate's verdict is stored, so that a mended file can take a blocked one's place.
+    ///
+    /// - Parameter known: its effects, if only the gate is asked.
+    package func diff(_ number: Int?, samples: Int, known: [ReleaseEffect]? = nil) async throws(SessionError)
+        -> ReleaseDiff
+    {
+        let meant: Release = try await kept(number, lack: "there are no two versions to compare") { _ in true }.0
+        try await wait(for: meant.number, withFormer: true)
+        let catalog: Catalog = await platform.catalog().0
+        let release: Release = catalog.releases[meant.number] ?? meant
+        let comparison: ReleaseComparison = ReleaseComparison(release, catalog, platform)
+        var diff: ReleaseDiff = try await comparison.run(samples: samples, onlyRuled: known != nil)
+        if isForced { diff.rules = [] }
+        diff.effects = known
+        do throws(SessionError) { if known == nil { diff.effects = try await effects(of: release) } } catch {
+            // The rows can be compared all the same.
+            guard error.isFinal else { throw error }
+        }
+        for effect in diff.effects ?? [] where effect.verdict == .blocked && release.state != .switched {
+            diff.rules.append(
+                ReleaseDiff.Verdict(rule: "\(effect.id) is not accepted", holds: false, finding: effect.text))
+        }
+        diff.isBlocked = diff.rules.contains { !$0.holds }
+        try await mark(release.number, blocked: diff.rules.first { !$0.holds }.map { "\($0.rule): \($0.finding)" })
+        return diff
+    }
+
+    package func effects(_ number: Int?) async throws(SessionError) -> [ReleaseEffect] {
+        let release: Release = try await kept(number, lack: "there is no other version") { _ in true }.0
+        try await wait(for: release.number, withCopies: false, withFormer: true)
+        return try await effects(of: release)
+    }
+
+    /// If it is forced, the gate's rules do not count.
+    package func switchOver(_ number: Int?) async throws(SessionError) -> ReleaseOutcome {
+        let release: Release = try await kept(number, lack: "no release is staged") { $0.state != .switched }.0
+        try await wait(for: release.number, withCopies: !isForced)
+        let effects: [ReleaseEffect] = try await effects(of: release)
+        let passes: Bool =
+            (isForced || release.rules.isEmpty)
+            && !effects.contains { $0.verdict == .blocked && !$0.id.hasPrefix("history:") }
+        let diff: ReleaseDiff? =
+            passes ? nil : try await diff(release.number, samples: ReleaseDiff.standardSamples, known: effects)
+        if let broken: ReleaseDiff.Verdict = diff?.rules.first(where: { !$0.holds }) {
+            var outcome: ReleaseOutcome = try await outcome(release.number)
+            (outcome.result, outcome.diff) = (Release.State.blocked.rawValue, diff)
+            outcome.code = outcome.result
+            outcome.message = "release \(release.number) is blocked: \(broken.rule): \(broken.finding)"
+            return outcome
+        }
+        let catalog: Catalog = await platform.catalog().0
+        try checkLosses(of: catalog.releases[release.number] ?? release, catalog, accepted: isForced)
+        _ = try await exchange(release.number, toNew: true, note: isForced ? "it was forced" : nil)
+        var outcome: ReleaseOutcome = try await outcome(
+            release.number, notes: await sinkNotes(of: release) + failureNotes(of: release))
+        outcome.diff = diff
+        outcome.diff?.effects = nil
+        outcome.effects = effects
+        return outcome
+    }
+
+    package func rollBack(_ number: Int?) async throws(SessionError) -> ReleaseOutcome {
+        let (release, catalog): (Release, Catalog) = try await kept(number, lack: "there is nothing to roll back") {
+            $0.state == .switched
+        }
+        try await wait(for: release.number, withCopies: false, withFormer: true)
+        let effects: [ReleaseEffect] = release.keep > 0 ? try await effects(of: release) : []
+        try Self.check(effects)
+        let losses: RollbackLosses = await RollbackLosses(before: release, catalog, platform)
+        _ = try await exchange(release.number, toNew: false)
+        var outcome: ReleaseOutcome = try await outcome(
+            release.number, notes: await sinkNotes(of: release) + losses.notes())
+        outcome.effects = effects
+        return outcome
+    }
+
+    /// Drops the new version, which does not serve. With its number, it also stops a partial replay.
+    package func discard(_ number: Int?) async throws(SessionError) -> ReleaseOutcome {
+        let catalog: Catalog = await platform.catalog().0
+        if let number, let replay: Release = catalog.releases[number], replay.state == .replaying {
+            try await require(replay, catalog)
+            do { try await services.discardReplay(number, note: nil) } catch { throw SessionError(any: error) }
+            return try await outcome(number)
+        }
+        let release: Release = try await kept(number, lack: "no release is staged") { $0.state != .switched }.0
+        try await end(release.number)
+        return try await outcome(release.number)
+    }
+
+    /// Drops the other version before its time is over.
+    package func finish(_ number: Int?) async throws(SessionError) -> ReleaseOutcome {
+        let release: Release = try await kept(number, lack: "no earlier version is kept") { !$0.isOpen }.0
+        try await end(release.number)
+        var outcome: ReleaseOutcome = try await outcome(release.number)
+        (outcome.result, outcome.message) = (
+            "finished", "release \(release.number) is finished: its other version is dropped"
+        )
+        return outcome
+    }
+}
+
+extension ReleaseLine {
+    package static let fields: [Field<ReleaseLine>] = [
+        .count("number") { $0.number }, .text("state") { $0.state }, .text("source") { $0.source },
+        .texts("changes") { $0.changes }, .text("staged_by") { $0.stagedBy }, .time("staged_at") { $0.stagedAt },
+        .text("switched_by") { $0.switchedBy }, .time("switched_at") { $0.switchedAt },
+        .text("rolled_back_by") { $0.rolledBackBy }, .time("rolled_back_at") { $0.rolledBackAt },
+        .time("kept_until") { $0.keptUntil }, .number("records_built") { $0.progress?.done },
+        .number("records_to_build") { $0.progress?.total }, .text("note") { $0.note },
+    ]
+}

@@ -1,0 +1,113 @@
+internal import Actors
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import SQL
+internal import Session
+
+/// The changes that switch, roll back, block and end a release.
+extension Releaser {
+    /// Lets the other version serve, which must have its rows. It asks no gate.
+    func exchange(_ number: Int, toNew: Bool, note: String? = nil) async throws(SessionError) -> Release {
+        let release: Release = try await retrying { catalog, version async throws(SessionError) in
+            let release: Release = try Self.release(number, in: catalog)
+            // Another has made the change.
+            guard (release.state == .switched) != toNew else { return release }
+            // The old version of an amendment has given its state away.
+            guard release.isKept, toNew || release.keep > 0 else {
+                throw Self.refusal(
+                    "the other version of release \(number) is no longer kept\(release.note.map { ": \($0)" } ?? "")")
+            }
+            if !release.isRunning, let running: Release = catalog.running(beside: release) {
+                try await awaitEnd(of: running)
+                return nil
+            }
+            guard try await progress(of: release) == nil else {
+                try await wait(for: number, withCopies: false, withFormer: true)
+                return nil
+            }
+            guard catalog.makingWay(for: release).isEmpty else {
+                try await makeWay(for: release, toNew: toNew, catalog, version)
+                return nil
+            }
+            let step: ReleaseStep = try await checked(release, toNew: toNew, note: note, catalog)
+            try await checkingRows(of: release, toNew ? step.exchange.operations : [], catalog) {
+                () async throws(SessionError) in
+                try await change(step.exchange.operations, access: step.access, after: version)
+            }
+            return await platform.catalog().0.releases[number] ?? release
+        }
+        if platform.caller.client.identity != .node || !release.isAutomatic {
+            await awaitReaders(of: release, toNew: toNew)
+        }
+        return release
+    }
+
+    /// That may take time, and the switch must not. Nobody gives way to a release that would be refused.
+    func makeWay(for release: Release, toNew: Bool, _ catalog: Catalog, _ version: Int64) async throws(SessionError) {
+        let step: ReleaseStep = try await checked(release, toNew: toNew, note: nil, catalog)
+        try await platform.checkPolicies(step.exchange.operations, step.access, catalog)
+        try await drop(catalog.makingWay(for: release), after: version)
+    }
+
+    /// The exchange, if it is possible and allowed now.
+    private func checked(_ release: Release, toNew: Bool, note: String?, _ catalog: Catalog) async throws(SessionError)
+        -> ReleaseStep
+    {
+        let exchange: ReleaseExchange = try await exchange(of: release, toNew: toNew, note: note, catalog)
+        try await require(exchange, of: release, toNew: toNew, catalog)
+        // A single statement says itself what it does.
+        guard release.terms != nil || release.file != nil && !release.isRunning else {
+            return ReleaseStep(exchange: exchange)
+        }
+        let step: ReleaseStep = try await step(exchange)
+        try Self.check(step.effects + (release.isRunning ? try await refusedRows(of: release) : []))
+        return step
+    }
+
+    /// What the next switch or rollback of a release would do.
+    func effects(of release: Release) async throws(SessionError) -> [ReleaseEffect] {
+        let catalog: Catalog = await platform.catalog().0
+        let own: Release = catalog.releases[release.number] ?? release
+        return try await step(try await exchange(of: own, toNew: own.state != .switched, note: nil, catalog)).effects
+            + refusedRows(of: own)
+    }
+
+    private func exchange(of release: Release, toNew: Bool, note: String?, _ catalog: Catalog)
+        async throws(SessionError) -> ReleaseExchange
+    {
+        var act: Release.Act = try await act()
+        if platform.caller.client.identity == .node { act.user = release.staged.user }
+        do throws(SQLError) {
+            return try await SQLCompiler.inBackground(bytes: 0) { [act] () throws(SQLError) in
+                var exchange = ReleaseExchange(release, catalog, services.connectors.descriptions)
+                try exchange.run(toNew: toNew, by: act, note: note)
+                return exchange
+            }
+        } catch { throw SessionError(error) }
+    }
+
+    /// Stores the gate's verdict. `reason` is nil if it lets the release pass.
+    func mark(_ number: Int, blocked reason: String?) async throws(SessionError) {
+        _ = try await retrying { catalog, version async throws(SessionError) -> Bool? in
+            guard var release: Release = catalog.releases[number], release.isOpen,
+                (release.state == .blocked) != (reason != nil)
+            else { return true }
+            (release.state, release.note) = (reason == nil ? .staged : .blocked, reason)
+            try await change([.release(release)], after: version)
+            return true
+        }
+    }
+
+    /// Drops the version that does not serve.
+    func end(_ number: Int, ifOpen: Bool = false, note: String? = nil, failure: Release.Failure? = nil)
+        async throws(SessionError)
+    {
+        _ = try await retrying { catalog, version async throws(SessionError) -> Bool? in
+            if let release: Release = catalog.releases[number], release.isKept, release.isOpen || !ifOpen {
+                try await drop(catalog.ending(release, note: note, failure: failure), after: version)
+            }
+            return true
+        }
+    }
+}

@@ -1,0 +1,161 @@
+internal import Actors
+internal import Coordination
+package import Dataflow
+internal import Log
+package import SQL
+package import Session
+
+/// A client waits while the driver builds and switches its release.
+extension Releaser {
+    /// How long a step waits for a cluster that recovers.
+    private static let recoveryLimit: Duration = .seconds(600)
+
+    /// How far the versions are that stand by. nil if all have their rows.
+    ///
+    /// - Throws: if one will get none.
+    func progress(of release: Release) async throws(SessionError) -> Progress? {
+        let catalog: Catalog = await platform.catalog().0
+        var found: Progress? = release.isOutdated ? Progress(done: 0, total: 0) : nil
+        for id in release.ids where catalog.standsBy(id) && catalog[id]?.isInlined != true {
+            do throws(CoordinationError) {
+                guard try await services.isBeingBuilt(id) else { continue }
+            } catch {
+                guard error.code == .notReady else { throw SessionError(error) }
+            }
+            // Views that are built together tell the same.
+            let own: Progress = await services.buildProgress(of: id) ?? Progress(done: 0, total: 0)
+            if own.total >= found?.total ?? 0 { found = own }
+        }
+        return found
+    }
+
+    /// Waits until the new versions have their rows, and tells the client how far they are. `withFormer`: also old ones that
+    /// are built again.
+    package func wait(for number: Int, withCopies: Bool = true, withFormer: Bool = false) async throws(SessionError) {
+        if withCopies { try await awaitCopies(of: number) }
+        var watch = BuildWatch([], services, platform.connection)
+        while true {
+            let catalog: Catalog = await platform.catalog().0
+            let release: Release = try Self.release(number, in: catalog)
+            guard release.isKept, release.state != .switched || withFormer, try await progress(of: release) != nil
+            else {
+                if withCopies { try await awaitRecords(of: copiedTables(of: release, catalog)) }
+                if withCopies { try await awaitAnswers(of: number) }
+                return
+            }
+            watch.views = release.ids.compactMap { catalog[$0] }.filter { $0.standby != nil && $0.hasShards }
+            guard await watch.pause() else { throw .cancelled }
+        }
+    }
+
+    /// Waits until the driver has switched an automatic release, and queries see that.
+    private func awaitSwitch(of begun: Release) async throws(SessionError) -> Release {
+        // Only the client knows the roles of an identity provider's user.
+        if case .guest = platform.caller.client.identity { return try await exchange(begun.number, toNew: true) }
+        let news: News = services.news(of: .catalog)
+        while true {
+            let catalog: Catalog = await platform.catalog().0
+            let release: Release = try Self.release(begun.number, in: catalog)
+            guard release.isOpen else {
+                if platform.caller.isAudited {
+                    await platform.caller.record(
+                        CatalogOperation.release(release).text(catalog), try await platform.caller.rights(),
+                        failure: nil)
+                }
+                await awaitReaders(of: release, toNew: true)
+                return release
+            }
+            _ = try await progress(of: release)
+            try await news.wait()
+        }
+    }
+
+    /// Stages a release without a gate, and waits until the driver has switched it. Returns nil if it changes nothing.
+    ///
+    /// - Parameter atStart: a source that does not go on must not keep a node from starting. The release then stays
+    ///   open, and the driver switches it when it has the copy.
+    @discardableResult
+    package func run(_ draft: ReleaseDraft, atStart: Bool = false) async throws(SessionError) -> Release? {
+        try await runWithNotes(draft, atStart: atStart).0
+    }
+
+    package func runWithNotes(_ draft: ReleaseDraft, atStart: Bool = false) async throws(SessionError) -> (
+        Release?, [String]
+    ) {
+        let (begun, notes): (Release?, [String]) = try await begin(draft, isAutomatic: true)
+        guard let begun, begun.isAutomatic else { return (begun, notes) }
+        do throws(SessionError) { if atStart { try await awaitCopies(of: begun.number) } } catch {
+            guard error.isFinal else { throw error }
+            return (begun, notes)
+        }
+        var firstFailure: ContinuousClock.Instant?
+        let news: News = services.news(of: .catalog)
+        while true {
+            do throws(SessionError) {
+                try await wait(for: begun.number)
+                let release: Release = try await awaitSwitch(of: begun)
+                return (
+                    release,
+                    notes + (await copyNotes(of: release)) + (await sinkNotes(of: release) + failureNotes(of: release))
+                )
+            } catch {
+                // What it has changed besides its relations stays, so it must go on.
+                if Task.isCancelled ? draft.operations.isEmpty : error.isFinal {
+                    // A task of its own, because this one may have been cancelled.
+                    _ = await Task { try await end(begun.number, ifOpen: true, note: error.message) }.result
+                }
+                guard !Task.isCancelled, !error.isFinal, case .node(let code) = error.origin, code != .diskFull else {
+                    throw error
+                }
+                // The driver will switch it. A client that is told to try again would make its change twice.
+                let since: ContinuousClock.Instant = firstFailure ?? .now
+                guard code != .stopped, .now < since + Self.recoveryLimit else {
+                    throw SessionError(
+                        .execution, .transactionResolutionUnknown,
+                        "release \(begun.number) goes on by itself: \(error.message)",
+                        hint: "Do not run the statement again. SHOW RELEASES says when it is switched.")
+                }
+                firstFailure = since
+                try await news.wait(within: .seconds(1))
+            }
+        }
+    }
+
+    /// Why sinks of a release that has switched could not follow it.
+    func sinkNotes(of release: Release) async -> [String] {
+        let catalog: Catalog = await platform.catalog().0
+        return await services.troubles(
+            of: release.members.compactMap { catalog[named: $0.name] }.filter { $0.kind == .sink }.map(\.id))
+    }
+
+    /// Waits until a release that goes on by itself is over. One that waits for a copy may take hours, so that is refused.
+    package func awaitEnd(of running: Release) async throws(SessionError) {
+        let news: News = services.news(of: .catalog)
+        while case let catalog = await platform.catalog().0, catalog.releases[running.number]?.isRunning == true {
+            guard await awaitedCopy(of: running, catalog) == nil else { throw Self.busy(with: running) }
+            try await news.wait()
+        }
+    }
+
+    /// Waits until queries on all nodes get these versions. If the nodes change at a switch, queries have the former
+    /// ones until the next generation has caught up, and that may have to build the new ones again.
+    func awaitReaders(of release: Release, toNew: Bool) async {
+        let end: ContinuousClock.Instant = .now + Self.recoveryLimit
+        let catalog: Catalog = await platform.catalog().0
+        let versions: [Release.Version] = release.members.compactMap { toNew ? $0.new : $0.old }
+        for case let id? in versions.map({ $0.id ?? catalog[named: $0.name]?.id }) {
+            await services.news(of: .catalog).wait(atMost: end - .now) { await !isUnseen(id) }
+        }
+        _ = await services.spread(Frontier(), created: versions.compactMap(\.id), until: end)
+    }
+
+    private func isUnseen(_ id: RelationID) async -> Bool {
+        // Another release may have replaced it already.
+        guard let relation: Relation = await platform.catalog().0.entry(id) else { return false }
+        if await platform.catalogForQueries()[named: relation.name]?.id != id { return true }
+        guard relation.hasShards || relation.schema != nil || relation.kind == .sink else { return false }
+        do throws(CoordinationError) { return try await services.isBeingBuilt(id) } catch {
+            return error.code == .notReady
+        }
+    }
+}

@@ -1,0 +1,101 @@
+internal import Actors
+package import Coordination
+package import Dataflow
+internal import Log
+internal import SQL
+package import Session
+
+/// Works on releases with the rights of one client, and keeps no state. This file has how each step changes the catalog.
+/// ``ReleaseWorkflow`` says what follows by itself.
+package struct Releaser: Sendable {
+    let platform: Platform
+    /// The one in whose folder the client is. Steps without a number mean its releases.
+    package var project: String?
+    /// What the client agrees to with this step, besides what the release has.
+    var accepted: [String] = []
+    var isForced: Bool = false
+    var services: ReleaseServices { platform.sessions.services }
+
+    /// For how many microseconds the other version of a file's release runs on, unless the user says otherwise.
+    package static let standardKeep: Int64 = 3_600_000_000
+    private static let conflictsMax: Int = 100
+
+    package init(_ platform: Platform) { self.platform = platform }
+
+    package init(_ sessions: Sessions, for client: Client) { platform = Platform(sessions, for: client) }
+
+    package func agreeing(to options: ReleaseOptions) -> Releaser {
+        var releaser: Releaser = self
+        releaser.accepted = options.accepted
+        releaser.isForced = options.force
+        return releaser
+    }
+
+    package func act() async throws(SessionError) -> Release.Act {
+        Release.Act(user: try await platform.caller.rights()?.user ?? Access.admin, time: WallClock.microseconds)
+    }
+
+    package static func refusal(_ message: String, hint: String? = nil) -> SessionError {
+        SessionError(.node(.notWritable), .objectNotInPrerequisiteState, message, hint: hint)
+    }
+
+    package static func busy(with open: Release) -> SessionError {
+        SessionError(
+            .node(.notWritable), .objectInUse,
+            "release \(open.number) (\(open.source)) of \"\(open.staged.user)\" is \(open.state.rawValue) since "
+                + TextFormat.string(.timestamptz(open.staged.time / 1_000_000 * 1_000_000)),
+            hint: "It changes the same relations. Wait for it"
+                + (open.isOpen ? ", or end it with SWITCH RELEASE or DISCARD RELEASE." : "."))
+    }
+
+    /// Runs `step` on the newest catalog, and again if another change came first or if it returns nil.
+    func retrying<Value>(
+        _ step: (Catalog, Int64) async throws(SessionError) -> Value?
+    ) async throws(SessionError) -> Value {
+        var conflicts: Int = 0
+        while !Task.isCancelled {
+            let (catalog, version): (Catalog, Int64) = await platform.catalog()
+            do {
+                if let value: Value = try await step(catalog, version) { return value }
+            } catch {
+                conflicts += 1
+                guard error.origin == .node(.conflict), conflicts < Self.conflictsMax else { throw error }
+                try await readControlLog()
+            }
+        }
+        throw .cancelled
+    }
+
+    private func readControlLog() async throws(SessionError) {
+        do throws(CoordinationError) { try await services.readControlLog() } catch { throw SessionError(error) }
+    }
+
+    /// Returns once this node has the change.
+    func change(_ operations: [CatalogOperation], access: [AccessOperation] = [], after version: Int64)
+        async throws(SessionError)
+    {
+        guard !operations.isEmpty else { return }
+        try await platform.change(operations, access: access, after: version)
+        let news: News = services.news(of: .catalog)
+        while await platform.catalog().version == version { try await news.wait() }
+    }
+
+    /// The same for a change that drops versions.
+    package func drop(_ operations: [CatalogOperation], after version: Int64) async throws(SessionError) {
+        do throws(SessionError) { try await change(operations, after: version) } catch {
+            // A sink needs its former tables until a snapshot has it.
+            guard error.origin == .node(.refused) else { throw error }
+            let refusal: SessionError = error
+            do throws(CoordinationError) { _ = try await services.makeSnapshot() } catch { throw refusal }
+            try await change(operations, after: version)
+        }
+    }
+
+    /// - Throws: why it was discarded.
+    static func release(_ number: Int, in catalog: Catalog) throws(SessionError) -> Release {
+        let release: Release? = catalog.releases[number]
+        if let release, release.state != .discarded { return release }
+        if let failure: Release.Failure = release?.failure { throw SessionError(failure, release?.note ?? "") }
+        throw refusal("release \(number) was discarded\(release?.note.map { ": \($0)" } ?? "")")
+    }
+}

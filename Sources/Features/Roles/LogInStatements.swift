@@ -1,0 +1,137 @@
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import SQL
+internal import Session
+
+/// Its answer is the only place where the token's secret ever is.
+struct CreateToken: OwnStatement {
+    static let columns: [(name: String, type: DataType)] = [("id", .text), ("token", .text), ("expires", .timestamptz)]
+    static let form: String = "CREATE TOKEN [name] [FOR user] [WITH (scope = 'role, …', expires = '90 days')]"
+    private static let day: Int64 = Timestamp.microsecondsPerDay
+    private var name: String = ""
+    private var user: String?
+    private var scope: [String]?
+    private var life: Int64 = 90 * day
+
+    init(_ parser: inout StatementParser) throws(Failure) {
+        let location: Int = parser.location
+        if !parser.isAtEnd, !parser.sees("FOR"), !parser.sees("WITH") { name = try parser.identifier() }
+        guard name.utf8.count <= 200 else {
+            throw Failure(.nameTooLong, "a token's name has 200 bytes at most", at: location)
+        }
+        if parser.take("FOR") { user = try parser.identifier() }
+        guard parser.take("WITH") else { return }
+        let given: [String: OptionSyntax] = try parser.options().values(among: ["scope", "expires"])
+        if let option: OptionSyntax = given["scope"] {
+            let names: Set<String> = Set(
+                option.value.split(separator: ",").map { $0.split(separator: " ").joined(separator: " ") })
+            guard (1...32).contains(names.count) else {
+                throw option.refusal("1 to 32 roles, such as 'reader, writer'")
+            }
+            scope = names.sorted()
+        }
+        if let option: OptionSyntax = given["expires"] {
+            guard Double(option.value) == nil, let life: Int64 = OptionType.microseconds(option.value),
+                (1...3_660 * Self.day).contains(life)
+            else {
+                throw option.refusal("a time of up to 3660 days, such as '30 days' or '12 hours'")
+            }
+            self.life = life
+        }
+    }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        .access("CREATE TOKEN") { context in
+            if user == nil, case .guest = context.caller.client.identity {
+                throw SessionError(
+                    .statement, .insufficientPrivilege,
+                    "permission denied: your tokens come from your identity provider")
+            }
+            let (secret, now): (String, Int64) = (Token.make(), WallClock.microseconds)
+            // Otherwise a token could prolong itself for ever.
+            let expires: Int64 = min(
+                now + life, context.allows(.right(.admin)) ? .max : context.rights?.expires ?? .max)
+            let token: Token = Token(
+                secret, name: name, user: user ?? context.user, scope: scope, created: now, expires: expires)
+            var result: StatementResult = try await context.change(
+                [.createToken(token)], needs: [.be(token.user)], tag: "CREATE TOKEN")
+            result.effect = .shown(
+                Self.columns,
+                [[.text(token.id), .text(secret), .timestamptz(token.expires)]])
+            if context.caller.client.identity == .anyone {
+                result.notice = "this node lets everybody in without a token, until there is a user: CREATE USER"
+            }
+            return result
+        }
+    }
+}
+
+struct DropToken: OwnStatement {
+    static let form: String = "DROP TOKEN 'id'"
+    private let id: String
+
+    init(_ parser: inout StatementParser) throws(Failure) { id = try parser.string() }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        .access("DROP TOKEN") { context in
+            await context.services.readAccessNews()
+            // Whoever finds a token can end it.
+            let isSecret: Bool = id.hasPrefix(Token.prefix)
+            let tokens: [String: Token] = (try context.services.lastPolicy ?? context.policy).access.tokens
+            let hash: String = Token.hash(of: id)
+            guard let token: Token = isSecret ? tokens.values.first(where: { $0.hash == hash }) : tokens[id],
+                isSecret || context.allows(.be(token.user)) || context.caller.client.identity == .token(token.id)
+            else { throw SessionError(Access.unknownToken) }
+            return try await context.change([.dropToken(token.id)], needs: [.logIn], tag: "DROP TOKEN")
+        }
+    }
+}
+
+struct CreateIdentityProvider: OwnStatement {
+    static let form: String =
+        "CREATE IDENTITY PROVIDER name WITH (issuer = '…', audience = '…' [, user_claim = 'sub', roles_claim = 'roles'])"
+    private let provider: IdentityProvider
+
+    init(_ parser: inout StatementParser) throws(Failure) {
+        let (location, name): (Int, String) = (parser.location, try parser.identifier())
+        try parser.expect("WITH")
+        let given: [String: OptionSyntax] = try parser.options().values(among: [
+            "issuer", "audience", "user_claim", "roles_claim",
+        ])
+        guard let issuer: OptionSyntax = given["issuer"], let audience: OptionSyntax = given["audience"] else {
+            throw Failure(
+                .invalidParameterValue, "an identity provider needs an issuer and an audience", at: location,
+                hint: Self.form)
+        }
+        if let odd: OptionSyntax = given.values.first(where: { !(1...1_000).contains($0.value.utf8.count) }) {
+            throw odd.refusal("1 to 1000 bytes long")
+        }
+        let host: Substring = issuer.value.dropFirst("http://".count).prefix { $0 != "/" }
+        let isLocal: Bool = ["127.0.0.1", "localhost", "[::1]"].contains { host == $0 || host.hasPrefix($0 + ":") }
+        guard !host.contains("@"), issuer.value.hasPrefix("https://") || issuer.value.hasPrefix("http://") && isLocal
+        else {
+            throw issuer.refusal("an https address, exactly as the claim iss has it")
+        }
+        provider = IdentityProvider(
+            name: name, issuer: issuer.value, audience: audience.value, userClaim: given["user_claim"]?.value ?? "sub",
+            rolesClaim: given["roles_claim"]?.value ?? "roles")
+    }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        let tag: String = "CREATE IDENTITY PROVIDER"
+        return .access(tag) { try await $0.change([.createProvider(provider)], needs: [.right(.admin)], tag: tag) }
+    }
+}
+
+struct DropIdentityProvider: OwnStatement {
+    static let form: String = "DROP IDENTITY PROVIDER name"
+    private let name: String
+
+    init(_ parser: inout StatementParser) throws(Failure) { name = try parser.identifier() }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        let tag: String = "DROP IDENTITY PROVIDER"
+        return .access(tag) { try await $0.change([.dropProvider(name)], needs: [.right(.admin)], tag: tag) }
+    }
+}

@@ -1,0 +1,205 @@
+internal import Coordination
+internal import Dataflow
+internal import SQL
+internal import Session
+
+struct CreatePolicy: OwnStatement {
+    static let form: String = "CREATE POLICY name ON relation [AS RESTRICTIVE] [FOR command] \(PolicyClauses.form)"
+    private var policy: RowPolicy
+    private let relation: NameSyntax
+    private let clauses: PolicyClauses
+
+    init(_ parser: inout StatementParser) throws(Failure) {
+        policy = RowPolicy(name: try parser.identifier())
+        try parser.expect("ON")
+        relation = try parser.name()
+        policy.isRestrictive = !parser.take("AS PERMISSIVE") && parser.take("AS RESTRICTIVE")
+        if !parser.take("FOR ALL"), parser.take("FOR") {
+            policy.command = Right.ofRows.first { parser.take($0.rawValue) }
+            if policy.command == nil { throw parser.unexpected() }
+        }
+        clauses = try PolicyClauses(&parser)
+    }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        try binder.secure(relation, tag: "CREATE POLICY") {
+            [catalog = binder.catalog] (relation, policies) throws(Failure) in
+            try policies.checkFree(policy.name, on: relation)
+            return [.policy(relation.id, name: policy.name, try clauses.applied(to: policy, on: relation, catalog))]
+        }
+    }
+}
+
+struct AlterPolicy: OwnStatement {
+    static let form: String = "ALTER POLICY name ON relation {RENAME TO name | \(PolicyClauses.form)}"
+    private let name: String
+    private let relation: NameSyntax
+    private let newName: String?
+    private let clauses: PolicyClauses?
+
+    init(_ parser: inout StatementParser) throws(Failure) {
+        name = try parser.identifier()
+        try parser.expect("ON")
+        relation = try parser.name()
+        newName = parser.take("RENAME TO") ? try parser.identifier() : nil
+        clauses = newName == nil ? try PolicyClauses(&parser) : nil
+    }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        try binder.secure(relation, tag: "ALTER POLICY") {
+            [catalog = binder.catalog] (relation, policies) throws(Failure) in
+            var policy: RowPolicy = try policies.named(name, on: relation)
+            if let newName { try policies.checkFree(newName, on: relation) }
+            policy.name = newName ?? name
+            return [.policy(relation.id, name: name, try clauses?.applied(to: policy, on: relation, catalog) ?? policy)]
+        }
+    }
+}
+
+struct DropPolicy: OwnStatement {
+    static let form: String = "DROP POLICY [IF EXISTS] name ON relation"
+    private let ifExists: Bool
+    private let name: String
+    private let relation: NameSyntax
+
+    init(_ parser: inout StatementParser) throws(Failure) {
+        ifExists = parser.take("IF EXISTS")
+        name = try parser.identifier()
+        try parser.expect("ON")
+        relation = try parser.name()
+        _ = parser.take("CASCADE") || parser.take("RESTRICT")
+    }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        if ifExists, binder.catalog[relation] == nil {
+            return .nothing(notice: "relation \"\(relation.text)\" does not exist, skipping")
+        }
+        return try binder.secure(relation, tag: "DROP POLICY") { (relation, policies) throws(Failure) in
+            if ifExists, !policies.contains(where: { $0.name == name }) { return [] }
+            return [.policy(relation.id, name: try policies.named(name, on: relation).name, nil)]
+        }
+    }
+}
+
+struct SetRowSecurity: OwnStatement {
+    static let form: String = "ALTER {TABLE | VIEW | MATERIALIZED VIEW} name {ENABLE | DISABLE} ROW LEVEL SECURITY"
+    private let kind: String
+    private let ifExists: Bool
+    private let name: NameSyntax
+    private let isEnabled: Bool
+
+    init(_ parser: inout StatementParser) throws(Failure) {
+        guard let kind: String = ["TABLE", "VIEW", "MATERIALIZED VIEW"].first(where: { parser.take($0) }) else {
+            throw parser.unexpected()
+        }
+        self.kind = kind
+        ifExists = parser.take("IF EXISTS")
+        _ = parser.take("ONLY")
+        name = try parser.name()
+        if parser.sees("FORCE ROW LEVEL SECURITY") {
+            throw .unsupported(
+                "FORCE ROW LEVEL SECURITY", at: parser.location,
+                hint: "Policies never hold for the owner. Let programs log in as other users.")
+        }
+        isEnabled = parser.take("ENABLE ROW LEVEL SECURITY")
+        if !isEnabled, !parser.take("DISABLE ROW LEVEL SECURITY") { throw parser.unexpected() }
+    }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        if ifExists, binder.catalog[name] == nil {
+            return .nothing(notice: "relation \"\(name.text)\" does not exist, skipping")
+        }
+        return try binder.secure(name, tag: "ALTER \(kind)") { relation, _ in
+            [.rowSecurity(relation.id, isEnabled: isEnabled)]
+        }
+    }
+}
+
+private struct PolicyClauses: Sendable {
+    static let form: String = "[TO role, …] [USING (condition)] [WITH CHECK (condition)]"
+    private static let bytesMax: Int = 4_096
+
+    private let roles: [String]?
+    private let using: String?
+    private let check: String?
+
+    init(_ parser: inout StatementParser) throws(Failure) {
+        roles = parser.take("TO") ? try parser.roles() : nil
+        using = parser.take("USING") ? try parser.storedCondition() : nil
+        check = parser.take("WITH CHECK") ? try parser.storedCondition() : nil
+        guard (using?.utf8.count ?? 0) + (check?.utf8.count ?? 0) > Self.bytesMax else { return }
+        throw Failure(.programLimitExceeded, "the conditions of a policy can have \(Self.bytesMax) bytes at most")
+    }
+
+    func applied(to given: RowPolicy, on relation: Relation, _ catalog: Catalog) throws(Failure) -> RowPolicy {
+        var policy: RowPolicy = given
+        policy.roles = roles ?? given.roles
+        if let using { policy.using = try RowCondition(using, on: relation, catalog) }
+        if let check { policy.check = try RowCondition(check, on: relation, catalog) }
+        if check != nil, policy.command == .select || policy.command == .delete {
+            throw Failure(.syntaxError, "WITH CHECK cannot be applied to SELECT or DELETE")
+        }
+        if using != nil, policy.command == .insert {
+            throw Failure(.syntaxError, "only WITH CHECK expression allowed for INSERT")
+        }
+        guard policy.command == nil || policy.command == .select || policy.allowsAllWrites else {
+            throw .unsupported(
+                "a policy that allows writes to only some rows", at: nil,
+                hint: "Write the condition as (true), for the roles that may write all rows.")
+        }
+        return policy
+    }
+}
+
+extension [RowPolicy] {
+    fileprivate func named(_ name: String, on relation: Relation) throws(Failure) -> RowPolicy {
+        guard let policy: RowPolicy = first(where: { $0.name == name }) else {
+            throw Failure(.undefinedObject, "policy \"\(name)\" for table \"\(relation.localName)\" does not exist")
+        }
+        return policy
+    }
+
+    fileprivate func checkFree(_ name: String, on relation: Relation) throws(Failure) {
+        guard contains(where: { $0.name == name }) else { return }
+        throw Failure(.duplicateObject, "policy \"\(name)\" for table \"\(relation.localName)\" already exists")
+    }
+}
+
+extension StatementBinder {
+    /// A statement of a relation's owner. `make` gets the relation and its policies.
+    fileprivate func secure(
+        _ name: NameSyntax, tag: String,
+        _ make: @escaping @Sendable (Relation, [RowPolicy]) throws(Failure) -> [AccessOperation]
+    ) throws(Failure) -> BoundStatement {
+        let relation: Relation = try self.relation(name, "table or view") { $0.kind != .sink && !$0.isDefinition }
+        return .access(tag) { [catalog] context in
+            try await context.caller.require(
+                [.own(relation.id)], context.rights, in: catalog, for: "\(tag): \(relation.name)")
+            await context.services.readAccessNews()
+            let before: Policy = try context.services.lastPolicy ?? context.policy
+            let security: RowSecurity? = (context.held?.access ?? before.access).rowSecurity?[relation.id.rawValue]
+            // In a release, a policy replaces the one of its name.
+            let policies: [RowPolicy] =
+                context.held?.access != nil && tag == "CREATE POLICY" ? [] : security?.policies ?? []
+            let operations: [AccessOperation]
+            do throws(SQLError) {
+                operations = try await SQLCompiler.binding { () throws(Failure) -> [AccessOperation] in
+                    try make(relation, policies)
+                }
+            } catch { throw SessionError(error) }
+            var result: StatementResult = try await context.change(operations, needs: [.own(relation.id)], tag: tag)
+            var notes: [String?] = [context.sinksThatGoOn(since: before)]
+            for case .policy(_, _, let policy?) in operations {
+                if security?.isEnabled != true {
+                    notes.append("it holds after ALTER TABLE \(SQLText.typed(relation)) ENABLE ROW LEVEL SECURITY")
+                }
+                if relation.schema != nil, policy.command == nil, !policy.allowsAllWrites {
+                    notes.append("it allows no writes, because only a policy for all rows does")
+                }
+            }
+            let notice: String = notes.compactMap { $0 }.joined(separator: "; ")
+            result.notice = notice.isEmpty ? nil : notice
+            return result
+        }
+    }
+}

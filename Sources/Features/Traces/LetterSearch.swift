@@ -1,0 +1,46 @@
+internal import Dataflow
+internal import Reading
+internal import SQL
+internal import Session
+
+/// Tells whether a refused record would have been in a slice. Each term reads only its own columns of it.
+struct LetterSearch {
+    private let terms: [(decoder: SourceDecoder, sieve: TraceSlice.Sieve)]
+    private let constants: [[Substring]]
+
+    init(_ slice: TraceSlice, of table: TableSchema) throws {
+        constants = slice.constants.map(Self.words).filter { !$0.isEmpty }
+        terms = try slice.eachTerm.map { term in
+            var lenient: TableSchema = table.present
+            (lenient.eventTime, lenient.primaryKey, lenient.amendments) = (nil, [], nil)
+            for place in table.columns.indices where !term.columns.contains(place) {
+                lenient.columns[place] = ColumnSchema(
+                    name: table.columns[place].name, type: table.format == .json ? .json : .text)
+            }
+            return (SourceDecoder(schema: lenient, partition: 0), try term.sieve())
+        }
+    }
+
+    /// nil if too little of it can be read.
+    func matches(_ record: String, at place: RecordPlace) -> Bool? {
+        let bytes: [UInt8] = Array(record.utf8) + [0]
+        let lengths: [Int32] = [-1, Int32(bytes.count - 1)]
+        let verdicts: [Bool] = verdicts(bytes, lengths, place)
+        if !verdicts.isEmpty || terms.isEmpty { return !verdicts.contains(false) }
+        let words: [Substring] = Self.words(record)
+        return !constants.isEmpty && constants.allSatisfy { words.firstRange(of: $0) != nil } ? true : nil
+    }
+
+    private func verdicts(_ bytes: UnsafePointer<UInt8>, _ lengths: UnsafePointer<Int32>, _ place: RecordPlace)
+        -> [Bool]
+    {
+        let record: RawRecords = RawRecords(
+            bytes: bytes, lengths: lengths, count: 1, firstOffset: place.offset, appendTime: place.time)
+        return terms.compactMap { decoder, sieve in
+            let rows: Delta = decoder.decode(record).rows
+            return rows.count == 0 ? nil : sieve(rows).count > 0
+        }
+    }
+
+    private static func words(_ text: String) -> [Substring] { text.split { !$0.isLetter && !$0.isNumber } }
+}

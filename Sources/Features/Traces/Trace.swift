@@ -1,0 +1,123 @@
+internal import Actors
+internal import Coordination
+internal import Dataflow
+internal import Glibc
+internal import Log
+internal import SQL
+internal import Session
+internal import Synchronization
+
+/// Shows the records that have made some rows, how the rows have changed, and what was dropped on the way.
+struct Trace: RowStatement {
+    static let form: String = "TRACE view [WHERE condition] [LIMIT n]"
+    static var resultColumns: [ColumnSchema]? { TraceReport.columns }
+    private let name: NameSyntax
+    private var condition: ExpressionSyntax?
+    private var limit: Int = 100
+
+    init(_ parser: inout StatementParser) throws(Failure) {
+        name = try parser.name()
+        if parser.take("WHERE") { condition = try parser.expression(before: "LIMIT") }
+        if parser.take("LIMIT") { limit = Int(try parser.integer(in: 1...100_000)) }
+    }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        let plan: TracePlan = try binder.trace(name, where: condition)
+        // The binder has checked the rights, as for a query.
+        let outcome: Outcome = Outcome()
+        var action: Action = Action(name: "TRACE", needs: [.logIn], isReadOnly: true) { _ in
+            outcome.result.withLock { $0.take() } ?? StatementResult(.skipped)
+        }
+        action.onSession = { (session) async throws(SessionError) in
+            let result: StatementResult = try await Self.trace(plan, limit: limit, in: session)
+            outcome.result.withLock { $0 = result }
+        }
+        action.columns = TraceReport.columns
+        return .action(action)
+    }
+
+    private final class Outcome: Sendable {
+        let result: Mutex<StatementResult?> = Mutex(nil)
+    }
+}
+
+extension Trace {
+    /// Each has several threads.
+    private static let tracesMax: Int = 4
+    private static let traces: Atomic<Int> = Atomic(0)
+
+    private static func trace(_ plan: TracePlan, limit: Int, in session: isolated SQLSession) async throws(SessionError)
+        -> StatementResult
+    {
+        guard await session.platform.catalog().0[plan.relation.id] != nil else {
+            throw SessionError(
+                .statement, .objectNotInPrerequisiteState,
+                "this version of \"\(plan.relation.name)\" is not committed, or was just replaced",
+                hint: "Trace it again after COMMIT.")
+        }
+        let place: RoleUse.Share? = session.use.share(.queries, session.rights)
+        let isFull: Bool = Self.traces.add(1, ordering: .relaxed).newValue > Self.tracesMax
+        defer {
+            place?.release()
+            Self.traces.subtract(1, ordering: .relaxed)
+        }
+        if let reason: String = isFull ? "\(Self.tracesMax) traces are running on this node" : place?.set(1) {
+            throw SessionError(.overload, .tooManyConnections, reason + "; try again soon")
+        }
+        let deadline: ContinuousClock.Instant = session.deadline
+        let query: RunningQuery = session.queries.enter(session.text, before: deadline)
+        defer { session.queries.leave(query) }
+        var reads: TraceReads = TraceReads(
+            platform: session.platform, room: session.queries, text: session.text, deadline: deadline,
+            waitLimit: session.settings.waitLimit,
+            after: session.settings.after.merging(session.seen),
+            budget: TraceBudget(
+                query, session.queries.memory.share(.queries), session.use.share(.memory, session.rights)))
+        do {
+            let needsClock: Bool = plan.query.readsClock
+            reads.point = try await session.readPoint(for: plan.scanned, needsClock: needsClock, timeout: reads.timeout)
+            if reads.point == nil, plan.readsShards {
+                reads.point = .pinned(
+                    try await session.platform.sessions.services.pin(
+                        for: plan.scanned, after: reads.after, needsClock: needsClock, timeout: reads.timeout))
+            }
+            let (rows, read) = try await TraceThread().run(
+                plan, reads, rights: session.rights, limit: limit, session.settings.style)
+            var result: StatementResult = StatementResult(.rows(Rows(TraceReport.columns, rows), of: .show))
+            result.epoch = read.epoch == .min ? nil : read.epoch
+            result.stoppedTables = read.stoppedTables
+            result.limit(to: session.rights, reading: plan.scanned)
+            return result
+        } catch {
+            try query.check()
+            switch error {
+            case let error as SessionError: throw error
+            case let error as QueryError: throw SessionError(error)
+            case let error as CoordinationError: throw SessionError(error)
+            default: throw SessionError(.execution, .internalError, "TRACE failed: \(error)")
+            }
+        }
+    }
+}
+
+/// It has a low priority, so that epochs go first.
+private actor TraceThread {
+    private nonisolated let executor: WorkerExecutor = WorkerExecutor(index: 0)
+
+    nonisolated var unownedExecutor: UnownedSerialExecutor { executor.asUnownedSerialExecutor() }
+
+    deinit { executor.stop() }
+
+    func run(_ plan: TracePlan, _ reads: TraceReads, rights: Rights?, limit: Int, _ style: TextStyle) async throws
+        -> ([[Datum]], ViewRead)
+    {
+        // This affects only the calling thread.
+        _ = setpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0, 5)
+        let (served, read): ([Delta], ViewRead) = try await reads.rows(of: plan.query, plan.scanned)
+        let tables: TraceTables = TraceTables(reads, plan.catalog, below: read.frontier)
+        let tracer: Tracer = Tracer(plan, input: tables, clock: read.clock, changesMax: limit)
+        let findings: TraceFindings = try await tracer.run(served: served)
+        let report: TraceReport = TraceReport(plan, tables, rights: rights, limit: limit, style)
+        return (try await report.lines(served: served, findings), read)
+    }
+}

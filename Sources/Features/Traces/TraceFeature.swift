@@ -1,0 +1,17 @@
+internal import Coordination
+internal import Dataflow
+package import SQL
+internal import Session
+
+/// Finds the records that have made a row.
+package struct TraceFeature: Feature {
+    package let statements: [any OwnStatement.Type] = [Trace.self]
+
+    package init() {}
+}
+
+typealias TraceServices = any RowService
+
+extension Sessions {
+    var services: TraceServices { allServices }
+}

@@ -1,0 +1,89 @@
+package import Coordination
+package import Dataflow
+package import SQL
+
+/// Statements and jobs that a module adds to a node. docs/internals.md says how to write one.
+package protocol Feature: Sendable {
+    var statements: [any OwnStatement.Type] { get }
+
+    /// The jobs that the driver should run now. It asks again when the catalog changes.
+    func jobs(in catalog: Catalog, _ sessions: Sessions) -> [JobOrder]
+
+    /// Called before a change of the catalog, which may still fail.
+    func willChange(_ operations: [CatalogOperation], _ catalog: Catalog, _ sessions: Sessions) async
+}
+
+extension Feature {
+    package func jobs(in catalog: Catalog, _ sessions: Sessions) -> [JobOrder] { [] }
+
+    package func willChange(_ operations: [CatalogOperation], _ catalog: Catalog, _ sessions: Sessions) async {}
+}
+
+/// Carries out the statements that need new versions of relations.
+package protocol DraftFeature: Feature {
+    /// The draft as a part of a transaction's change. nil if it changes nothing.
+    func operations(of draft: ReleaseDraft, _ catalog: Catalog, _ platform: Platform) async throws(SessionError)
+        -> [CatalogOperation]?
+
+    /// Returns what to tell the client, once queries see the new versions. nil if it changes nothing.
+    func run(_ draft: ReleaseDraft, _ context: Action.Context) async throws(SessionError) -> [String]?
+}
+
+/// Commits updates and deletions in tables without a key.
+package protocol AmendingFeature: Feature {
+    /// Checks all that can refuse them, and then appends their new rows. These count for nobody yet.
+    func prepare(_ all: [PendingAmendment], acceptsLoss: Bool, _ context: Action.Context) async throws(SessionError)
+        -> [AmendedTable]
+
+    /// Returns what to tell the client, once queries see them.
+    func amend(_ tables: [AmendedTable], acceptsLoss: Bool, _ context: Action.Context) async throws(SessionError)
+        -> String
+
+    /// The same as a part of a transaction's change.
+    func operations(amending tables: [AmendedTable], acceptsLoss: Bool, _ catalog: Catalog, _ context: Action.Context)
+        async throws(SessionError) -> ([CatalogOperation], notices: [String])
+}
+
+/// Gets the answer of a recorded function for a query, which then runs again.
+package protocol AskingFeature: Feature {
+    /// - Parameter asked: the messages of the query's earlier tries.
+    /// - Throws: `error` if it cannot help.
+    func ask(
+        for error: SessionError, _ asked: inout Set<[UInt8]>, among read: [RelationID], _ catalog: inout Catalog,
+        in session: isolated SQLSession
+    ) async throws(SessionError)
+}
+
+/// The features of a node. Where statements begin with the same words, they are tried in this order.
+package struct Features: Sendable {
+    let list: [any Feature]
+    /// All statements besides PostgreSQL's.
+    package let statements: [any OwnStatement.Type]
+
+    package init(_ all: [any Feature]) {
+        list = all
+        statements =
+            SQLCompiler.definitions + [Subscribe.self, LockTables.self, Listen.self] + all.flatMap(\.statements)
+    }
+
+    func first<Wanted>(_ kind: Wanted.Type) throws(SessionError) -> Wanted {
+        for case let feature as Wanted in list { return feature }
+        throw SessionError(.statement, .featureNotSupported, "this node was built without a \(kind)")
+    }
+}
+
+/// A statement whose columns a client may ask for before it runs.
+package protocol RowStatement: OwnStatement {
+    /// nil if they are those of the bound statement.
+    static var resultColumns: [ColumnSchema]? { get }
+}
+
+extension RowStatement {
+    package static var resultColumns: [ColumnSchema]? { nil }
+}
+
+/// It always runs in a transaction, which keeps writers out while it checks rows.
+package protocol RowCheckingStatement: OwnStatement {}
+
+/// It changes rights, and may do so in a transaction. See ``HeldGrant``.
+package protocol RightsStatement: OwnStatement {}

@@ -1,0 +1,72 @@
+internal import Coordination
+internal import Dataflow
+package import SQL
+
+extension SQLSession {
+    /// Refuses a change of a table that its rows do not fit.
+    func checkRows(for draft: ReleaseDraft, _ catalog: Catalog) async throws(SessionError) {
+        // COMMIT may bind the statement again, when later ones have changed the rows.
+        guard transaction?.isCommitting != true else { return }
+        for table in draft.rereads.compactMap({ catalog[$0]?.schema })
+        where transaction?.work.topics[table.topic] != nil {
+            throw SessionError(
+                .statement, .objectNotInPrerequisiteState,
+                "cannot alter table \"\(catalog.name(of: table.id))\" so, because this transaction has written rows to it",
+                hint: "COMMIT first.")
+        }
+        for check in draft.checks {
+            let parsed: [ParsedStatement]
+            do throws(SQLError) { parsed = try SQLCompiler.parse(check.query) } catch { throw SessionError(error) }
+            let shown: Catalog = await catalogForRows()
+            let bound: BoundStatement = try await bind(parsed[0], shown)
+            let found: StatementResult = try await execute(bound, shown)
+            while let rows: Delta = try await found.rows?.pull() {
+                if rows.count > 0 { throw SessionError(.execution, check.code, check.message) }
+            }
+        }
+    }
+
+    /// The committed rows with these keys. For a table that the transaction has altered, the former version has them.
+    func storedRows(of write: RunningWrite, keys: [Column]) async throws(SessionError) -> [Delta] {
+        guard write.target.relation.isUncommittedVersion, let heir: Inheritance = write.target.relation.inheritance
+        else {
+            return try await committedRows(of: write.table, keys: keys)
+        }
+        guard let former: TableSchema = write.open.work.catalog?[heir.from]?.schema, let values = heir.values,
+            former.primaryKey.map({ former.columns[$0].type }) == keys.map(\.type)
+        else {
+            throw SessionError(
+                .statement, .featureNotSupported,
+                "the key of table \"\(write.target.relation.name)\" has changed in this transaction",
+                hint: "COMMIT first.")
+        }
+        guard write.open.work.created[former.id] == nil else { return [] }
+        var compiled: [CompiledExpression] = []
+        do throws(GraphError) {
+            for value in values.prefix(write.table.columns.count) {
+                compiled.append(try CompiledExpression(value.at(clock: .timestamptz(write.open.clock))))
+            }
+        } catch { throw SessionError(.execution, .internalError, error.message) }
+        var errors: [RowError] = []
+        let found: [Delta] = try await committedRows(of: former, keys: keys).map { rows in
+            Delta(
+                columns: compiled.map { $0.evaluate(rows.columns, count: rows.count, errors: &errors) },
+                count: rows.count)
+        }
+        if let error: RowError = errors.first { throw SessionError(.execution, error.code, error.message) }
+        return found
+    }
+}
+
+extension SQLSession {
+    /// Begins a transaction that keeps writers out of the tables, and refuses if a row breaks a constraint.
+    package func lockAndCheck(_ added: [NewConstraint]) async throws(SessionError) {
+        try await execute("BEGIN")
+        for table in added.flatMap(\.tables) { try await takeTurn(toCheck: table, in: try block(for: "a release")) }
+        for check in added.map(\.check) where try await !rows(of: check.query).isEmpty {
+            throw SessionError(
+                .statement, check.code, check.message,
+                hint: "Fix the table's rows, or take the constraint out of the file. Nothing was switched.")
+        }
+    }
+}

@@ -1,0 +1,43 @@
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import SQL
+
+extension SQLSession {
+    /// A transaction that pins an epoch also stays with the versions that served at first, as long as they are kept.
+    func sameVersions(as newest: Catalog) -> Catalog {
+        guard let transaction, transaction.isolation.pinsEpoch else { return newest }
+        let first: Catalog = transaction.firstCatalog ?? newest
+        transaction.firstCatalog = first
+        let kept: [RelationID] = newest.releases.kept.flatMap(\.ids)
+        let hasSwitched: Bool = kept.contains {
+            newest.standsBy($0) && first[$0] != nil && !first.standsBy($0)
+        }
+        return hasSwitched ? first : newest
+    }
+
+    /// What a statement means that is a release. In a transaction, it is part of that one's change.
+    func release(
+        _ given: ReleaseDraft, of statement: ParsedStatement, _ catalog: Catalog
+    ) async throws(SessionError) -> BoundStatement {
+        var moved: ReleaseDraft = given
+        for (place, own) in given.statements.enumerated() {
+            moved.statements[place].position = own.position.map { $0 + statement.position - 1 }
+        }
+        let draft: ReleaseDraft = moved
+        try await checkRows(for: draft, catalog)
+        let feature: any DraftFeature = try platform.sessions.features.first((any DraftFeature).self)
+        if let transaction, !transaction.isImplicit || !transaction.work.isEmpty {
+            guard let operations: [CatalogOperation] = try await feature.operations(of: draft, catalog, platform) else {
+                return .nothing(notice: "nothing changes, skipping")
+            }
+            return .change(operations, tag: draft.tag)
+        }
+        var action: Action = Action(name: draft.tag, needs: [.logIn], isReadOnly: false) { context in
+            let notice: String = try await feature.run(draft, context)?.joined(separator: "; ") ?? "nothing changes"
+            return StatementResult(.session(draft.tag), notice: notice.isEmpty ? nil : notice)
+        }
+        action.auditsItself = true
+        return .action(action)
+    }
+}

@@ -1,0 +1,57 @@
+internal import SQL
+internal import Coordination
+package import Dataflow
+internal import Synchronization
+
+/// A node that stops ends its jobs first, and then cancels its clients' statements. Long work tells that from a client's cancel.
+package final class NodeStop: Sendable {
+    private let flag = Atomic<Bool>(false)
+
+    package var hasBegun: Bool { flag.load(ordering: .acquiring) }
+
+    fileprivate func begin() { flag.store(true, ordering: .releasing) }
+}
+
+extension Sessions {
+    /// While this node drives, runs the jobs of its features. It ends when it is cancelled.
+    package func runJobs() async {
+        await coordinator.jobs.run {
+            guard await coordinator.drives else { return [] }
+            let catalog: Catalog = await coordinator.catalog().0
+            return features.list.flatMap { $0.jobs(in: catalog, self) }
+        }
+        stop.begin()
+    }
+}
+
+extension News {
+    /// As ``next(within:)``, for a client that may cancel.
+    package func wait(within limit: Duration = News.silenceMax) async throws(SessionError) {
+        guard await next(within: limit) else { throw .cancelled }
+    }
+}
+
+extension SessionError: JobError {
+    /// Whether trying again would not help.
+    package var isFinal: Bool {
+        guard case .node(let code) = origin else { return code != .queryCanceled }
+        return CoordinationError(code, message).isFinal
+    }
+
+    /// What a release's record keeps of it, beside the message.
+    package var failure: Release.Failure {
+        guard case .node(let own) = origin else { return Release.Failure(state: code.text, code: nil, hint: hint) }
+        return Release.Failure(state: code.text, code: own.rawValue, hint: hint)
+    }
+
+    package init(_ failure: Release.Failure, _ message: String) {
+        let origin: Origin = failure.code.flatMap(CoordinationError.Code.init).map(Origin.node) ?? .statement
+        self.init(origin, SQLState(failure.state), message, hint: failure.hint)
+    }
+
+    package init(any error: any Error) {
+        self =
+            error as? SessionError ?? (error as? CoordinationError).map { SessionError($0) }
+            ?? (error is CancellationError ? .cancelled : SessionError(.execution, .internalError, "\(error)"))
+    }
+}
