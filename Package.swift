@@ -121,14 +121,15 @@ let kit: [Target] = [
 
 /// The log, and all that computes rows from it.
 let engine: [Module] = [
-    Module(name: "Log", c: ["CFutex", "CMalloc", "CRdkafka", "CSQLite", "CZstd", "CXXHash"]),
+    Module(name: "Threads"),
+    Module(name: "Log", on: ["Threads"], c: ["CFutex", "CMalloc", "CRdkafka", "CSQLite", "CZstd", "CXXHash"]),
     Module(name: "Values", settings: unchecked + inlined),
     Module(
         name: "Functions", on: ["Values"], c: ["CCrypto", "CMalloc", "CRE2", "CRecords", "CUTF8Proc"],
         settings: unchecked),
     Module(name: "Plans", on: ["Values"]),
     Module(name: "Catalog", on: ["Plans"]),
-    Module(name: "Dataflow", on: ["Functions", "Catalog"], c: ["CMalloc", "CXXHash"], settings: unchecked),
+    Module(name: "Dataflow", on: ["Threads", "Functions", "Catalog"], c: ["CMalloc", "CXXHash"], settings: unchecked),
     Module(name: "Reading", on: ["Dataflow"], c: ["CRecords"], settings: unchecked),
     Module(name: "Lake", on: ["Log", "Reading"], c: ["CParquet", "CXXHash", "CZstd"], settings: unchecked),
     Module(

@@ -3,6 +3,7 @@ package import Coordination
 package import Dataflow
 internal import Glibc
 internal import Synchronization
+internal import Threads
 
 /// Runs queries, nearly all on threads of their own, and shares out the node's places, time and memory among them.
 ///
@@ -90,10 +91,11 @@ package final class QueryRoom: Sendable {
         let longFrom = ContinuousClock.now + limits.shortTime
         let outcome = await withTaskCancellationHandler {
             await withCheckedContinuation { continuation in
-                let isStarted = startThread {
-                    continuation.resume(returning: query.run(plan, scans, logs, longFrom: longFrom))
-                }
-                if !isStarted {
+                do {
+                    _ = try SystemThread(stackBytes: WorkerExecutor.stackBytes) {
+                        continuation.resume(returning: query.run(plan, scans, logs, longFrom: longFrom))
+                    }
+                } catch {
                     continuation.resume(
                         returning: .failure(
                             SessionError(
@@ -336,29 +338,5 @@ extension SessionError {
         let origin: Origin = error.code == .tooManyConnections ? .overload : .execution
         let hint: String? = error.code == RecordedFunction.waiting ? SQLSession.callsHint : nil
         self = error == .cancelled ? .cancelled : SessionError(origin, error.code, error.message, hint: hint)
-    }
-}
-
-/// Runs `body` on a new thread. Returns false if none can be started.
-private func startThread(_ body: @escaping @Sendable () -> Void) -> Bool {
-    final class Work: Sendable {
-        let body: @Sendable () -> Void
-        init(_ body: @escaping @Sendable () -> Void) { self.body = body }
-    }
-    return withUnsafeTemporaryAllocation(of: pthread_attr_t.self, capacity: 1) { memory in
-        guard let attributes = memory.baseAddress, pthread_attr_init(attributes) == 0 else { return false }
-        defer { pthread_attr_destroy(attributes) }
-        pthread_attr_setstacksize(attributes, WorkerExecutor.stackBytes)
-        pthread_attr_setdetachstate(attributes, Int32(PTHREAD_CREATE_DETACHED))
-        let work = Unmanaged.passRetained(Work(body))
-        var thread: pthread_t = 0
-        let status = pthread_create(
-            &thread, attributes,
-            { argument in
-                if let argument { Unmanaged<Work>.fromOpaque(argument).takeRetainedValue().body() }
-                return nil
-            }, work.toOpaque())
-        if status != 0 { work.release() }
-        return status == 0
     }
 }

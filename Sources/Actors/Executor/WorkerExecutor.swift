@@ -1,6 +1,7 @@
 internal import Dataflow
 internal import Glibc
 internal import Synchronization
+internal import Threads
 
 /// A thread with a queue of jobs. It is the executor of one worker's actors.
 ///
@@ -60,18 +61,7 @@ package final class WorkerExecutor: SerialExecutor, @unchecked Sendable {
     package static let stackBytes: Int = 64 << 20
 
     private func start() {
-        var thread = pthread_t()
-        let context = Unmanaged.passRetained(self).toOpaque()
-        let attributes: UnsafeMutablePointer<pthread_attr_t> = .allocate(capacity: 1)
-        pthread_attr_init(attributes)
-        defer {
-            pthread_attr_destroy(attributes)
-            attributes.deallocate()
-        }
-        pthread_attr_setstacksize(attributes, Self.stackBytes)
-        let result = pthread_create(&thread, attributes, { workerThreadMain($0) }, context)
-        precondition(result == 0, "cannot start worker thread \(index): error \(result)")
-        pthread_detach(thread)
+        SystemThread.start("worker \(index)", stackBytes: Self.stackBytes) { ProcessMemory.reserving { self.run() } }
     }
 
     /// How many nanoseconds the thread has worked on jobs and slices.
@@ -251,11 +241,4 @@ package final class WorkerExecutor: SerialExecutor, @unchecked Sendable {
             }
         }
     }
-}
-
-private func workerThreadMain(_ context: UnsafeMutableRawPointer?) -> UnsafeMutableRawPointer? {
-    guard let context else { return nil }
-    let executor = Unmanaged<WorkerExecutor>.fromOpaque(context).takeRetainedValue()
-    ProcessMemory.reserving { executor.run() }
-    return nil
 }

@@ -1,8 +1,8 @@
-internal import Glibc
+internal import Threads
 
 /// Lets a worker use another core for a moment. The shared pool is too small for work that does not yield.
 package final class SecondThread {
-    private var thread: pthread_t?
+    private var thread: SystemThread?
     private var waiting: [() -> Void] = []
     private var waitingBytes = 0
     /// Jobs wait until they hold so many bytes. Those before them must be done by then.
@@ -52,31 +52,15 @@ package final class SecondThread {
 
     /// Runs a job on a thread that nobody waits for.
     static func detach(_ job: @escaping () -> Void) {
-        let second: SecondThread = SecondThread()
-        second.start([job])
-        if let thread: pthread_t = second.thread { pthread_detach(thread) }
+        SecondThread().start([job])
     }
 
     private func start(_ jobs: [() -> Void]) {
-        let jobs = Unmanaged.passRetained(Jobs(jobs)).toOpaque()
-        var new = pthread_t()
-        if pthread_create(&new, nil, { runJobs($0) }, jobs) == 0 { thread = new } else { _ = runJobs(jobs) }
+        do { thread = try SystemThread { for job in jobs { job() } } } catch { for job in jobs { job() } }
     }
 
     private func join() {
-        if let thread { pthread_join(thread, nil) }
+        thread?.join()
         thread = nil
     }
-}
-
-private final class Jobs {
-    let all: [() -> Void]
-
-    init(_ all: [() -> Void]) { self.all = all }
-}
-
-private func runJobs(_ jobs: UnsafeMutableRawPointer?) -> UnsafeMutableRawPointer? {
-    guard let jobs else { return nil }
-    for job in Unmanaged<Jobs>.fromOpaque(jobs).takeRetainedValue().all { job() }
-    return nil
 }

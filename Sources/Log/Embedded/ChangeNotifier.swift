@@ -1,5 +1,6 @@
 import Glibc
 import Synchronization
+internal import Threads
 
 /// Tells all processes that use a log directory about new appends. The committer touches a file, and inotify wakes the
 /// others.
@@ -25,7 +26,7 @@ final class ChangeNotifier: Sendable {
             Glibc.close(ends[0])
             throw LogError(.storage, "cannot watch \(path): \(reason)")
         }
-        startThread("log-notify") { [stop = ends[0], watchers, signals] in
+        SystemThread.start("log-notify") { [stop = ends[0], watchers, signals] in
             Self.watch(inotify, stop) {
                 signals.mutex.withLock { $0 = ($0 ?? 0) + 1 }
                 watchers.yield()

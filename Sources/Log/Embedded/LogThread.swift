@@ -1,6 +1,7 @@
 internal import CMalloc
 import Glibc
 import Synchronization
+internal import Threads
 
 /// A thread with a limited queue of jobs. It is for calls that block, such as SQLite's.
 final class LogThread<Job: Sendable>: Sendable {
@@ -13,7 +14,7 @@ final class LogThread<Job: Sendable>: Sendable {
     ) {
         let queue = JobQueue<Job>(jobsMax: jobsMax)
         self.queue = queue
-        startThread(name) {
+        SystemThread.start(name) {
             // Otherwise the kernel would clear new pages for each large batch.
             let reserve = memory_reserve(reservedBytes)
             defer { free(reserve) }
@@ -35,27 +36,6 @@ final class LogThread<Job: Sendable>: Sendable {
 
 /// How much free memory the heap of such a thread keeps until the process is quiet.
 private let reservedBytes = 24 << 20
-
-/// Runs `body` on a new thread.
-func startThread(_ name: String, _ body: @escaping @Sendable () -> Void) {
-    let box = Unmanaged.passRetained(ThreadBody(body))
-    var thread = pthread_t()
-    let result = pthread_create(
-        &thread, nil,
-        { argument in
-            guard let argument else { return nil }
-            Unmanaged<ThreadBody>.fromOpaque(argument).takeRetainedValue().run()
-            return nil
-        }, box.toOpaque())
-    precondition(result == 0, "no thread for \(name): error \(result)")
-    pthread_detach(thread)
-}
-
-private final class ThreadBody: Sendable {
-    let run: @Sendable () -> Void
-
-    init(_ run: @escaping @Sendable () -> Void) { self.run = run }
-}
 
 /// Jobs on their way to a thread.
 private final class JobQueue<Job: Sendable>: Sendable {

@@ -1,6 +1,7 @@
 internal import CRdkafka
 internal import Glibc
 internal import Synchronization
+internal import Threads
 
 /// A client of librdkafka with its threads, and the last problem that it reported.
 // SAFETY: librdkafka's calls may be made from any thread, and the pointer lives as long as the object.
@@ -66,7 +67,7 @@ final class KafkaClient: @unchecked Sendable {
     /// The threads end in their own time, so nobody waits for a broker that does not answer.
     deinit {
         let (address, context) = (UInt(bitPattern: pointer), context)
-        startThread("kafka-end") {
+        SystemThread.start("kafka-end") {
             rd_kafka_destroy(OpaquePointer(bitPattern: address))
             withExtendedLifetime(context) {}
         }

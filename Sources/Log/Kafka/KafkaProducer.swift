@@ -1,6 +1,7 @@
 internal import CRdkafka
 internal import Glibc
 internal import Synchronization
+internal import Threads
 
 /// Appends to Kafka, idempotently and to all in-sync replicas. Its own thread writes all waiting appends together.
 ///
@@ -73,7 +74,7 @@ package final class KafkaProducer: Sendable {
     package func fence() async throws(LogError) {
         let transactions = transactions
         let result = await withCheckedContinuation { continuation in
-            startThread("kafka-fence") { continuation.resume(returning: transactions.fence()) }
+            SystemThread.start("kafka-fence") { continuation.resume(returning: transactions.fence()) }
         }
         try result.get()
     }

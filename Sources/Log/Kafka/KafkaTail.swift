@@ -1,5 +1,6 @@
 internal import CRdkafka
 internal import Synchronization
+internal import Threads
 
 /// Follows what all users of the log report about their appends, on a thread of its own: which offsets belong together,
 /// which idempotency keys are in use, and that there is something new.
@@ -94,7 +95,7 @@ final class KafkaTail: @unchecked Sendable {
             seen.withLock { $0.positions[topic] = offset }
         }
         seen.withLock { $0.keysBegin = keysBegin }
-        startThread("kafka-tail") { self.run(each) }
+        SystemThread.start("kafka-tail") { self.run(each) }
     }
 
     private func run(_ each: ([TopicPartition: Int64]) -> Duration) {

@@ -1,4 +1,5 @@
 internal import Glibc
+internal import Threads
 
 /// Reads the partitions of any Kafka topic from any offset. Several readers may do so at a time.
 package final class KafkaTopicReader: Sendable {
@@ -23,7 +24,7 @@ package final class KafkaTopicReader: Sendable {
         self.topic = topic
         readers = KafkaReaders(settings, aheadBytes: aheadBytes, patience: patience, gathers: true)
         let idle = WeakReaders(readers)
-        startThread("kafka-idle") {
+        SystemThread.start("kafka-idle") {
             while let readers = idle.readers, !readers.isClosed {
                 readers.stopIdle()
                 poll(nil, 0, Self.idleMilliseconds)

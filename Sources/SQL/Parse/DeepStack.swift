@@ -1,6 +1,7 @@
 internal import Dataflow
 import Glibc
 import Synchronization
+internal import Threads
 
 /// Runs work on threads with stacks that are deep enough for the compiler's recursion.
 ///
@@ -219,22 +220,8 @@ enum DeepStack {
         }
 
         private func start() -> Bool {
-            withUnsafeTemporaryAllocation(of: pthread_attr_t.self, capacity: 1) { memory in
-                guard let attributes = memory.baseAddress, pthread_attr_init(attributes) == 0 else { return false }
-                defer { pthread_attr_destroy(attributes) }
-                pthread_attr_setstacksize(attributes, DeepStack.stackBytes)
-                pthread_attr_setdetachstate(attributes, Int32(PTHREAD_CREATE_DETACHED))
-                let reference = Unmanaged.passRetained(self)
-                var thread: pthread_t = 0
-                let status = pthread_create(
-                    &thread, attributes,
-                    { argument in
-                        if let argument { Unmanaged<Pool>.fromOpaque(argument).takeRetainedValue().work() }
-                        return nil
-                    }, reference.toOpaque())
-                if status != 0 { reference.release() }
-                return status == 0
-            }
+            do { _ = try SystemThread(stackBytes: DeepStack.stackBytes, work) } catch { return false }
+            return true
         }
 
         private func work() {

@@ -1,5 +1,6 @@
 internal import Dataflow
 internal import Glibc
+internal import Threads
 
 /// A thread for code that blocks, such as a C library's. The thread ends when this object is released.
 ///
@@ -79,16 +80,8 @@ private final class JobThread: @unchecked Sendable {
     }
 
     func start() {
-        var thread: pthread_t = pthread_t()
-        let result: Int32 = pthread_create(
-            &thread, nil,
-            { own in
-                // Otherwise the kernel would clear new pages for each large batch.
-                if let own { ProcessMemory.reserving(Unmanaged<JobThread>.fromOpaque(own).takeRetainedValue().run) }
-                return nil
-            }, Unmanaged.passRetained(self).toOpaque())
-        precondition(result == 0, "no thread for a connector: error \(result)")
-        pthread_detach(thread)
+        // Otherwise the kernel would clear new pages for each large batch.
+        SystemThread.start("a connector") { ProcessMemory.reserving(self.run) }
     }
 
     func add(_ job: @escaping @Sendable () -> Void) { signal { waiting.append(job) } }

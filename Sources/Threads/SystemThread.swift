@@ -1,0 +1,59 @@
+internal import Glibc
+
+/// A thread of the operating system, for work that blocks or does not yield.
+package struct SystemThread: ~Copyable {
+    private var handle: pthread_t?
+
+    private final class Body {
+        let run: () -> Void
+
+        init(_ run: @escaping () -> Void) { self.run = run }
+    }
+
+    /// Why no thread can be started: an `errno`.
+    package struct Refusal: Error {
+        package let number: Int32
+    }
+
+    /// Starts a thread. It ends with `body`, and nobody needs to wait for it.
+    ///
+    /// - Parameter stackBytes: nil for the usual size.
+    package init(stackBytes: Int? = nil, _ body: @escaping () -> Void) throws(Refusal) {
+        let argument: Unmanaged<Body> = .passRetained(Body(body))
+        let attributes: UnsafeMutablePointer<pthread_attr_t> = .allocate(capacity: 1)
+        pthread_attr_init(attributes)
+        defer {
+            pthread_attr_destroy(attributes)
+            attributes.deallocate()
+        }
+        if let stackBytes { pthread_attr_setstacksize(attributes, stackBytes) }
+        var started = pthread_t()
+        let result: Int32 = pthread_create(
+            &started, attributes,
+            { argument in
+                if let argument { Unmanaged<Body>.fromOpaque(argument).takeRetainedValue().run() }
+                return nil
+            }, argument.toOpaque())
+        guard result == 0 else {
+            argument.release()
+            throw Refusal(number: result)
+        }
+        handle = started
+    }
+
+    deinit { if let handle { pthread_detach(handle) } }
+
+    /// Waits for its end. By then, it has let go of `body`.
+    package mutating func join() {
+        if let own: pthread_t = handle.take() { pthread_join(own, nil) }
+    }
+
+    /// For a thread that the process cannot do without.
+    package static func start(_ name: String, stackBytes: Int? = nil, _ body: @escaping @Sendable () -> Void) {
+        do {
+            _ = try SystemThread(stackBytes: stackBytes, body)
+        } catch {
+            preconditionFailure("no thread for \(name): error \(error.number)")
+        }
+    }
+}
