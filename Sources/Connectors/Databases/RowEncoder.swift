@@ -321,37 +321,9 @@ final class RowEncoder {
 
     private static func put(quoted text: UnsafePointer<UInt8>, _ count: Int, _ out: inout Out) {
         put(UInt8(ascii: "\""), &out)
-        var index: Int = 0
-        while index < count {
-            if count &- index >= 8 {
-                let word: UInt64 = UnsafeRawPointer(text + index).loadUnaligned(as: UInt64.self)
-                if !needsEscape(word) {
-                    UnsafeMutableRawPointer(out).storeBytes(of: word, as: UInt64.self)
-                    (out, index) = (out + 8, index &+ 8)
-                    continue
-                }
-            }
-            let byte: UInt8 = text[index]
-            index &+= 1
-            if byte >= 0x20 {
-                if byte == 0x22 || byte == 0x5C { put(0x5C, &out) }
-                put(byte, &out)
-            } else if byte == 0x0A {
-                put("\\n", &out)
-            } else {
-                put("\\u00", &out)
-                put(hexadecimal: byte, &out)
-            }
+        JSONFormat.escape(UnsafeBufferPointer(start: text, count: count)) { piece in
+            if let start: UnsafePointer<UInt8> = piece.baseAddress { put(start, piece.count, &out) }
         }
         put(UInt8(ascii: "\""), &out)
-    }
-
-    /// Whether one of eight bytes is a control character, a quote or a backslash.
-    @inline(__always)
-    private static func needsEscape(_ word: UInt64) -> Bool {
-        let ones: UInt64 = 0x0101_0101_0101_0101
-        let (quotes, slashes): (UInt64, UInt64) = (word ^ (ones &* 0x22), word ^ (ones &* 0x5C))
-        let borrows: UInt64 = (word &- ones &* 0x20) | (quotes &- ones) | (slashes &- ones)
-        return borrows & ~word & (ones &* 0x80) != 0
     }
 }

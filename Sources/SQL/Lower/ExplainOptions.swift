@@ -113,13 +113,7 @@ private struct PlanTree {
         while let next: String = lines.first, depth(next) > depth(line) { inputs.append(PlanTree(&lines)) }
     }
 
-    private var quoted: String {
-        let escaped: [String] = title.unicodeScalars.map { scalar in
-            if scalar.value < 0x20 { return "\\u" + String(0x10000 + scalar.value, radix: 16).dropFirst() }
-            return scalar == "\"" || scalar == "\\" ? "\\\(scalar)" : String(scalar)
-        }
-        return "\"\(escaped.joined())\""
-    }
+    private var quoted: String { JSONFormat.quoted(title) }
 
     var json: String {
         let plans: [String] = inputs.isEmpty ? [] : ["\"Plans\": [\(inputs.map(\.json).joined(separator: ", "))]"]

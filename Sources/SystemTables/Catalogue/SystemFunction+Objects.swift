@@ -117,13 +117,7 @@ extension SystemFunction {
 
     /// An array of objects whose members are texts, as JSON.
     private static func objects(_ rows: [[(String, String)]]) -> String {
-        func quoted(_ text: String) -> String {
-            let parts: [String] = text.unicodeScalars.map { scalar in
-                guard scalar == "\"" || scalar == "\\" || scalar.value < 0x20 else { return String(scalar) }
-                return "\\u" + String(0x10000 + scalar.value, radix: 16).dropFirst()
-            }
-            return "\"\(parts.joined())\""
-        }
+        let quoted: (String) -> String = JSONFormat.quoted
         let texts: [String] = rows.map { row in row.map { "\(quoted($0.0)): \(quoted($0.1))" }.joined(separator: ", ") }
         return "[\(texts.map { "{\($0)}" }.joined(separator: ", "))]"
     }

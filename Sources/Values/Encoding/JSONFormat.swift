@@ -86,27 +86,68 @@ package enum JSONFormat {
     }
 
     /// Appends a JSON string of UTF-8 bytes, with its quotes.
-    package static func appendString(_ bytes: UnsafeBufferPointer<UInt8>, to text: inout [UInt8]) {
-        let hexadecimal: UnsafePointer<UInt8> = ("0123456789abcdef" as StaticString).utf8Start
+    package static func appendString(
+        _ bytes: UnsafeBufferPointer<UInt8>, asPostgres: Bool = false, to text: inout [UInt8]
+    ) {
         text.append(UInt8(ascii: "\""))
-        var start = 0
-        for (position, byte) in bytes.enumerated() where byte < 0x20 || byte == 0x22 || byte == 0x5C {
-            text.append(contentsOf: UnsafeBufferPointer(rebasing: bytes[start..<position]))
-            start = position + 1
-            text.append(UInt8(ascii: "\\"))
-            switch byte {
-            case 0x22, 0x5C: text.append(byte)
-            case 0x0A: text.append(UInt8(ascii: "n"))
-            case 0x0D: text.append(UInt8(ascii: "r"))
-            case 0x09: text.append(UInt8(ascii: "t"))
-            default:
-                text.append(contentsOf: "u00".utf8)
-                text.append(hexadecimal[Int(byte >> 4)])
-                text.append(hexadecimal[Int(byte & 15)])
+        escape(bytes, asPostgres: asPostgres) { text.append(contentsOf: $0) }
+        text.append(UInt8(ascii: "\""))
+    }
+
+    /// The same as a `String`.
+    package static func quoted(_ string: String) -> String {
+        var string: String = string
+        var text: [UInt8] = []
+        string.withUTF8 { appendString($0, to: &text) }
+        return String(decoding: text, as: UTF8.self)
+    }
+
+    /// Passes what stands between the quotes of a JSON string to `put`, in pieces.
+    ///
+    /// - Parameter asPostgres: whether a backspace and a form feed get their short escapes.
+    @inline(__always)
+    package static func escape(
+        _ bytes: UnsafeBufferPointer<UInt8>, asPostgres: Bool = false, _ put: (UnsafeBufferPointer<UInt8>) -> Void
+    ) {
+        func word(_ text: StaticString) {
+            put(UnsafeBufferPointer(start: text.utf8Start, count: text.utf8CodeUnitCount))
+        }
+        var start: Int = 0
+        while case let place = firstEscape(in: bytes, from: start), place < bytes.count {
+            put(UnsafeBufferPointer(rebasing: bytes[start..<place]))
+            start = place &+ 1
+            switch bytes[place] {
+            case 0x22: word("\\\"")
+            case 0x5C: word("\\\\")
+            case 0x0A: word("\\n")
+            case 0x0D: word("\\r")
+            case 0x09: word("\\t")
+            case 0x08 where asPostgres: word("\\b")
+            case 0x0C where asPostgres: word("\\f")
+            case let byte:
+                word(byte < 0x10 ? "\\u000" : "\\u001")
+                put(
+                    UnsafeBufferPointer(
+                        start: ("0123456789abcdef" as StaticString).utf8Start + Int(byte & 15), count: 1))
             }
         }
-        text.append(contentsOf: UnsafeBufferPointer(rebasing: bytes[start...]))
-        text.append(UInt8(ascii: "\""))
+        put(UnsafeBufferPointer(rebasing: bytes[start...]))
+    }
+
+    /// The place of the next control character, quote or backslash, or else the end.
+    private static func firstEscape(in bytes: UnsafeBufferPointer<UInt8>, from start: Int) -> Int {
+        let ones: UInt64 = 0x0101_0101_0101_0101
+        var place: Int = start
+        while bytes.count &- place >= 8 {
+            let word = UnsafeRawBufferPointer(bytes).loadUnaligned(fromByteOffset: place, as: UInt64.self)
+            let quotes: UInt64 = word ^ (ones &* 0x22)
+            let slashes: UInt64 = word ^ (ones &* 0x5C)
+            let borrows: UInt64 = (word &- ones &* 0x20) | (quotes &- ones) | (slashes &- ones)
+            guard borrows & ~word & (ones &* 0x80) == 0 else { break }
+            place &+= 8
+        }
+        while place < bytes.count, bytes[place] >= 0x20, bytes[place] != 0x22, bytes[place] != 0x5C { place &+= 1 }
+        return place
     }
 }
 

@@ -186,28 +186,7 @@ package struct JSONB {
 
     /// A string with its quotes and PostgreSQL's escapes.
     package static func appendQuoted(_ bytes: Bytes, to text: inout [UInt8]) {
-        text.append(UInt8(ascii: "\""))
-        var start = 0
-        for position in 0..<bytes.count {
-            let byte = bytes[position]
-            guard byte < 0x20 || byte == 0x22 || byte == 0x5C else { continue }
-            text.append(contentsOf: Bytes(rebasing: bytes[start..<position]))
-            start = position + 1
-            text.append(0x5C)
-            switch byte {
-            case 0x22, 0x5C: text.append(byte)
-            case 0x08: text.append(UInt8(ascii: "b"))
-            case 0x0C: text.append(UInt8(ascii: "f"))
-            case 0x0A: text.append(UInt8(ascii: "n"))
-            case 0x0D: text.append(UInt8(ascii: "r"))
-            case 0x09: text.append(UInt8(ascii: "t"))
-            default:
-                text.append(contentsOf: "u00".utf8)
-                ByteaText.appendHexadecimal(byte, to: &text)
-            }
-        }
-        text.append(contentsOf: Bytes(rebasing: bytes[start...]))
-        text.append(UInt8(ascii: "\""))
+        JSONFormat.appendString(bytes, asPostgres: true, to: &text)
     }
 }
 
