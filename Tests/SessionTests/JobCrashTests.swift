@@ -64,6 +64,16 @@ import Testing
             statement: "BEGIN; CREATE TABLE new (id int); INSERT INTO new VALUES (7); INSERT INTO t VALUES (4); COMMIT",
             wasTaken: "SELECT FROM dataprism.relations WHERE name = 'new'",
             done: ["SELECT FROM new HAVING sum(id) = 7", "SELECT FROM v WHERE n = 7"]),
+        Work(
+            before: [
+                "CREATE TABLE s (id serial, name text)", "INSERT INTO s (name) VALUES ('ada'), ('bob')",
+                "GRANT SELECT ON s TO PUBLIC", "SELECT setval(pg_get_serial_sequence('s', 'id'), 1000000)",
+            ], statement: "ALTER TABLE s ADD PRIMARY KEY (id)",
+            wasTaken: "SELECT FROM pg_constraint WHERE conrelid = 's'::regclass AND contype = 'p'",
+            done: [
+                "SELECT FROM s HAVING count(*) = 2", "SELECT FROM dataprism.grants WHERE privilege = 'SELECT ON s'",
+                "SELECT WHERE nextval(pg_get_serial_sequence('s', 'id')) > 1000000",
+            ]),
         Work(before: ["DROP TABLE k"], statement: "DROP TOPIC IF EXISTS k", done: [], erased: "hidden"),
         Work(
             statement: "ALTER TABLE t SET (retention = '1 second')", done: ["SELECT FROM v WHERE n = 3"],

@@ -35,7 +35,7 @@ extension KeyedCopy {
         var settings: SessionSettings = SessionSettings()
         settings.statementLimit = .seconds(86_400)
         let session: SQLSession = context.sessions.open(settings, for: context.caller.client)
-        let (own, grants): (String, [String]) = (SQLText.typed(table), try context.policy.grantStatements(on: table))
+        let (own, grants): (String, [String]) = (SQLText.typed(table), try context.policy.grantStatements(of: table, on: name))
         let owner: String = SQLText.identifier(table.owner ?? Access.admin)
         func hasRow(where condition: String) async throws(SessionError) -> Bool {
             try await session.execute("SELECT 1 WHERE \(condition)").first?.rows?.count == 1
@@ -68,6 +68,11 @@ extension KeyedCopy {
                 try await session.execute("DROP TABLE \(name)")
                 _ = try await context.rebuild(release)
             } else {
+                // The copy gets these first, so that no crash can leave the table without them.
+                try await session.execute(grants.joined(separator: "; "))
+                if let copy: Relation = await context.services.catalog().0.ordered.last(where: { $0.schema?.topic == topic }) {
+                    for (place, next) in numbers { try await session.setNumber(of: place, in: copy, to: next, isUsed: false) }
+                }
                 try await session.execute("BEGIN; \(exchange); ALTER TABLE \(own) OWNER TO \(owner); COMMIT")
             }
         } catch {
@@ -80,7 +85,6 @@ extension KeyedCopy {
             if case .failure = await tidying.result { failure.hint = "Drop the unfinished copy \(name)." }
             throw failure
         }
-        if release == nil { try await session.execute(grants.joined(separator: "; ")) }
         if let keyed: Relation = await context.services.catalog().0[named: table.name] {
             for (place, next) in numbers {
                 let later: Int64? = try await session.draw(
@@ -143,12 +147,12 @@ extension KeyedCopy {
 }
 
 extension Policy {
-    fileprivate func grantStatements(on relation: Relation) -> [String] {
+    fileprivate func grantStatements(of relation: Relation, on copy: String) -> [String] {
         access.roleNames.flatMap { role in
             Right.ofRows.filter {
                 access[role: role]?.grants.contains(Grant($0, on: relation.id.rawValue)) == true
             }
-            .map { "GRANT \($0.rawValue) ON TABLE \(SQLText.typed(relation)) TO \(SQLText.identifier(role))" }
+            .map { "GRANT \($0.rawValue) ON TABLE \(copy) TO \(SQLText.identifier(role))" }
         }
     }
 }
