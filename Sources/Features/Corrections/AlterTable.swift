@@ -35,7 +35,8 @@ extension KeyedCopy {
         var settings: SessionSettings = SessionSettings()
         settings.statementLimit = .seconds(86_400)
         let session: SQLSession = context.sessions.open(settings, for: context.caller.client)
-        let (own, grants): (String, [String]) = (SQLText.typed(table), try context.policy.grantStatements(of: table, on: name))
+        let own: String = SQLText.typed(table)
+        let grants: [String] = try context.policy.grantStatements(of: table, on: name)
         let owner: String = SQLText.identifier(table.owner ?? Access.admin)
         func hasRow(where condition: String) async throws(SessionError) -> Bool {
             try await session.execute("SELECT 1 WHERE \(condition)").first?.rows?.count == 1
@@ -70,8 +71,12 @@ extension KeyedCopy {
             } else {
                 // The copy gets these first, so that no crash can leave the table without them.
                 try await session.execute(grants.joined(separator: "; "))
-                if let copy: Relation = await context.services.catalog().0.ordered.last(where: { $0.schema?.topic == topic }) {
-                    for (place, next) in numbers { try await session.setNumber(of: place, in: copy, to: next, isUsed: false) }
+                if let copy: Relation = await context.services.catalog().0.ordered.last(where: {
+                    $0.schema?.topic == topic
+                }) {
+                    for (place, next) in numbers {
+                        try await session.setNumber(of: place, in: copy, to: next, isUsed: false)
+                    }
                 }
                 try await session.execute("BEGIN; \(exchange); ALTER TABLE \(own) OWNER TO \(owner); COMMIT")
             }
