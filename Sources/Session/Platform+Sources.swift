@@ -15,6 +15,30 @@ extension Platform {
             : "the old rows of \"\(name)\" have NULL in new columns until its source has copied them again"
     }
 
+    /// Refuses to move a source in Kafka to a start that its topic lacks. Returns what to tell the client of a doubtful
+    /// start, or of brokers that do not answer.
+    func checkBrokers(for operations: [CatalogOperation], _ before: Catalog) async throws(SessionError) -> [String] {
+        var notices: [String] = []
+        for case .connection(let name, let new?) in operations where new.connector == "kafka" {
+            guard before.connections[name].map({ $0.options != new.options }) == true else { continue }
+            do throws(ConnectorError) {
+                try await coordinator.connectors.tryConnection(new.connector, new.options)
+            } catch {
+                notices.append("all that use connection \"\(name)\" wait until it works: \(error.message)")
+            }
+        }
+        guard case .setOptions(let id, let options, _)? = operations.first, case .order(id, _)? = operations.last,
+            var table: TableSchema = before[id]?.schema
+        else { return notices }
+        table.options = options
+        let problem: String?
+        do throws(ConnectorError) {
+            problem = try await coordinator.connectors.startProblem(of: before.state.connected(table))
+        } catch { return ["the start cannot be checked now: \(error.message)"] }
+        if let problem { throw SessionError(.statement, .invalidParameterValue, problem) }
+        return [coordinator.connectors.description(of: table.connector)?.source?.notice?(table)].compactMap { $0 }
+    }
+
     /// Refuses new sources for which their database lacks a table, a column, a right or a setting. One that cannot be
     /// asked may come later.
     func checkSources(of operations: [CatalogOperation], _ before: Catalog) async throws(SessionError) {

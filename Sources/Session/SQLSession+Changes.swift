@@ -23,7 +23,8 @@ extension SQLSession {
                     return [result(ofDropping: ids, catalog)]
                 case .change(let operations, let tag):
                     try checkNewInput(operations, catalog)
-                    let troubles: [String] = try await platform.change(operations, after: version)
+                    var troubles: [String] = try await platform.checkBrokers(for: operations, catalog)
+                    troubles += try await platform.change(operations, after: version)
                     return [
                         StatementResult(
                             .session(tag),

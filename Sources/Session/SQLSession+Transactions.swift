@@ -62,11 +62,12 @@ extension SQLSession {
         case .drop(let ids): return result(ofDropping: ids, catalog)
         case .change(let operations, let tag):
             try checkNewInput(operations, catalog)
+            let doubts: [String] = try await platform.checkBrokers(for: operations, catalog)
             if tag != "ALTER INDEX" { try await validate(operations, in: open) }
             if temporary.split(operations).others.isEmpty { return StatementResult(.session(tag)) }
             let after: Catalog = open.work.catalog ?? catalog
             let notices: [String] =
-                [catalog.notice(of: operations)].compactMap { $0 }
+                doubts + [catalog.notice(of: operations)].compactMap { $0 }
                 + operations.deployments.compactMap(\.relation.schema).compactMap { platform.copyNotice(of: $0, after) }
             return StatementResult(.session(tag), notice: notices.isEmpty ? nil : notices.joined(separator: "; "))
         case .write(let plan):

@@ -38,6 +38,7 @@ extension KafkaConnector {
         } catch {
             // A source that runs has long left its start behind.
             findings.notes.append("it could not begin now: \(error.message)")
+            findings.startProblem = error.message
         }
         findings.given = KafkaPart.allCases.compactMap { part in
             table.options[part.name].map { ColumnSchema(name: $0, type: part.standardType) }

@@ -116,7 +116,11 @@ struct SetSourceOptions: OwnStatement {
 
     init(_ parser: inout StatementParser) throws(Failure) { alteration = try ColumnAlteration(&parser) }
 
-    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement { try alteration.bind(binder) }
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        let bound: BoundStatement = try alteration.bind(binder)
+        guard case .change(let operations, _) = bound else { return bound }
+        return .change(operations, tag: "ALTER SOURCE")
+    }
 }
 
 struct ShowOffsets: OwnStatement {

@@ -166,7 +166,7 @@ package enum OptionType: Sendable {
     /// What the value must be, if it is not valid. For example: `one of json, csv`.
     package func refusal(of value: String) -> String? {
         switch self {
-        case .text, .address, .path, .textOrFile: value.isEmpty ? "a name" : nil
+        case .text, .address, .path, .textOrFile: value.isEmpty ? "a text that is not empty" : nil
         case .oneOf(let allowed): allowed.contains(value) ? nil : "one of \(allowed.joined(separator: ", "))"
         case .integer(let range):
             if let number = Int64(value), range.contains(number) {

@@ -12,7 +12,7 @@ from confluent_kafka import TopicPartition
 
 from testbed import kafka
 from testbed.kafka_relay import Relay
-from testbed.node import Refused, binary
+from testbed.node import Refused, binary, free_port
 from testbed.schema_registry import Registry
 from testbed.support import PATIENCE_SECONDS, Bare, run, succeed, until
 from testbed.topic_client import Topics
@@ -109,6 +109,12 @@ def test_rows_go_out_beside_the_record_of_their_epoch_and_count_only_with_it(bar
     assert [row["id"] for row in values(arrived(topics, "out", 4))] == [1, 2, 3, 4]
     node.kill()
     log.stop()
+
+
+def test_a_connection_that_is_moved_to_no_brokers_says_so(bare, topics):
+    bare.start().sql(f"CREATE CONNECTION bus WITH (connector = 'kafka', brokers = '{topics.settings['bootstrap.servers']}')")
+    assert "wait until it works" in str(bare.sql(f"ALTER CONNECTION bus SET (brokers = '127.0.0.1:{free_port()}')"))
+    assert "wait until" not in str(bare.sql(f"ALTER CONNECTION bus SET (brokers = '{topics.settings['bootstrap.servers']}')"))
 
 
 def test_the_log_is_compressed_by_default(bare, folder):
@@ -277,10 +283,9 @@ def test_offsets_are_shown_and_set(bare, topics, tasks):
     topics.send("in", numbers(10, 13), partition=1)
     bare.start().sql(f"CREATE SOURCE t (id int) WITH ({topics.options('in')}, start = '0:3', tasks = {tasks})")
     shows(bare, "SHOW OFFSETS FROM t", [5, 3])
-    bare.sql("ALTER SOURCE t SET (start = '1:99')")
-    says(bare, "has the offsets 0 to 3, and not 99")
-    assert "has the offsets 0 to 3, and not 99" in str(bare.sql("CHECK CONNECTOR t"))
-    bare.sql("ALTER SOURCE t SET (start = '2')")
+    with pytest.raises(Refused, match="has the offsets 0 to 3, and not 99"):
+        bare.sql("ALTER SOURCE t SET (start = '1:99')")
+    assert "such as 0:2" in str(bare.sql("ALTER SOURCE t SET (start = '2')"))
     says(bare, "such as 0:2")
     bare.sql("ALTER SOURCE t SET (start = '1:2')")
     shows(bare, "SELECT id FROM t ORDER BY 1", [3, 4, 10, 11, 12, 12])

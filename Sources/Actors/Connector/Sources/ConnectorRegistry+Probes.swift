@@ -94,6 +94,16 @@ extension ConnectorRegistry {
         }
     }
 
+    /// Why a source could not go on at its option `start`. nil if it could.
+    package func startProblem(of table: TableSchema) async throws(ConnectorError) -> String? {
+        try await look(at: .source(table), table.connector, table.options).startProblem
+    }
+
+    /// Fails unless the other side answers.
+    package func tryConnection(_ connector: String, _ options: [String: String]) async throws(ConnectorError) {
+        _ = try await look(at: .connection, connector, options)
+    }
+
     private static func untold(_ draft: TableSchema, _ findings: Findings) -> String {
         findings.samples.isEmpty && findings.beginning == nil
             ? "it has no schema, and no records that could be looked at"

@@ -34,6 +34,8 @@ package struct Findings: Sendable {
     package var missing: [String] = []
     /// What else is worth knowing, such as the server's version.
     package var notes: [String] = []
+    /// Why a source could not begin at its option `start` now.
+    package var startProblem: String?
     /// The source's own schema. If it is nil, the format finds the columns in the samples.
     package var columns: FoundColumns?
     /// Messages in the table's format. A connector without a format gives JSON objects.

@@ -339,7 +339,8 @@ enum TableBinder {
                     "option \"\(name)\" of table \"\(schema.name)\" differs from that of table \"\(relation.name)\", which reads the same topic",
                     at: create.options.first { $0.name == name }?.location ?? location,
                     hint:
-                        "Here it is \(mine[name].map { "'\($0)'" } ?? "left out"), there \(theirs[name].map { "'\($0)'" } ?? "left out")."
+                        "Here it is \(mine[name].map { "'\($0)'" } ?? "left out"), there \(theirs[name].map { "'\($0)'" } ?? "left out"). "
+                        + "Tables over one topic share its source. Give both the same, or create a view of the first."
                 )
             }
         }
